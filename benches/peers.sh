@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Races weir against SciPy, and PETSc where it is installed, on the same files in one run.
+# Compares single solves by weir, SciPy and (if installed) PETSc on the same Matrix Market files.
 #
-#   benches/peers.sh          all systems (about 15 minutes)
-#   benches/peers.sh a e      some of them
+#   benches/peers.sh                            all systems (about 15 minutes)
+#   benches/peers.sh dominant-10k power-grid    selected systems
 #
-# Needs python3 with venv; benches/peers/install.sh says what else is used where it is there.
+# Requires python3 with venv. benches/peers/install.sh lists the optional dependencies.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=target/peers
-ready=$(benches/peers/install.sh)
-python=$(awk -F'\t' '$1 == "python" {print $2}' <<<"$ready")
-petsc=$(awk -F'\t' '$1 == "petsc" {print $2}' <<<"$ready")
+programs=$(benches/peers/install.sh)
+python=$(awk -F'\t' '$1 == "python" {print $2}' <<<"$programs")
+petsc=$(awk -F'\t' '$1 == "petsc" {print $2}' <<<"$programs")
 
 bench=$(cargo bench --locked --no-run --bench solver --message-format=json 2>/dev/null |
   python3 -c 'import json, sys
@@ -19,7 +19,8 @@ for line in sys.stdin:
     if message.get("target", {}).get("name") == "solver" and message.get("executable"):
         print(message["executable"])')
 
-if [ ! -f "$work/systems/g.mtx" ]; then
+# This system is written last.
+if [ ! -f "$work/systems/convection-250k.mtx" ]; then
   "$bench" write "$work/systems"
 fi
-"$python" benches/peers/race.py --weir "$bench" --systems "$work/systems" ${petsc:+--petsc "$petsc"} "$@"
+"$python" benches/peers/compare_solves.py --weir "$bench" --systems "$work/systems" ${petsc:+--petsc "$petsc"} "$@"

@@ -1,4 +1,4 @@
-"""Checks a certificate of weir without weir: pip install pynacl blake3
+"""Verify a weir quorum certificate independently of weir. Requires: pip install pynacl blake3
 
     python check_certificate.py certificate.json validators.json [solution.json]
 """
@@ -15,7 +15,7 @@ from nacl.signing import VerifyKey
 
 
 def digest(numbers):
-    """That of b or x. Adding 0 turns -0 into 0."""
+    """Return the BLAKE3 digest of b or x. Adding 0.0 normalizes -0.0 to 0.0."""
     return blake3(b"".join(struct.pack("<d", number + 0.0) for number in numbers)).digest()
 
 
@@ -24,7 +24,7 @@ def unhex(text):
 
 
 def signed_message(statement):
-    """What validators sign."""
+    """Return the bytes that validators sign."""
     return b"".join([
         b"weir confirmed 1\n",
         unhex(statement["validators_digest"]),
@@ -38,33 +38,34 @@ def signed_message(statement):
 
 
 def reject_duplicate_fields(pairs):
-    """Of two with one name, other readers might take the one that was not checked."""
-    return dict(pairs) if len(dict(pairs)) == len(pairs) else sys.exit("not certified: a member comes twice")
+    """Exit on a duplicate JSON field, because another parser might use the value that was not verified."""
+    return dict(pairs) if len(dict(pairs)) == len(pairs) else sys.exit("not certified: duplicate JSON field")
 
 
 def find_problem(certificate, validators, solution=None):
-    """What does not fit, or None."""
+    """Return the reason why the certificate is invalid, or None if it is valid."""
     try:
         if "statement" not in certificate and "x" not in certificate:
             certificate = certificate["certificate"]
         statement, signatures = certificate["statement"], certificate["signatures"]
         if len(statement) != 10 or set(certificate) - {"statement", "signatures", "x"}:
-            return "it has members that nobody has signed"
+            return "the certificate has unsigned fields"
         keys = {validator["name"]: unhex(validator["public_key"]) for validator in validators["validators"]}
         if len(set(keys.values())) != len(validators["validators"]):
-            return "two validators have one name or one key"
+            return "two validators have the same name or public key"
         listed = b"".join(key + name.encode() + b"\n" for name, key in keys.items())
         if blake3(listed).digest() != unhex(statement["validators_digest"]):
-            return "it names another list of validators"
+            return "the certificate was issued for a different validator list"
         for signature in signatures:
-            VerifyKey(keys[signature["validator"]]).verify(signed_message(statement), bytes.fromhex(signature["signature"]))
+            key = VerifyKey(keys[signature["validator"]])
+            key.verify(signed_message(statement), bytes.fromhex(signature["signature"]))
         if len({signature["validator"] for signature in signatures}) != len(signatures):
-            return "a validator has signed twice"
+            return "a validator has signed more than once"
         if len(signatures) < 2 * len(keys) // 3 + 1:
-            return "too few validators have signed"
+            return "too few signatures for a quorum"
         for x in (certificate.get("x"), solution["x"] if isinstance(solution, dict) else solution):
             if x is not None and digest(x) != unhex(statement["solution_digest"]):
-                return "it is about another solution"
+                return "the certificate was issued for a different solution"
     except (AttributeError, CryptoError, KeyError, TypeError, ValueError, struct.error) as error:
         return repr(error)
     return None
@@ -73,7 +74,7 @@ def find_problem(certificate, validators, solution=None):
 if __name__ == "__main__":
     if len(sys.argv) not in (3, 4):
         sys.exit(__doc__)
-    documents = [json.loads(Path(name).read_bytes(), object_pairs_hook=reject_duplicate_fields) for name in sys.argv[1:]]
+    documents = [json.loads(Path(arg).read_bytes(), object_pairs_hook=reject_duplicate_fields) for arg in sys.argv[1:]]
     if problem := find_problem(*documents):
         sys.exit(f"not certified: {problem}")
     print("certified:", json.dumps(documents[0].get("certificate", documents[0])["statement"], indent=2))

@@ -1,4 +1,4 @@
-# The servers find each other through the Redis. They reach each other at port 3000 of their pods.
+# The nodes discover each other through Redis and connect to each other on pod port 3000.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -6,7 +6,7 @@ metadata:
 spec:
   replicas: 3
   strategy:
-    # A new server is ready before an old one lets go of its sessions.
+    # Start a new node before an old one releases its sessions.
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   selector:
     matchLabels: {app: weir}
@@ -14,9 +14,9 @@ spec:
     metadata:
       labels: {app: weir}
     spec:
-      # This covers the pause of preStop, then --drain-timeout, then the last writes to the Redis.
+      # Long enough for the preStop delay, --drain-timeout and the final writes to Redis.
       terminationGracePeriodSeconds: 60
-      # Kubernetes would set variables that begin with WEIR_, as the settings of weir do.
+      # Service links would inject WEIR_* variables, the prefix that weir uses for its own settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -49,7 +49,7 @@ spec:
               value: redis://:$(REDIS_PASSWORD)@weir-redis:6379
           ports:
             - {name: http, containerPort: 3000}
-          # A server restores its sessions before it answers.
+          # A node restores its sessions before it starts responding.
           startupProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 1
@@ -62,12 +62,12 @@ spec:
             httpGet: {path: /livez, port: http}
             timeoutSeconds: 5
           lifecycle:
-            # The Service stops sending clients here before the drain begins.
+            # Give the Service time to stop routing to this pod before draining starts.
             preStop:
               sleep: {seconds: 5}
           resources:
             requests: {cpu: 500m, memory: 2Gi}
-            # Leave room for --max-memory, twice --max-body-memory, and the streams.
+            # Must cover --max-memory, twice --max-body-memory, and open streams.
             limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false

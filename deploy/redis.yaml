@@ -1,4 +1,4 @@
-# One Redis keeps the sessions and the leases of all servers.
+# A single Redis instance stores the sessions and leases of all nodes.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -23,7 +23,7 @@ spec:
         - name: redis
           image: redis:7.2-bookworm
           command: [redis-server]
-          # A change is on the disk before weir calls it kept.
+          # Sync every write, so that an update is on disk before weir reports it as durable.
           args: [--requirepass, $(REDISCLI_AUTH), --appendonly, "yes", --appendfsync, always, --save, ""]
           workingDir: /data
           env:

@@ -1,4 +1,4 @@
-# Every server answers for every session, so clients need no affinity.
+# Any node can serve any session, so no session affinity is needed.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,7 +1,7 @@
-# Costs at their worst: changes come in bursts, most of them to a few rows, over twelve powers of ten, new
-# nonzeros among them, and every fifth report contradicts what is known and must not count. The node crashes once
-# in the middle. In the end each session has solved what its client knows.
-name: bursts, hot spots, extremes and contradictions
+# Worst-case updates: they arrive in bursts, mostly hit a few rows, span twelve orders of magnitude
+# and add new nonzeros. Every fifth update is followed by a stale one, which must be rejected. The
+# node crashes once. In the end, each session's solution must match its client's reference model.
+name: bursts, hot rows, extreme magnitudes and stale updates
 time_limit: 60 s
 node: { workers: 2, store: { durability: sync, latency: 200us } }
 sessions:
@@ -25,7 +25,7 @@ sessions:
 faults:
   - { at: 20 ms, kind: crash, duration: 3 ms }
 expect:
-  - { source: client/grid/costs, event: contradiction refused, by: 1 s }
-  - { source: client/wind/costs, event: contradiction refused, by: 1 s }
-  - { source: client/grid/costs, event: contradiction counts, by: 1 s, never: true }
-  - { source: client/wind/costs, event: contradiction counts, by: 1 s, never: true }
+  - { source: client/grid/costs, event: stale update rejected, by: 1 s }
+  - { source: client/wind/costs, event: stale update rejected, by: 1 s }
+  - { source: client/grid/costs, event: stale update applied, by: 1 s, never: true }
+  - { source: client/wind/costs, event: stale update applied, by: 1 s, never: true }

@@ -1,6 +1,7 @@
-# Four to seven validators. Node 0 lies, and among seven node 1 does too: as witnesses, and as owners of sessions. All
-# else that can befall a swarm happens beside. Clients ask for certificates. To be run over many seeds.
-name: liars certify nothing
+# Four to seven validators. Node 0 is Byzantine, and with seven nodes so is node 1, both as
+# validators and as session owners. All other cluster faults are injected as well, while clients
+# request certificates. Run this over many seeds.
+name: Byzantine nodes cannot certify false results
 time_limit: 60 s
 nodes: 4
 max_nodes: 7
@@ -10,12 +11,12 @@ node:
   picoseconds_per_nonzero: 100000
   store: { durability: sync, latency: 500us, lease: 300 ms }
 sessions:
-  # Its first owner is a liar.
+  # The first owner is Byzantine.
   - name: grid
     system: { kind: resistor_grid, side: 3 }
     costs: { starts_at: 20 ms, every: 70 ms, updates: 12, costs: 1, entries: 2 }
     client: { reconnects_after: 20 ms }
-  # Its first owner is honest. Additions to the same rows follow each other closely.
+  # The first owner is honest. Additions to the same rows arrive in quick succession.
   - name: dominant
     node: 2
     system: { kind: diagonally_dominant, unknowns: 8, nonzeros: 24 }

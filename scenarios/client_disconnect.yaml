@@ -1,6 +1,6 @@
-# One node, two sessions, two clients. The hasty one closes its connection while its session still
-# iterates: that session's work must stop, and the patient client must not notice.
-name: a client leaves in mid-solve
+# One node with two sessions. The client of `hasty` disconnects while its session is still
+# iterating. That session must stop, and the client of `patient` must be unaffected.
+name: a client disconnects during a solve
 time_limit: 2 s
 node:
   workers: 1

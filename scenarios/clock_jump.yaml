@@ -1,6 +1,7 @@
-# The wall clock of a node is ten minutes ahead when it dies, and ten minutes behind when it dies again. Its
-# session is neither too old nor from the future.
-name: a wall clock that jumps decides nothing
+# A node crashes while its wall clock is ten minutes ahead, and again while it is ten minutes
+# behind. Its session must be restored both times, and not be treated as expired or as coming from
+# the future.
+name: wall-clock jumps do not affect recovery
 time_limit: 20 s
 node:
   workers: 1

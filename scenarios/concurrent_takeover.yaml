@@ -1,6 +1,6 @@
-# The owner dies while two nodes stand still, one with its listener and one with its sender. Both wake in the same
-# instant and want the session. One gets it, and the other relays to that one.
-name: two nodes take a session up at once
+# The owner crashes while the subscriber's node and the sender's node are frozen. Both resume at the
+# same instant and try to take over the session. One wins, and the other relays to it.
+name: two nodes race to take over a session
 time_limit: 30 s
 nodes: 3
 node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
@@ -16,4 +16,4 @@ faults:
 expect:
   - { source: node-1, event: session_restored, after: 550 ms, by: 600 ms }
   - { source: node-2, event: session_restored, by: 3 s, never: true }
-  - { source: client/grid, event: comes back, after: 400 ms, by: 3 s, never: true }
+  - { source: client/grid, event: reconnected, after: 400 ms, by: 3 s, never: true }

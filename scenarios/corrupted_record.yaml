@@ -1,6 +1,6 @@
-# A bit of what is kept of a session becomes another, and the node dies before it has written that anew. The
-# damage is found when the node is back: the session does not go on from it, and its client begins again.
-name: a record that is damaged is never gone on from
+# A bit of a stored record is flipped, and the node crashes before rewriting it. The corruption is
+# detected on restart: the session is not restored, and its client starts over.
+name: a corrupted record is never restored
 time_limit: 20 s
 node:
   workers: 1
@@ -15,4 +15,4 @@ faults:
   - { at: 35 ms, kind: crash, duration: 2 ms }
 expect:
   - { source: node-0, event: restore_failed, after: 37 ms, by: 38 ms }
-  - { source: client/grid, event: begins anew, after: 37 ms, by: 45 ms }
+  - { source: client/grid, event: starting over, after: 37 ms, by: 45 ms }

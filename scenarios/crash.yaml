@@ -1,7 +1,7 @@
-# A node dies twice under a client that changes costs, once for longer than its client waits to come back, and
-# is restarted in order. Every change that was acknowledged counts in the end, once, and the client has missed
-# no frame that it was not told of.
-name: a crash is survived
+# While a client sends updates, the node crashes twice, once for longer than the client's reconnect
+# delay, and is then restarted gracefully. Every acknowledged update must be applied exactly once,
+# and every gap in the stream must be reported.
+name: a session survives crashes
 time_limit: 20 s
 node:
   workers: 1

@@ -1,6 +1,6 @@
-# The owner dies. The node that takes its session up dies, too, before its slow store has answered the first write.
-# The listener's node stands still meanwhile, and then goes on with the session.
-name: a node dies while it takes a session up
+# The owner crashes. The node that takes over also crashes, before its slow store has acknowledged
+# the first write. The subscriber's node is frozen in the meantime, and then takes over the session.
+name: a node crashes during a takeover
 time_limit: 30 s
 nodes: 3
 node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
@@ -17,4 +17,4 @@ faults:
 expect:
   - { source: node-1, event: session_restored, after: 500 ms, by: 549 ms }
   - { source: node-2, event: session_restored, after: 549 ms, by: 900 ms }
-  - { source: client/grid, event: comes back, after: 400 ms, by: 3 s, never: true }
+  - { source: client/grid, event: reconnected, after: 400 ms, by: 3 s, never: true }

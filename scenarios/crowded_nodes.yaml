@@ -1,6 +1,6 @@
-# Four sessions are opened at one node, which lets them in and has no memory for what they grow to. They go on at the
-# others, whatever befalls the swarm meanwhile. To be run over many seeds.
-name: sessions outgrow their nodes
+# Four sessions are opened on one node, which admits them but runs out of memory as they grow. They
+# must continue on the other nodes despite random faults. Run this over many seeds.
+name: sessions outgrow their node's memory
 time_limit: 60 s
 nodes: 4
 node:

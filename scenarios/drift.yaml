@@ -1,8 +1,8 @@
-# Solves whose residual leaves its way, and what brings each of them back: a step that is a little too
-# long is damped, one that is longer gives way to ILU, a method that diverges or stands still to another
-# one, and conjugate gradients whose x was altered begin anew from the residual that is measured. With seed 43
-# each of them is seen.
-name: drift of every size and what heals it
+# Solves whose residual drifts, and the correction for each. A slightly too long Jacobi step is
+# damped, and a longer one is replaced by ILU. A method that diverges or stagnates is replaced by
+# another. Conjugate gradients with a corrupted x restart from the recomputed residual. Seed 43
+# shows all of these.
+name: drift detection and correction at every severity
 time_limit: 20 s
 node: { workers: 1 }
 sessions:

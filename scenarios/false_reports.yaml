@@ -1,5 +1,5 @@
-# Agents report the same entries of b, and a minority of them lies. The merged values stay within the honest ones, also
-# when another node has taken the session over. To be run over many seeds.
+# Agents report the same entries of b, and a minority of them is Byzantine. The aggregated values
+# must stay within the range of the honest reports, even after a failover. Run this over many seeds.
 name: false reports are masked
 time_limit: 60 s
 nodes: 3

@@ -1,6 +1,6 @@
-# Six hours in which something goes wrong every few minutes, drawn from the seed, under two clients that change
-# a cost every minute or two, begin again when their session is lost with a damaged record, and have all that they
-# came for in the evening.
+# Six hours with a random fault every few minutes. Two clients send an update every minute or two,
+# and start over if a corrupted record destroys their session. Both must finish within the time
+# limit.
 name: a day of mixed faults
 time_limit: 12 h
 node:

@@ -1,5 +1,6 @@
-# A node comes and goes in every way, faster than its lease runs out. The listener at another node keeps its stream.
-name: a node flaps
+# A node fails and recovers in many different ways, each time before its lease expires. The
+# subscriber on another node must keep its stream.
+name: a flapping node
 time_limit: 30 s
 nodes: 3
 node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
@@ -17,6 +18,6 @@ faults:
   - { at: 1200 ms, kind: crash, duration: 50 ms }
   - { at: 1300 ms, kind: restart, duration: 50 ms }
 expect:
-  - { source: node-0, event: is back with 1 sessions, after: 700 ms, by: 800 ms }
-  - { source: node-0, event: is back with 0 sessions, after: 1100 ms, by: 1200 ms }
-  - { source: client/grid, event: comes back, after: 400 ms, by: 3 s, never: true }
+  - { source: node-0, event: restarted with 1 sessions, after: 700 ms, by: 800 ms }
+  - { source: node-0, event: restarted with 0 sessions, after: 1100 ms, by: 1200 ms }
+  - { source: client/grid, event: reconnected, after: 400 ms, by: 3 s, never: true }

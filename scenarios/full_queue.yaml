@@ -1,6 +1,6 @@
-# For 20 ms as many changes wait for a session as may. Whoever sends more is told so, comes again, and in the end
-# every change counts once.
-name: a queue that is full for a while
+# A session's update queue is full for 20 ms. The sender is rejected and retries, and in the end
+# every update is applied exactly once.
+name: a temporarily full update queue
 time_limit: 20 s
 sessions:
   - name: grid
@@ -10,6 +10,6 @@ sessions:
 faults:
   - { at: 10 ms, kind: queue_full, duration: 20 ms }
 expect:
-  - { source: client/grid/costs, event: "update 4 not answered", after: 10 ms, by: 30 ms }
-  - { source: client/grid/costs, event: "update 4 counts", after: 30 ms, by: 40 ms }
-  - { source: client/grid/costs, event: "update 10 counts", by: 100 ms }
+  - { source: client/grid/costs, event: "update 4 got no response", after: 10 ms, by: 30 ms }
+  - { source: client/grid/costs, event: "update 4 applied", after: 30 ms, by: 40 ms }
+  - { source: client/grid/costs, event: "update 10 applied", by: 100 ms }

@@ -1,6 +1,7 @@
-# The costs of a real power grid change 2,000 times a second, eight at a time, for a tenth of a second. Every
-# state that is announced meanwhile solves a version that is a few changes old at most.
-name: a storm over a real grid
+# The costs (entries of b) of a real power grid are updated 2,000 times per second, eight at a time,
+# for a tenth of a second. Every state published during the storm solves a version that is at most a
+# few updates old.
+name: a cost storm on a real power grid
 time_limit: 10 s
 node: { workers: 1 }
 sessions:

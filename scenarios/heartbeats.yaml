@@ -1,6 +1,7 @@
-# Three nodes that share a store and do nothing else. One dies and comes back, one is cut off from the store for a while,
-# one stands still. The others notice by its lease, and everybody is known again as soon as it renews that.
-name: three nodes keep their leases
+# Three idle nodes share a store. One crashes and restarts, one loses its connection to the store,
+# and one freezes. The others detect each failure when the lease expires, and rediscover the node as
+# soon as it renews the lease.
+name: leases detect failed nodes
 time_limit: 180 s
 nodes: 3
 node: { store: { lease: 3 s } }

@@ -1,6 +1,6 @@
-# A live session of a grid: its client changes costs and entries while it listens, and leaves when the
-# last change is worked in. The bystander's solve runs beside it.
-name: costs change under a live session
+# A client updates b and A of a live session while subscribed to it, and disconnects when the last
+# update is solved. An unrelated solve, `bystander`, runs at the same time.
+name: cost updates in a live session
 time_limit: 2 s
 node:
   workers: 1

@@ -1,6 +1,7 @@
-# The store loses everything while the owner stands still for a third of its lease. The client goes to another node.
-# That one knows neither the session nor its owner, and has to wait until the owner has written it again.
-name: the store forgets the lease of a node that stands still for a moment
+# The store loses all data while the owner is frozen for a third of its lease. The client fails over
+# to another node, which knows neither the session nor its owner and must wait until the owner has
+# rewritten it.
+name: the store loses the lease of a briefly frozen node
 time_limit: 10 s
 nodes: 3
 node: { store: { durability: sync, latency: 500us, lease: 300 ms } }

@@ -1,6 +1,7 @@
-# Three live sessions on a node that has the memory for one and a half. Each fits when it opens; of those that
-# then need more than there is, the last ends and says why, and the first is not troubled.
-name: more sessions than there is memory for
+# Three live sessions run on a node with enough memory for one and a half. Each fits when it is
+# opened. When they grow past the limit, the later ones end with `memory_budget` and the first is
+# unaffected.
+name: sessions exceed the memory limit
 time_limit: 60 s
 node: { workers: 1, memory_limit: 1400000 }
 sessions:
@@ -18,4 +19,4 @@ sessions:
 expect:
   - { source: node-0, event: "session_ended second memory_budget", by: 1 s }
   - { source: node-0, event: "session_ended third memory_budget", by: 1 s }
-  - { source: client/first/costs, event: "update 3 counts", by: 4 s }
+  - { source: client/first/costs, event: "update 3 applied", by: 4 s }

@@ -1,7 +1,8 @@
-# Numbers in memory become others while a session rests or solves: an x that was altered is found by its
-# rows and worked in again, an altered entry of A is mended from its copy, and what has no copy ends the
-# session before anything more is said of it. `unmended` has its corrections switched off.
-name: memory that is altered
+# Values in memory are corrupted while a session is idle or solving. A corrupted x is detected by
+# row verification and solved again. A corrupted entry of A is repaired from its copy. Corruption of
+# data without a copy ends the session before it publishes anything else. `unmended` has automatic
+# correction disabled.
+name: memory corruption is detected and repaired
 time_limit: 60 s
 node: { workers: 1, heartbeat_interval: 1 s }
 sessions:

@@ -1,6 +1,6 @@
-# Everything at once, drawn from the seed: a node that crashes, is restarted, and whose store fails or is slow,
-# under three clients that change costs, in storms that are drawn, too, and one that only solves. To be run over
-# many seeds. The machine is slow, so that faults strike in the middle of work.
+# Random faults of every single-node kind, including crashes, restarts, store outages and slow
+# commits. Three clients send randomized cost storms and a fourth runs a one-shot solve. The machine
+# is slow, so that faults interrupt work in progress. Run this over many seeds.
 name: mixed faults
 time_limit: 600 s
 node:

@@ -1,6 +1,6 @@
-# Nothing happens to anybody: two clients change a cost now and then, a third solves once. What a quiet ten
-# minutes look like, and how fast they pass when they are simulated.
-name: a calm node with three sessions
+# A baseline without faults: two clients send occasional updates and a third runs a one-shot solve.
+# It shows the trace of ten quiet minutes, and how quickly they are simulated.
+name: three sessions without faults
 time_limit: 1 h
 node: { workers: 1 }
 sessions:

@@ -1,7 +1,8 @@
-# A session has left for the store after its worker failed. Its client wants it back while the node stands still,
-# and is cut off in the very instant in which the node tells it to fetch it: the next who asks does. (What falls on
-# the same instant happens in the order in which it was planned; the clock's fault has the partition planned last.)
-name: who was to fetch a session is gone
+# A session is evicted to the store after a worker panic. Its client requests it while the node is
+# frozen, and is partitioned at the very instant at which the restore is due to start. The next
+# request must restore the session. (Simultaneous events run in the order in which they were
+# scheduled; the clock fault is there only to schedule the partition last.)
+name: a client disconnects while its session is being restored
 time_limit: 60 s
 node: { store: { durability: interval, latency: 500us } }
 sessions:

@@ -1,5 +1,6 @@
-# The owner is cut off from the other nodes, and keeps its session because it still reaches the store. Later it is cut
-# off from the store, too, and another node takes the session up. The listener keeps its stream throughout.
+# The owner is partitioned from the other nodes, but keeps its session because it can still reach
+# the store. Later it loses the store too, and another node takes over. The subscriber must keep its
+# stream throughout.
 name: a partition heals
 time_limit: 30 s
 nodes: 3
@@ -19,4 +20,4 @@ expect:
   - { source: node-0, event: costs_accepted, after: 1300 ms, by: 1500 ms }
   - { source: node-1, event: session_restored, after: 1700 ms, by: 2400 ms }
   - { source: node-0, event: session_ended grid moved, after: 2500 ms, by: 3 s }
-  - { source: client/grid, event: comes back, after: 400 ms, by: 3 s, never: true }
+  - { source: client/grid, event: reconnected, after: 400 ms, by: 3 s, never: true }

@@ -1,5 +1,5 @@
-# Four nodes are stopped in order and started again, one after the other. The listener has to come back only once:
-# when it is the turn of its own node.
+# Four nodes are restarted gracefully, one after another. The subscriber must reconnect only once,
+# when its own node restarts.
 name: a rolling restart
 time_limit: 30 s
 nodes: 4
@@ -16,5 +16,5 @@ faults:
   - { node: 3, at: 1600 ms, kind: restart, duration: 50 ms }
 expect:
   - { source: node-0, event: session_ended grid draining, after: 400 ms, by: 410 ms }
-  - { source: client/grid, event: comes back, after: 400 ms, by: 1600 ms, never: true }
-  - { source: client/grid, event: comes back, after: 1600 ms, by: 1700 ms }
+  - { source: client/grid, event: reconnected, after: 400 ms, by: 1600 ms, never: true }
+  - { source: client/grid, event: reconnected, after: 1600 ms, by: 1700 ms }

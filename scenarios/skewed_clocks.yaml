@@ -1,6 +1,7 @@
-# The wall clocks of three nodes are up to twenty minutes apart. No node takes the session from its living owner. When
-# the owner stands still for two leases, the session moves as it would with right clocks.
-name: clocks that disagree decide nothing
+# The wall clocks of three nodes differ by up to twenty minutes. No node may take over the session
+# while its owner is running. When the owner freezes for two lease periods, failover works as it
+# does with correct clocks.
+name: clock skew does not affect ownership
 time_limit: 30 s
 nodes: 3
 node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
@@ -17,4 +18,4 @@ expect:
   - { source: node-1, event: session_restored, by: 1 s, never: true }
   - { source: node-2, event: session_restored, by: 1 s, never: true }
   - { source: node-0, event: session_ended grid moved, after: 1600 ms, by: 2 s }
-  - { source: client/grid, event: comes back, after: 400 ms, by: 3 s, never: true }
+  - { source: client/grid, event: reconnected, after: 400 ms, by: 3 s, never: true }

@@ -1,6 +1,6 @@
-# Three clients follow long solves: one reads as fast as it can, one takes its time and gets newer states in
-# place of older ones, one takes nothing at all any more and is given up. None holds up another.
-name: readers that are slow or gone
+# Three clients subscribe to long solves. One reads as fast as it can, one reads slowly and receives
+# conflated updates, and one stops reading and is disconnected. None of them delays another.
+name: slow and stalled subscribers
 time_limit: 20 s
 node: { workers: 2, stall_timeout: 300 ms }
 sessions:

@@ -1,6 +1,6 @@
-# Three clients with next to nothing to solve, each of which changes a cost every five milliseconds: what a message
-# costs to simulate, apart from the work that it asks for.
-name: many messages about little
+# Three clients with tiny systems each send an update every 5 ms. This measures the cost of
+# simulating a message, excluding solver work.
+name: many small updates
 time_limit: 1 min
 node: { workers: 1 }
 sessions:

@@ -1,6 +1,7 @@
-# The store fails for a while under a client that changes costs. It is told that nothing is kept meanwhile, goes
-# on, and is told when all of it is kept again; after that the node may die.
-name: a store that is gone for a while
+# The store is unreachable for a while as a client sends updates. The client is notified that its
+# updates are not durable, continues, and is notified when they are durable again. The node then
+# crashes and must lose nothing.
+name: a temporary store outage
 time_limit: 60 s
 node:
   workers: 1

@@ -1,7 +1,7 @@
-# A live session of a grid by conjugate gradients, and a client that changes a cost every few
-# microseconds: no state solves the present system before the storm is over, each landing solves the
-# one it departed from.
-name: changes never wait for a method on its way
+# A client updates a cost every few microseconds in a live session that uses conjugate gradients. No
+# published state solves the current system until the storm ends; each CG run solves the version
+# that it started from.
+name: updates never wait for a running solve
 time_limit: 10 s
 node:
   workers: 1

@@ -1,6 +1,7 @@
-# Three to seven nodes, and all that can befall them, their links and their store. Clients listen at one node and send
-# to another, or are behind a load balancer. Some of their updates have no name. To be run over many seeds.
-name: any node answers for any session
+# Three to seven nodes with random faults of the nodes, the network and the store. Clients subscribe
+# on one node and send to another, or use a load balancer. Some updates have no idempotency key. Run
+# this over many seeds.
+name: any node serves any session
 time_limit: 60 s
 nodes: 3
 max_nodes: 7
@@ -18,7 +19,7 @@ sessions:
     system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }
     costs: { starts_at: 3 ms, every: 50 ms, updates: 18, costs: 3, unkeyed_every: 2 }
     client: { opens_at: 2 ms, reconnects_after: 20 ms, load_balanced: true }
-  # Its listener stays at the first owner, and reads slowly.
+  # The subscriber stays on the first owner and reads slowly.
   - name: wind
     node: 2
     system: { kind: convection_diffusion, side: 4, peclet: 10.0 }

@@ -1,7 +1,7 @@
-# Three nodes that share a store, and all that can befall them: nodes die and stand still, are cut off from their clients
-# or from the store, and the store loses what was written last, or everything. Sessions go on at the living, with every
-# update that was kept, each once. To be run over many seeds.
-name: sessions outlive their nodes
+# Three nodes share a store under random faults: nodes crash, freeze and are partitioned from their
+# clients or the store, and the store loses its latest writes or all data. Sessions must fail over
+# to the surviving nodes with every durable update applied exactly once. Run this over many seeds.
+name: sessions survive node failures
 time_limit: 600 s
 nodes: 3
 node:

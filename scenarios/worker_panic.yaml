@@ -1,6 +1,6 @@
-# A worker fails twice while it has a live session in hand. The session comes back from the store, with all that
-# was acknowledged, as soon as its client wants something of it.
-name: a worker fails and nothing is lost
+# A worker panics twice while running a live session. The session is restored from the store on the
+# client's next request, with all acknowledged updates.
+name: a worker panic loses no updates
 time_limit: 20 s
 node:
   workers: 1

@@ -1,5 +1,7 @@
-//! Typed identifiers, versions and sequences. Owns what a name may look like; who hands names out
-//! is decided elsewhere (`runtime::Entropy` draws session ids, a session counts its own frames).
+//! Typed identifiers, versions and sequence numbers.
+//!
+//! This module defines their formats. They are allocated elsewhere: session IDs come from
+//! `runtime::Entropy`, and each session numbers its own frames.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Names one session: a version 4 UUID, in its hyphenated form on the wire.
+/// Session ID: a version 4 UUID in hyphenated form.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
@@ -18,22 +20,22 @@ use uuid::Uuid;
 pub struct SessionId(Uuid);
 
 impl SessionId {
-    /// The version 4 UUID made of these 128 random bits.
+    /// Creates a version 4 UUID from 128 random bits.
     pub fn from_random_bits(bits: u128) -> Self {
         Self(uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid())
     }
 
-    /// All 128 bits, as [`from_bits`](Self::from_bits) takes them.
+    /// Returns the UUID as an integer. Inverse of [`from_bits`](Self::from_bits).
     pub fn bits(self) -> u128 {
         self.0.as_u128()
     }
 
-    /// The id of these bits, which were those of one.
+    /// Creates an ID from exactly these bits, without setting the UUID version.
     pub fn from_bits(bits: u128) -> Self {
         Self(Uuid::from_u128(bits))
     }
 
-    /// The hyphenated form, written into `place`.
+    /// Writes the lowercase hyphenated form into `buffer` and returns it.
     pub fn hyphenated(self, buffer: &mut [u8; 36]) -> &[u8] {
         self.0.hyphenated().encode_lower(buffer).as_bytes()
     }
@@ -53,23 +55,24 @@ impl FromStr for SessionId {
     }
 }
 
-/// Who sent an update of costs, and its name for it: the same pair is accepted once.
+/// The sender and idempotency key of an update. Each pair is applied at most once.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct UpdateSource {
     pub node: String,
     pub key: UpdateKey,
-    /// When it was sent by the sender's own clock, in microseconds, where it says so beside an id.
+    /// Send time by the sender's clock, in microseconds, if the sender supplied one with an update
+    /// ID.
     pub sent_at: Option<i64>,
 }
 
-/// A sender's name for one of its updates.
+/// An idempotency key, unique per sender.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum UpdateKey {
     Sequence(u64),
     Id(Box<str>),
 }
 
-/// Names a feed within its tenant.
+/// Name of a feed, unique within its tenant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 #[schemars(extend("pattern" = "^[A-Za-z0-9_.-]+$", "maxLength" = FeedName::MAX_LEN))]
@@ -78,7 +81,7 @@ pub struct FeedName(Arc<str>);
 impl FeedName {
     pub const MAX_LEN: usize = 64;
 
-    /// None unless it has 1 to 64 ASCII letters, digits, `_`, `-` or `.`.
+    /// Returns `None` unless `name` consists of 1 to 64 ASCII letters, digits, `_`, `-` or `.`.
     pub fn new(name: &str) -> Option<Self> {
         let is_valid = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
         (is_valid && (1..=Self::MAX_LEN).contains(&name.len())).then(|| Self(name.into()))
@@ -95,14 +98,14 @@ impl fmt::Display for FeedName {
     }
 }
 
-/// Where an update stands in its feed. Positions ascend, but not by one.
+/// Position of an update in its feed. Positions increase but are not consecutive.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(transparent)]
 pub struct FeedPosition(pub u64);
 
-/// Names one check of a state.
+/// ID of one verification of a solution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ProbeId(pub u64);
 
@@ -112,7 +115,7 @@ impl fmt::Display for ProbeId {
     }
 }
 
-/// Names one node of a swarm. A node alone is number 0.
+/// ID of a node in a cluster. A standalone server is node 0.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -125,12 +128,12 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// The public half of an Ed25519 key, by which other nodes know one run of a node.
+/// An Ed25519 public key. It identifies an agent, or one run of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PublicKey(pub [u8; 32]);
 
-/// Names one solver worker of a node.
+/// ID of a solver worker within its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WorkerId(pub u16);
@@ -141,17 +144,18 @@ impl fmt::Display for WorkerId {
     }
 }
 
-/// Names one listener of a session; counts up from 1 within that session.
+/// ID of a subscription, numbered from 1 within its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SubscriptionId(pub u64);
 
 impl SubscriptionId {
-    /// A listener of a session at another node, which alone knows its number.
+    /// Placeholder for a subscription to a session on another node. Only that node knows the real
+    /// ID.
     pub const RELAYED: Self = Self(0);
 }
 
-/// How many accepted changes a state of the system contains. A system starts at version 0.
+/// Version of the linear system. It starts at 0 and increases by 1 with each applied update.
 #[derive(
     Debug,
     Clone,
@@ -169,7 +173,7 @@ impl SubscriptionId {
 #[serde(transparent)]
 pub struct SystemVersion(pub u64);
 
-/// Position of a frame in its session's stream; the first frame is 1.
+/// Sequence number of a frame in its session's stream, starting at 1.
 #[derive(
     Debug,
     Clone,
@@ -188,7 +192,6 @@ pub struct SystemVersion(pub u64);
 pub struct FrameSequence(pub u64);
 
 impl FrameSequence {
-    /// The sequence of the frame after this one.
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }

@@ -1,8 +1,9 @@
-//! weir keeps large sparse linear systems solved while their numbers change.
+//! weir keeps large sparse linear systems `A x = b` solved while `A` and `b` change.
 //!
-//! Layers, each naming only what stands before it:
-//! `ids → solver → formats | layout → policy → protocol → runtime → stream → session → swarm → node → http | simulation → cli`.
-//! `ARCHITECTURE.md` has the map, the invariants and where to start reading.
+//! The code is layered, and each layer imports only from the layers to its left: `ids → solver →
+//! formats | layout → policy → protocol → runtime → stream → session → swarm → node → http |
+//! simulation → cli`. See `ARCHITECTURE.md` for an overview, the invariants and where to start
+//! reading.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

@@ -2,9 +2,9 @@
 
 use std::process::ExitCode;
 
-/// mimalloc reuses the vectors of a finished solve instead of returning them to the kernel, and frees
-/// across threads cheaply. That saves a fifth of a short solve, and raises the peak memory for a 50 MB
-/// request body by up to half its size.
+/// The global allocator. mimalloc reuses the vectors of a finished solve instead of returning them
+/// to the kernel, and makes cross-thread frees cheap. This saves 20% of a short solve, but raises
+/// the peak memory for a 50 MB request body by up to half the body's size.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

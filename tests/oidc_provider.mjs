@@ -1,8 +1,8 @@
-// A certified OpenID provider on a free port of 127.0.0.1, which `.ci/run setup` puts into .tools. It ends with its
-// standard input.
+// Runs oidc-provider, a certified OpenID provider that `.ci/run setup` installs in `.tools`, on a free port of
+// 127.0.0.1. Exits when standard input is closed.
 //
-// Prints its issuer. Then it reads commands, a JSON array of a name and an argument in each line, and answers each with
-// a line of JSON. A client of any name exists; its secret is `secret`. Other programs may ask for tokens, too:
+// Prints the issuer URL, then reads one command per line, as a JSON array `[name, argument]`, and replies to each with
+// one line of JSON. Every client ID is valid, with the secret `secret`. Other programs can also request tokens:
 //
 //   curl -u meter-7:secret $ISSUER/token -d grant_type=client_credentials -d algorithm=ES256 -d scope=weir:read
 import { constants, createHmac, createPublicKey, generateKeyPair, sign } from 'node:crypto';
@@ -14,36 +14,36 @@ import { promisify } from 'node:util';
 const { resolve } = createRequire(new URL('../.tools/package.json', import.meta.url));
 const { Provider } = await import(resolve('oidc-provider'));
 
-const KINDS = {
+const KEY_TYPES = {
   RS256: ['rsa', { modulusLength: 2048 }],
   PS256: ['rsa', { modulusLength: 2048 }],
   ES256: ['ec', { namedCurve: 'P-256' }],
   ES384: ['ec', { namedCurve: 'P-384' }],
   EdDSA: ['ed25519', {}],
 };
-// Providers begin to publish keys for new algorithms. Who cannot use one has to pass over it.
-const KEY_OF_TOMORROW = { kty: 'AKP', alg: 'ML-DSA-44', use: 'sig', kid: 'tomorrow', pub: 'AAAA' };
+// Providers publish keys for new algorithms over time. A verifier must skip keys that it does not support.
+const UNSUPPORTED_KEY = { kty: 'AKP', alg: 'ML-DSA-44', use: 'sig', kid: 'unsupported', pub: 'AAAA' };
 
-// Issuers often have a path. There is nothing outside it.
-const PATH = '/realms/plant';
+// Issuer URLs often have a path. Nothing is served outside it.
+const ISSUER_PATH = '/realms/plant';
 
 const server = createServer((request, response) => {
-  // The provider finds its own path by comparing the two.
+  // oidc-provider derives its mount path by comparing `originalUrl` with `url`.
   request.originalUrl = request.url;
-  request.url = request.url.split(PATH)[1] ?? '/';
-  answer(request, response);
+  request.url = request.url.split(ISSUER_PATH)[1] ?? '/';
+  handleRequest(request, response);
 });
-await new Promise(listening => server.listen(0, '127.0.0.1', listening));
-const issuer = `http://127.0.0.1:${server.address().port}${PATH}`;
+await new Promise(resolve => server.listen(0, '127.0.0.1', resolve));
+const issuer = `http://127.0.0.1:${server.address().port}${ISSUER_PATH}`;
 
 const entries = new Map();
-const counts = { discovery: 0, jwks: 0, introspection: 0 };
-let held = Promise.resolve();
-let release = () => {};
+const requestCounts = { discovery: 0, jwks: 0, introspection: 0 };
+let responseGate = Promise.resolve();
+let openGate = () => {};
 let keys = [];
-let answer;
+let handleRequest;
 
-/** Keeps what the provider knows, through all changes of its keys. */
+/** In-memory storage adapter. Its entries survive key rotation, which replaces the `Provider`. */
 class Storage {
   constructor(kind) { this.kind = kind; }
   async upsert(id, entry) { entries.set(`${this.kind} ${id}`, entry); }
@@ -55,13 +55,13 @@ class Storage {
   }
 }
 
-/** A private key, as a JWK. */
-async function makeKey(alg) {
-  const { privateKey } = await promisify(generateKeyPair)(...KINDS[alg]);
+/** Generates a private key in JWK format. */
+async function generateKey(alg) {
+  const { privateKey } = await promisify(generateKeyPair)(...KEY_TYPES[alg]);
   return { ...privateKey.export({ format: 'jwk' }), alg, use: 'sig', kid: crypto.randomUUID() };
 }
 
-function serve({ names_algorithms }) {
+function createProvider({ include_alg }) {
   const provider = new Provider(issuer, {
     adapter: Storage,
     jwks: { keys },
@@ -88,16 +88,16 @@ function serve({ names_algorithms }) {
   provider.use(async (context, next) => {
     await next();
     const { route } = context.oidc ?? {};
-    if (route in counts) {
-      counts[route]++;
-      await held;
+    if (route in requestCounts) {
+      requestCounts[route]++;
+      await responseGate;
     }
     if (route === 'jwks') {
-      const published = [KEY_OF_TOMORROW, ...context.body.keys];
-      context.body = { keys: names_algorithms ? published : published.map(({ alg, ...key }) => key) };
+      const published = [UNSUPPORTED_KEY, ...context.body.keys];
+      context.body = { keys: include_alg ? published : published.map(({ alg, ...key }) => key) };
     }
   });
-  answer = provider.callback();
+  handleRequest = provider.callback();
 }
 
 async function post(path, client, fields) {
@@ -112,19 +112,19 @@ async function post(path, client, fields) {
 const PSS = { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: constants.RSA_PSS_SALTLEN_DIGEST };
 const signWith = key => text => {
   const hash = key.alg === 'EdDSA' ? null : `sha${key.alg.slice(2)}`;
-  const form = { key, format: 'jwk', dsaEncoding: 'ieee-p1363', ...key.alg.startsWith('PS') && PSS };
-  return sign(hash, Buffer.from(text), form);
+  const options = { key, format: 'jwk', dsaEncoding: 'ieee-p1363', ...key.alg.startsWith('PS') && PSS };
+  return sign(hash, Buffer.from(text), options);
 };
 const hmacWith = secret => text => createHmac('sha256', secret).update(text).digest();
 
-/** By what a forged token is signed: the key that its header names, the algorithm there, and how. */
+/** Returns, for a forged token, the key and the algorithm to name in its header, and the signing function. */
 async function signer(signature) {
   const published = alg => keys.find(key => key.alg === alg);
   const rsa = published('RS256');
   const spki = format => createPublicKey({ key: rsa, format: 'jwk' }).export({ type: 'spki', format });
   switch (signature) {
     case 'unsigned': return [rsa, 'none', () => Buffer.of()];
-    case 'stranger': return [published('ES256'), 'ES256', signWith(await makeKey('ES256'))];
+    case 'unpublished_key': return [published('ES256'), 'ES256', signWith(await generateKey('ES256'))];
     case 'public_pem_as_secret': return [rsa, 'HS256', hmacWith(spki('pem'))];
     case 'public_der_as_secret': return [rsa, 'HS256', hmacWith(spki('der'))];
     case 'modulus_as_secret': return [rsa, 'HS256', hmacWith(Buffer.from(rsa.n, 'base64url'))];
@@ -133,13 +133,13 @@ async function signer(signature) {
 }
 
 const commands = {
-  /** A token from the token endpoint: a signed one where an algorithm is named, otherwise an opaque one. */
+  /** Requests a token from the token endpoint: a JWT if `algorithm` is given, otherwise an opaque token. */
   async token({ client, ...fields }) {
     const text = await post('/token', client, { grant_type: 'client_credentials', ...fields });
     return JSON.parse(text).access_token;
   },
 
-  /** A token that the provider did not give out. Times count from now; what is null is left out. */
+  /** Builds a token that the provider did not issue. Times are in seconds from now. Null fields are omitted. */
   async forge({ signature, header, claims }) {
     const [{ kid }, alg, signText] = await signer(signature);
     const now = Math.floor(Date.now() / 1000);
@@ -147,27 +147,27 @@ const commands = {
       if (value === null) return undefined;
       return ['iat', 'nbf', 'exp'].includes(name) ? now + value : value;
     })).toString('base64url');
-    const whole = { iss: issuer, aud: 'weir', sub: 'forger', iat: 0, exp: 600, ...claims };
-    const text = `${encode({ typ: 'at+jwt', alg, kid, ...header })}.${encode(whole)}`;
+    const payload = { iss: issuer, aud: 'weir', sub: 'forger', iat: 0, exp: 600, ...claims };
+    const text = `${encode({ typ: 'at+jwt', alg, kid, ...header })}.${encode(payload)}`;
     return `${text}.${signText(text).toString('base64url')}`;
   },
 
   async revoke(token) { await post('/token/revocation', 'revoker', { token }); },
 
-  /** New tokens are signed by new keys from now on. */
-  async change_keys({ keeps_old, names_algorithms }) {
-    keys = [...await Promise.all(Object.keys(KINDS).map(makeKey)), ...keeps_old ? keys : []];
-    serve({ names_algorithms });
+  /** Generates new keys, which sign all tokens issued afterward. */
+  async rotate_keys({ retain_old_keys, include_alg }) {
+    keys = [...await Promise.all(Object.keys(KEY_TYPES).map(generateKey)), ...retain_old_keys ? keys : []];
+    createProvider({ include_alg });
   },
 
-  /** Counted requests wait for their answers until they are released. */
-  hold() { held = new Promise(resolve => { release = resolve; }); },
-  release() { release(); },
+  /** Delays the responses to discovery, JWKS and introspection requests until `release`. */
+  hold() { responseGate = new Promise(resolve => { openGate = resolve; }); },
+  release() { openGate(); },
 
-  counts: () => counts,
+  counts: () => requestCounts,
 };
 
-await commands.change_keys({ names_algorithms: true });
+await commands.rotate_keys({ include_alg: true });
 console.log(JSON.stringify(issuer));
 for await (const line of createInterface({ input: process.stdin })) {
   const [name, argument] = JSON.parse(line);

@@ -1,4 +1,5 @@
-//! Quorum certificates with four validators: the CPU time they add to a cost storm, and the latency of a new one.
+//! Quorum certificates with four validators: the CPU time they add to a cost storm, and the latency
+//! of a new one.
 
 use std::process::Command;
 use std::time::Duration;
@@ -12,9 +13,10 @@ use crate::http::{Client, SMALL_UPDATE, Storm};
 use crate::process::Process;
 
 pub fn run(updates: u32, requests: u32) {
-    // A temporary folder in memory would make syncing the validators' ledgers free.
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary folder");
-    std::env::set_current_dir(&dir).expect("the folder exists");
+    // A temporary directory in memory would make syncing the validators' ledgers free.
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))
+        .expect("a temporary directory can be created");
+    std::env::set_current_dir(&dir).expect("the directory exists");
     let (redis, keys) = (Process::redis(), ["1.key", "2.key", "3.key", "4.key"]);
     for key in keys {
         let mut keygen = Command::new(env!("CARGO_BIN_EXE_weir"));
@@ -31,7 +33,7 @@ pub fn run(updates: u32, requests: u32) {
 fn print_cpu_times(nodes: &[Process; 4], updates: u32) {
     println!("| system, pace | owner without certificates | owner | validator | ratio |");
     println!("|---|---|---|---|---|");
-    for name in [System::A, System::E] {
+    for name in [System::Dominant10k, System::PowerGrid] {
         let system = name.build();
         for (pace, rate) in [("50,000 per second", Some(50_000)), ("unpaced", None)] {
             let run = |is_certified| cpu_times(nodes, &system, is_certified, rate, updates);
@@ -47,8 +49,8 @@ fn print_cpu_times(nodes: &[Process; 4], updates: u32) {
     }
 }
 
-/// Returns the CPU time per update of the owner and of the busiest other node, until the last update is solved or
-/// certified.
+/// Returns the CPU time per update of the owner and of the busiest other node, until the last
+/// update is solved or certified.
 fn cpu_times(
     nodes: &[Process; 4],
     system: &LinearSystem,
@@ -73,7 +75,7 @@ fn cpu_times(
 
 fn print_latencies(owner: &Process, requests: u32) {
     let mut client = Client::connect(owner.address);
-    let session = client.open_session(&System::A.build(), json!({"swarm_enabled": true}));
+    let session = client.open_session(&System::Dominant10k.build(), json!({"swarm_enabled": true}));
     let [mut new, mut repeated] = [vec![], vec![]];
     for nonce in 0..requests {
         client.request(&session.target("POST", "/costs?wait_ms=10000"), SMALL_UPDATE);
@@ -86,7 +88,7 @@ fn print_latencies(owner: &Process, requests: u32) {
             times.push(time);
         }
     }
-    println!("\na: time until all four validators have signed");
-    println!("  a new version: {}", percentiles(&new));
-    println!("  the same version again: {}", percentiles(&repeated));
+    println!("\nsystem dominant-10k: time until all four validators have signed");
+    println!("  new version: {}", percentiles(&new));
+    println!("  same version again: {}", percentiles(&repeated));
 }

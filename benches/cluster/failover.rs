@@ -1,4 +1,5 @@
-//! The time from SIGTERM until another node has accepted an update for each session of the stopped one.
+//! Failover time: from SIGTERM until another node has accepted an update for every session of the
+//! stopped node.
 
 use std::time::Duration;
 
@@ -11,16 +12,20 @@ use crate::process::Process;
 
 pub fn run(sessions: usize) {
     let times: Vec<Duration> = (0..5).map(|_| fail_over(sessions)).collect();
-    println!("sessions of system e: {sessions}; median {:.1?}", median(&times));
+    println!(
+        "system power-grid, sessions: {sessions}; median failover time {:.1?}",
+        median(&times)
+    );
 }
 
 fn fail_over(sessions: usize) -> Duration {
-    let (redis, system) = (Process::redis(), System::E.build());
+    let (redis, system) = (Process::redis(), System::PowerGrid.build());
     let [owner, other] = [(); 2].map(|()| Process::weir(&["--store", &redis.redis_url()]));
     let open = |_| Client::connect(owner.address).open_session(&system, json!({}));
     let sessions: Vec<_> = (0..sessions).map(open).collect();
     let mut client = Client::connect(other.address);
-    // The response comes once the node has run for one lease, and may take over sessions.
+    // This request returns once the node has been up for one lease and is allowed to take over
+    // sessions.
     client.try_request("GET /api/v1/sessions/00000000-0000-4000-8000-000000000000", "");
     let (time, ()) = wall_time(|| {
         owner.terminate();

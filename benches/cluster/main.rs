@@ -1,4 +1,4 @@
-//! Benchmarks of several servers that share a Redis. `cargo bench --bench cluster` lists them.
+//! Benchmarks of a cluster with a shared Redis store. `cargo bench --bench cluster` lists them.
 #![allow(clippy::disallowed_methods, reason = "benchmarks run in real time")]
 
 #[path = "../harness/mod.rs"]
@@ -12,12 +12,12 @@ mod certificates;
 mod failover;
 mod relay;
 
-/// Benchmarks of several servers. All need redis-server
+/// Cluster benchmarks. All require redis-server
 #[derive(clap::Subcommand)]
 enum Benchmark {
-    /// Requests to a node that relays them, against requests to the session's owner
+    /// Relayed requests compared with direct requests to the session's owner
     Relay {
-        /// Updates in a storm, and frames in a stream; at most 400,000
+        /// Number of updates per storm and of frames per stream; at most 400,000
         #[arg(long, default_value_t = 300_000)]
         count: u32,
     },
@@ -28,10 +28,10 @@ enum Benchmark {
     },
     /// CPU time and latency of quorum certificates with four validators
     Certificates {
-        /// Updates in a storm
+        /// Number of updates per storm
         #[arg(long, default_value_t = 150_000)]
         updates: u32,
-        /// Certificates to request
+        /// Number of certificates to request
         #[arg(long, default_value_t = 500)]
         requests: u32,
     },

@@ -1,4 +1,5 @@
-//! Requests to a node that relays them, against the same requests to the session's owner.
+//! The overhead of relaying: requests through another node, compared with direct requests to the
+//! session's owner.
 
 use std::time::Duration;
 
@@ -11,10 +12,10 @@ use crate::process::Process;
 
 pub fn run(count: u32) {
     let redis = Process::redis();
-    // A node that may hold no sessions opens them on the other one.
+    // The node with `--max-sessions 0` opens its sessions on the other node, so it always relays.
     let nodes = ["1000", "0"]
         .map(|limit| Process::weir(&["--store", &redis.redis_url(), "--max-sessions", limit]));
-    compare("a single update", &nodes, |node| {
+    compare("single update", &nodes, |node| {
         let mut client = Client::connect(node.address);
         let target = client.open_session(&small_system(), json!({})).target("POST", "/costs");
         let count = count.div_ceil(60);
@@ -23,18 +24,17 @@ pub fn run(count: u32) {
             count,
         )
     });
-    let grid = System::E.build();
-    compare("an update in a storm on e", &nodes, |node| {
+    let grid = System::PowerGrid.build();
+    compare("update in a cost storm on power-grid", &nodes, |node| {
         let session = Client::connect(node.address).open_session(&grid, json!({}));
         (Storm::run(node.address, &session, &grid, None, count as usize).duration, count)
     });
     let request = slow_solve(count);
-    compare("a frame of a stream", &nodes, |node| {
-        wall_time(|| count_frames(node.address, &request))
-    });
+    compare("streamed frame", &nodes, |node| wall_time(|| count_frames(node.address, &request)));
 }
 
-/// Runs `work` against both nodes, interleaved. It returns its duration and its number of operations.
+/// Runs `work` against both nodes, interleaved, and prints the time per operation. `work` returns
+/// its duration and operation count.
 fn compare(title: &str, nodes: &[Process; 2], work: impl Fn(&Process) -> (Duration, u32)) {
     let cpu_time = || nodes.iter().map(Process::cpu_time).sum::<Duration>();
     let (mut wall, mut cpu) = ([vec![], vec![]], [vec![], vec![]]);

@@ -1,5 +1,5 @@
-//! A minimal blocking HTTP/1.1 client, which leaves most of the machine to the server.
-#![allow(dead_code, reason = "each target uses a part")]
+//! A minimal blocking HTTP/1.1 client, which leaves most of the CPU to the server.
+#![allow(dead_code, reason = "each benchmark target uses only some of these items")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -31,7 +31,7 @@ pub struct Client {
 
 impl Client {
     pub fn connect(address: SocketAddr) -> Self {
-        let socket = TcpStream::connect(address).expect("the server listens");
+        let socket = TcpStream::connect(address).expect("the server is listening");
         socket.set_nodelay(true).expect("the socket is open");
         Self { reader: BufReader::with_capacity(1 << 16, socket), headers: String::new() }
     }
@@ -68,7 +68,8 @@ impl Client {
         body
     }
 
-    /// Opens a live session, waits until it is solved, and returns it. `extra` adds or overrides options.
+    /// Opens a live session, waits until it is solved, and returns it. `extra` adds or overrides
+    /// options.
     pub fn open_session(&mut self, system: &LinearSystem, extra: Value) -> Session {
         let mut options =
             json!({"live": true, "include_solution": false, "max_x_partial_entries": 4});
@@ -77,7 +78,9 @@ impl Client {
         }
         let body = self.request("POST /api/v1/sessions", json_request(system, "hybrid", &options));
         let opened: Value = serde_json::from_str(&body).expect("the response is JSON");
-        let session = Session { id: opened["session_id"].as_str().expect("an ID").to_owned() };
+        let session = Session {
+            id: opened["session_id"].as_str().expect("the response has a session ID").to_owned(),
+        };
         let solution = session.target("GET", "/solution?indices=0&settled=1");
         while !self.request(&solution, "").contains(r#""converged":true"#) {}
         session
@@ -94,7 +97,8 @@ impl Client {
         })
     }
 
-    /// Starts a request with a chunked NDJSON body, and returns a second handle for reading the response.
+    /// Starts a request with a chunked NDJSON body, and returns a second handle for reading the
+    /// response.
     pub fn start_upload(&mut self, target: &str) -> Self {
         let head = format!(
             "{target} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\n\
@@ -105,8 +109,8 @@ impl Client {
         Self { reader: BufReader::with_capacity(1 << 16, socket), headers: String::new() }
     }
 
-    /// Uploads `count` lines and ends the body. Line `k` is due `k / rate` seconds after `start`, or at once without a
-    /// rate. Returns when each line was due.
+    /// Uploads `count` lines and ends the body. Line `k` is due `k / rate` seconds after `start`,
+    /// or immediately if there is no rate. Returns the due time of each line.
     pub fn upload(
         &mut self,
         (start, rate): (Instant, Option<u64>),
@@ -189,7 +193,7 @@ pub fn number_after(text: &str, prefix: &str) -> Option<u64> {
     text.split_once(prefix)?.1.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
 }
 
-/// The time at which a subscriber first saw each version solved. Version 1 comes first.
+/// The time at which a subscriber first saw each version solved, starting with version 1.
 #[derive(Default)]
 pub struct SolvedTimes(pub Vec<Instant>);
 
@@ -209,7 +213,8 @@ pub fn rhs_max(system: &LinearSystem) -> f64 {
 
 /// Returns a generator of NDJSON updates, each of which adds `±1e-4 ‖b‖∞` to a random entry of `b`.
 pub fn update_lines(system: &LinearSystem) -> impl FnMut(usize) -> String + use<> {
-    // The server drops repeated sequence numbers of one source, so each generator is a source of its own.
+    // The server deduplicates updates by source and sequence number, so each generator needs its
+    // own source.
     static SOURCES: AtomicU32 = AtomicU32::new(0);
     let source = SOURCES.fetch_add(1, Ordering::Relaxed);
     let (order, size) = (system.order(), 1e-4 * rhs_max(system));
@@ -226,7 +231,8 @@ pub fn update_lines(system: &LinearSystem) -> impl FnMut(usize) -> String + use<
 
 /// A cost storm: many updates through one request.
 pub struct Storm {
-    /// When each update was due. Latencies count from here, so that a blocked client does not hide them.
+    /// The due time of each update. Measuring latency from here avoids coordinated omission when
+    /// the client is blocked.
     pub due: Vec<Instant>,
     pub acknowledged: Vec<Instant>,
     pub duration: Duration,
@@ -255,13 +261,14 @@ impl Storm {
         Self { due, acknowledged, duration: start.elapsed() }
     }
 
-    /// Returns how long after it was due each update had its event in `times`.
+    /// Returns the latency of each update, from its due time to its entry in `times`.
     pub fn latencies(&self, times: &[Instant]) -> Vec<Duration> {
         times.iter().zip(&self.due).map(|(time, due)| *time - *due).collect()
     }
 }
 
-/// Returns a request for a solve with this many very short iterations, each of which is a frame.
+/// Returns a solve request that runs `iterations` very short iterations and publishes a frame for
+/// each.
 pub fn slow_solve(iterations: u32) -> Vec<u8> {
     let options = json!({
         "max_iterations": iterations, "update_every": 1, "max_x_partial_entries": 4, "tolerance": 1e-14,
@@ -270,7 +277,8 @@ pub fn slow_solve(iterations: u32) -> Vec<u8> {
     json_request(&small_system(), "jacobi", &options)
 }
 
-/// Streams a [`slow_solve`], and returns how many frames arrived. The server conflates what a client cannot take.
+/// Streams a [`slow_solve`] and returns the number of frames received, which is lower if the server
+/// conflates them.
 pub fn count_frames(address: SocketAddr, request: &[u8]) -> u32 {
     let mut client = Client::connect(address);
     client.send("POST /api/v1/solve-stream", request);

@@ -1,7 +1,7 @@
-//! What all benchmarks share: the command line, timing, and the table of a comparison.
+//! Code shared by all benchmarks: command-line parsing, timing and comparison tables.
 //!
-//! `http.rs` and `process.rs` in this folder are included only by the targets that run a server.
-#![allow(dead_code, reason = "each target uses a part")]
+//! `http.rs` and `process.rs` in this directory are included only by the targets that run a server.
+#![allow(dead_code, reason = "each benchmark target uses only some of these items")]
 
 pub mod systems;
 
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use clap::{CommandFactory, Parser, Subcommand};
 use cpu_time::ProcessTime;
 
-/// The allocator of the `weir` binary.
+/// The same allocator as in the `weir` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -39,7 +39,8 @@ pub fn wall_time<T>(work: impl FnOnce() -> T) -> (Duration, T) {
     (start.elapsed(), result)
 }
 
-/// Returns the CPU time of this process during `work`, and its result. Other processes affect it little.
+/// Returns the CPU time that this process uses during `work`, and the result of `work`. CPU time is
+/// insensitive to load from other processes.
 pub fn cpu_time<T>(work: impl FnOnce() -> T) -> (Duration, T) {
     let start = ProcessTime::now();
     let result = work();
@@ -77,13 +78,14 @@ impl<'a> Contender<'a> {
         Self(name.into(), Box::new(run))
     }
 
-    /// Creates a contender that is charged the CPU time of all of `work`.
+    /// Creates a contender that measures the CPU time of `work`.
     pub fn cpu<T>(name: &str, mut work: impl FnMut() -> T + 'a) -> Self {
         Self::new(name, move || cpu_time(|| std::hint::black_box(work())).0)
     }
 }
 
-/// Runs the contenders interleaved, so that load on the machine slows all alike. Returns their names and medians.
+/// Runs the contenders interleaved, so that background load affects them equally. Returns their
+/// names and median times.
 pub fn interleave(runs: usize, mut contenders: Vec<Contender<'_>>) -> Vec<(String, Duration)> {
     let mut times = vec![vec![]; contenders.len()];
     for _ in 0..runs {

@@ -1,5 +1,5 @@
-//! Servers as child processes. Needs Linux, for `/proc`.
-#![allow(dead_code, reason = "each target uses a part")]
+//! Runs weir and Redis servers as child processes. Requires Linux, for `/proc`.
+#![allow(dead_code, reason = "each benchmark target uses only some of these items")]
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A server that is killed when this is dropped.
+/// A server process that is killed on drop.
 pub struct Process {
     child: Child,
     pub address: SocketAddr,
@@ -22,10 +22,10 @@ impl Process {
         let mut child = command.stdout(Stdio::piped()).spawn().expect("weir starts");
         let line = first_line_with(&mut child, "://");
         let address = line.rsplit('/').next().and_then(|address| address.parse().ok());
-        Self { child, address: address.expect("the line ends with the address") }
+        Self { child, address: address.expect("the startup line ends with the address") }
     }
 
-    /// Starts a Redis without persistence on a free port.
+    /// Starts Redis without persistence on a free port.
     pub fn redis() -> Self {
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|free| free.local_addr());
         let address = free.expect("a port is free");
@@ -43,17 +43,17 @@ impl Process {
 
     /// Sends SIGTERM.
     pub fn terminate(&self) {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("the process runs");
+        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("the process is running");
     }
 
-    /// Returns the CPU time of the running threads so far.
+    /// Returns the total CPU time of the server's live threads.
     pub fn cpu_time(&self) -> Duration {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id()));
         let task_time = |task: std::io::Result<std::fs::DirEntry>| {
             let stat = std::fs::read_to_string(task.ok()?.path().join("schedstat")).ok()?;
             stat.split(' ').next()?.parse().ok().map(Duration::from_nanos)
         };
-        tasks.expect("the process runs").filter_map(task_time).sum()
+        tasks.expect("the process is running").filter_map(task_time).sum()
     }
 
     /// Returns the CPU time that this server uses during `work`, and the result of `work`.
@@ -65,7 +65,7 @@ impl Process {
 
     pub fn resident_megabytes(&self) -> f64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()));
-        let status = status.expect("the process runs");
+        let status = status.expect("the process is running");
         let value = status.split("VmRSS:").nth(1).and_then(|rest| rest.split_whitespace().next());
         1.024e-3 * value.and_then(|kib| kib.parse::<f64>().ok()).expect("Linux reports VmRSS")
     }

@@ -1,4 +1,5 @@
-//! The standard systems, named by letters.
+//! The standard benchmark systems. Their names appear on the command line, in the output and in the
+//! files for `benches/peers`.
 
 use std::fmt;
 use std::fs::File;
@@ -12,38 +13,47 @@ use weir_solver::gallery;
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum System {
-    /// Random, asymmetric, diagonally dominant, n = 10,000
-    A,
-    /// Random, asymmetric, diagonally dominant, n = 1,000,000
-    B,
+    /// Random, nonsymmetric, diagonally dominant, n = 10,000
+    #[value(name = "dominant-10k")]
+    Dominant10k,
+    /// Random, nonsymmetric, diagonally dominant, n = 1,000,000
+    #[value(name = "dominant-1m")]
+    Dominant1m,
     /// Poisson 1000 × 1000
-    C,
+    #[value(name = "poisson2d-1m")]
+    Poisson2d1m,
     /// Poisson 100 × 100 × 100
-    D,
+    #[value(name = "poisson3d-1m")]
+    Poisson3d1m,
     /// European power grid case9241pegase, symmetric indefinite
-    E,
+    #[value(name = "power-grid")]
+    PowerGrid,
     /// PageRank, n = 1,048,576
-    F,
+    #[value(name = "pagerank-1m")]
+    PageRank1m,
     /// Convection-diffusion 500 × 500
-    G,
+    #[value(name = "convection-250k")]
+    Convection250k,
     /// PageRank, n = 65,536
-    P,
+    #[value(name = "pagerank-65k")]
+    PageRank65k,
     /// Poisson 300 × 300
-    Q,
+    #[value(name = "poisson2d-90k")]
+    Poisson2d90k,
 }
 
 impl System {
     pub fn build(self) -> LinearSystem {
         let generated = match self {
-            Self::A => gallery::diagonally_dominant(10_000, 50_000, 1),
-            Self::B => gallery::diagonally_dominant(1_000_000, 5_000_000, 2),
-            Self::C => gallery::poisson_2d(1_000, 7),
-            Self::D => gallery::poisson_3d(100, 7),
-            Self::E => Ok(power_grid("case9241pegase")),
-            Self::F => gallery::page_rank(20, 10_000_000, 3),
-            Self::G => gallery::convection_diffusion(500, 50.0, 7),
-            Self::P => gallery::page_rank(16, 600_000, 3),
-            Self::Q => gallery::poisson_2d(300, 7),
+            Self::Dominant10k => gallery::diagonally_dominant(10_000, 50_000, 1),
+            Self::Dominant1m => gallery::diagonally_dominant(1_000_000, 5_000_000, 2),
+            Self::Poisson2d1m => gallery::poisson_2d(1_000, 7),
+            Self::Poisson3d1m => gallery::poisson_3d(100, 7),
+            Self::PowerGrid => Ok(power_grid("case9241pegase")),
+            Self::PageRank1m => gallery::page_rank(20, 10_000_000, 3),
+            Self::Convection250k => gallery::convection_diffusion(500, 50.0, 7),
+            Self::PageRank65k => gallery::page_rank(16, 600_000, 3),
+            Self::Poisson2d90k => gallery::poisson_2d(300, 7),
         };
         generated.expect("the sizes are in range")
     }

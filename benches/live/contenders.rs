@@ -1,4 +1,5 @@
-//! The ways in which a user of weir can follow a changing system.
+//! The ways to keep a changing system solved with weir: incremental updates, warm restarts and cold
+//! solves.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -9,15 +10,15 @@ use weir_solver::{Options, Solver, Update, solve};
 
 use crate::generator::UpdateGenerator;
 
-/// Keeps a changing system solved.
+/// A contender that solves the system again after each update.
 pub trait UpdateSolver {
-    /// Solves `current`, which `update` has produced. Returns the planner's last strategy, if there was one.
+    /// Solves `current`, the system after `update`. Returns the planner's last strategy, if any.
     fn solve_update(&mut self, update: &Update, current: &UpdateGenerator) -> Option<&'static str>;
 
     fn x(&mut self) -> Vec<f64>;
 }
 
-/// One [`Solver`] for all updates.
+/// Applies all updates to one [`Solver`].
 pub struct Incremental {
     solver: Solver,
     reads_bound: bool,
@@ -28,18 +29,18 @@ impl Incremental {
         Self::with_config(system, options, |_| {})
     }
 
-    /// Also computes the error bound after each update.
+    /// Creates a solver that also computes the error bound after each update.
     pub fn with_error_bound(system: &LinearSystem, options: &Options) -> Self {
         Self { reads_bound: true, ..Self::new(system, options) }
     }
 
-    /// Gives the planner a real clock.
+    /// Creates a solver whose planner uses a real clock.
     pub fn with_real_clock(system: &LinearSystem, options: &Options) -> Self {
         let start = Instant::now();
         Self::with_config(system, options, |solver| solver.set_clock(move || start.elapsed()))
     }
 
-    /// Does the first solve and the one-time handover to updates, so that neither is timed.
+    /// Runs the initial solve and the switch to live mode up front, so that neither is timed.
     fn with_config(
         system: &LinearSystem,
         options: &Options,
@@ -63,7 +64,7 @@ impl UpdateSolver for Incremental {
             black_box(self.solver.error_bound());
         }
         let stats = self.solver.take_work_stats();
-        // Work without a strategy is a solve of the whole system, for `x` or for a correction to it.
+        // Work without a strategy is a full solve, either for `x` or for a correction to it.
         stats.strategy.map(Strategy::as_str).or((!stats.elapsed.is_zero()).then_some("full solve"))
     }
 
@@ -72,7 +73,7 @@ impl UpdateSolver for Incremental {
     }
 }
 
-/// A new solve for each update, with its analysis and setup.
+/// Runs a new solve for each update, including analysis and setup.
 pub struct Restart {
     x: Vec<f64>,
     is_warm: bool,

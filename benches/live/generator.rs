@@ -8,7 +8,7 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::random::{uniform_index, uniform_signed};
 use weir_solver::{CsrMatrix, Update};
 
-/// An edit multiplies a value by 1 plus or minus this.
+/// The relative size of an edit: each one multiplies a value by `1 ± RELATIVE_CHANGE`.
 const RELATIVE_CHANGE: f64 = 1e-3;
 
 /// What an edit changes.
@@ -17,7 +17,7 @@ pub enum Target {
     Rhs,
     /// A stored entry of `A`.
     Matrix,
-    /// A stored entry of `A` and its mirror image.
+    /// A stored entry of `A` and its transposed entry.
     SymmetricMatrix,
 }
 
@@ -45,7 +45,7 @@ impl UpdateGenerator {
         Self { a, b, target, edits, rng: ChaCha8Rng::seed_from_u64(edits as u64) }
     }
 
-    /// Draws the next update, and applies it to `a` and `b`.
+    /// Generates the next update and applies it to `a` and `b`.
     pub fn next_update(&mut self) -> Update {
         (0..self.edits).fold(Update::new(), |update, _| self.add_edit(update))
     }

@@ -1,4 +1,5 @@
-//! faer's sparse LDLᵀ: a solve when `b` changes, and a numeric refactorization first when `A` changes.
+//! faer's sparse LDLᵀ as a baseline: a triangular solve when `b` changes, preceded by a numeric
+//! refactorization when `A` changes.
 
 use faer::dyn_stack::{MemBuffer, MemStack};
 use faer::sparse::linalg::cholesky::{
@@ -68,7 +69,7 @@ impl UpdateSolver for Ldlt {
     }
 }
 
-/// The rows of a symmetric matrix are also its columns.
+/// Views the CSR pattern of `a` as CSC, which is valid because `a` is symmetric.
 fn pattern(a: &CsrMatrix) -> SymbolicSparseColMatRef<'_, u32> {
     let rows = Rows::from_matrix(a);
     SymbolicSparseColMatRef::new_checked(a.rows(), a.cols(), rows.pointers, None, rows.indices)

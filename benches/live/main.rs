@@ -19,35 +19,35 @@ use rounds::{Workload, compare};
 /// Benchmarks of a Solver under updates
 #[derive(clap::Subcommand)]
 enum Benchmark {
-    /// Updates against a warm restart and a solve from scratch
+    /// Incremental updates compared with a warm restart and a solve from scratch
     Updates {
-        #[arg(default_values = ["a", "e", "p", "q"])]
+        #[arg(default_values = ["dominant-10k", "power-grid", "pagerank-65k", "poisson2d-90k"])]
         systems: Vec<System>,
         #[command(flatten)]
         workload: Workload,
     },
-    /// The planner's default time model against a real clock
+    /// The planner's default time model compared with a real clock
     Planner {
-        #[arg(default_values = ["a", "e", "p", "q"])]
+        #[arg(default_values = ["dominant-10k", "power-grid", "pagerank-65k", "poisson2d-90k"])]
         systems: Vec<System>,
         #[command(flatten)]
         workload: Workload,
     },
-    /// Updates of symmetric systems against faer's LDLᵀ factorization
+    /// Updates of symmetric systems compared with faer's LDLᵀ factorization
     Faer {
-        #[arg(default_values = ["e", "q"])]
+        #[arg(default_values = ["power-grid", "poisson2d-90k"])]
         systems: Vec<System>,
         #[command(flatten)]
         workload: Workload,
     },
-    /// Updates of b against PETSc, SciPy, Eigen, pyamg and PARDISO
+    /// Updates of b compared with PETSc, SciPy, Eigen, pyamg and PARDISO
     Peers {
-        #[arg(default_values = ["a", "e", "p", "q"])]
+        #[arg(default_values = ["dominant-10k", "power-grid", "pagerank-65k", "poisson2d-90k"])]
         systems: Vec<System>,
         #[command(flatten)]
         workload: Workload,
     },
-    /// Single updates of the European grid against CHOLMOD and KLU
+    /// Single updates of the European power grid compared with CHOLMOD and KLU
     Suitesparse,
 }
 

@@ -1,6 +1,7 @@
-//! Comparisons with other libraries, which run as the programs in `benches/peers`.
+//! Comparisons with other libraries, run through the programs in `benches/peers`.
 //!
-//! `keep_solved.py` describes the file formats. A library that is not installed is reported and left out.
+//! `updates.py` describes the file formats. A library that is not installed is reported and
+//! skipped.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -22,17 +23,19 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 const TIMEOUT_SECONDS: &str = "150";
 
-/// The strongest alternatives for each system: library, method and preconditioner.
+/// Returns the strongest alternatives for `system`, each as library, method and preconditioner.
 fn alternatives(system: System) -> &'static [&'static str] {
     match system {
-        System::A | System::B => {
+        System::Dominant10k | System::Dominant1m => {
             &["eigen", "petsc bcgs jacobi", "petsc bcgs ilu", "petsc gmres ilu"]
         }
-        System::C | System::Q => &["petsc cg hypre", "petsc cg gamg", "pyamg cg rs"],
-        System::D => &["petsc cg hypre", "petsc cg gamg"],
-        System::E => &["pardiso lu none"],
-        System::F | System::P => &["petsc bcgs jacobi", "scipy bicgstab jacobi"],
-        System::G => &["pardiso lu none", "petsc bcgs hypre"],
+        System::Poisson2d1m | System::Poisson2d90k => {
+            &["petsc cg hypre", "petsc cg gamg", "pyamg cg rs"]
+        }
+        System::Poisson3d1m => &["petsc cg hypre", "petsc cg gamg"],
+        System::PowerGrid => &["pardiso lu none"],
+        System::PageRank1m | System::PageRank65k => &["petsc bcgs jacobi", "scipy bicgstab jacobi"],
+        System::Convection250k => &["pardiso lu none", "petsc bcgs hypre"],
     }
 }
 
@@ -51,21 +54,24 @@ pub fn iterative(systems: &[System], workload: &Workload) {
                 match programs.time_per_update(peer, &system_file, workload.seconds, &updates_file)
                 {
                     Ok(time) => times.push((peer.to_string(), time)),
-                    Err(reason) => eprintln!("{peer} is left out: {reason}"),
+                    Err(reason) => eprintln!("skipping {peer}: {reason}"),
                 }
             }
-            print_comparison(&format!("{name}: {edits} edits of b per update"), &times);
+            print_comparison(&format!("system {name}, edits of b per update: {edits}"), &times);
         }
     }
 }
 
-/// Compares single edits with CHOLMOD and KLU. Unlike weir and KLU, CHOLMOD does not compute all of `x` here.
+/// Compares single edits with CHOLMOD and KLU. Unlike weir and KLU, CHOLMOD does not compute all of
+/// `x` here.
 pub fn suitesparse() {
-    let system = System::E.build();
-    let file = write_system(System::E, &system).expect("target/peers is writable");
-    let command = Programs::install().command("factors");
+    let system = System::PowerGrid.build();
+    let file = write_system(System::PowerGrid, &system).expect("target/peers is writable");
+    let command = Programs::install().command("suitesparse");
     let report = command.and_then(|mut command| run_for_report(command.arg(file).arg("20000")));
-    let report = report.unwrap_or_else(|reason| panic!("factors.c did not run: {reason}"));
+    let report = report.unwrap_or_else(|reason| {
+        panic!("suitesparse_updates.c did not run: {reason}; check the output of benches/peers/install.sh")
+    });
     let options = Options { update_tolerance: 0.0, ..Options::default() };
     for (target, operations) in [
         (Target::Rhs, [("CHOLMOD", "solve2"), ("KLU", "klu_solve")]),
@@ -73,10 +79,11 @@ pub fn suitesparse() {
     ] {
         let mut times = vec![our_time(&system, (target, 1), 2.0, &options)];
         times.extend(operations.map(|(library, operation)| {
-            let seconds = report[operation].as_f64().expect("factors.c reports it");
+            let seconds =
+                report[operation].as_f64().expect("suitesparse_updates.c reports every operation");
             (format!("{library} {operation}"), Duration::from_secs_f64(seconds))
         }));
-        print_comparison(&format!("e: one edit of {target}"), &times);
+        print_comparison(&format!("system power-grid: one edit of {target}"), &times);
     }
 }
 
@@ -96,7 +103,7 @@ struct Programs(String);
 impl Programs {
     fn install() -> Self {
         let mut script = Command::new(format!("{ROOT}/benches/peers/install.sh"));
-        let output = script.stderr(Stdio::inherit()).output().expect("install.sh runs");
+        let output = script.stderr(Stdio::inherit()).output().expect("install.sh is executable");
         Self(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
@@ -122,16 +129,17 @@ impl Programs {
             _ => self.command("python")?,
         };
         if peer != "eigen" {
-            command.arg(format!("{ROOT}/benches/peers/keep_solved.py")).args(peer.split(' '));
+            command.arg(format!("{ROOT}/benches/peers/updates.py")).args(peer.split(' '));
         }
         let report = run_for_report(command.arg(system).arg(seconds.to_string()).arg(updates))?;
-        let times = report["kept"][0]["seconds"].as_array().ok_or("no times were reported")?;
+        let times = report["updates"][0]["seconds"].as_array().ok_or("no times were reported")?;
         let total: f64 = times.iter().filter_map(Value::as_f64).sum();
         Ok(Duration::from_secs_f64(total / times.len() as f64))
     }
 }
 
-/// Runs `command`, and returns its last line of output as JSON, or else its last error line.
+/// Runs `command` and parses its last line of output as JSON. On failure, returns its last line of
+/// standard error.
 fn run_for_report(command: &mut Command) -> Result<Value, String> {
     let output = command.output().map_err(|error| error.to_string())?;
     let last = |bytes| String::from_utf8_lossy(bytes).lines().last().unwrap_or("").to_owned();
@@ -159,7 +167,7 @@ fn write_updates(system: &LinearSystem, edits: usize) -> io::Result<PathBuf> {
             values.push(generator.b[edit.position.row]);
         }
     }
-    write_arrays("updates.changes", [count, edits], &rows, &values)
+    write_arrays("updates.bin", [count, edits], &rows, &values)
 }
 
 fn write_arrays(

@@ -1,4 +1,4 @@
-//! Gives several followers the same updates, interleaved, and reports their CPU time per update.
+//! Applies the same updates to several solvers, interleaved, and reports their CPU time per update.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,20 +11,21 @@ use crate::generator::{Target, UpdateGenerator};
 use crate::harness::cpu_time;
 use crate::harness::systems::System;
 
-/// Consecutive updates for one follower, so that most of them find its data in the cache.
+/// Number of consecutive updates per solver, so that most updates run with a warm cache.
 const BLOCK: usize = 8;
 
 pub const MAX_UPDATES: usize = 2_000;
 
 #[derive(clap::Args)]
 pub struct Workload {
-    /// Edits per update; each value gives its own rows
+    /// Numbers of edits per update; each is measured separately
     #[arg(long, value_delimiter = ',', default_value = "1,100,10000")]
     pub edits: Vec<usize>,
-    /// CPU time per row, on average
+    /// Average CPU time per table row, in seconds
     #[arg(long, default_value_t = 2.0)]
     pub seconds: f64,
-    /// The Solver's update tolerance. With 0 it has the same goal as the alternatives
+    /// Update tolerance of the Solver. With 0, it has the same stopping criterion as the
+    /// alternatives
     #[arg(long, default_value_t = 0.0)]
     pub update_tolerance: f64,
 }
@@ -37,7 +38,8 @@ impl Workload {
 
 pub type Solvers = Vec<(&'static str, Box<dyn UpdateSolver>)>;
 
-/// One follower with its own copy of the system, and the time and strategy of each update.
+/// One solver with its own copy of the system, the time of each update, and counts of the
+/// strategies used.
 pub struct Run {
     name: &'static str,
     solver: Box<dyn UpdateSolver>,
@@ -60,7 +62,8 @@ impl Run {
         self.times.iter().sum()
     }
 
-    /// Returns the mean over the second half of the updates. The planner learns during the first.
+    /// Returns the mean time over the second half of the updates. The planner calibrates during the
+    /// first half.
     pub fn steady_mean(&self) -> Duration {
         let steady = &self.times[self.times.len() / 2..];
         steady.iter().sum::<Duration>() / steady.len() as u32
@@ -72,7 +75,7 @@ impl Run {
     }
 }
 
-/// Runs the followers for about `seconds` each, and checks their solutions.
+/// Runs the solvers for about `seconds` each on average, and checks their solutions.
 pub fn run(
     system: &LinearSystem,
     (target, edits): (Target, usize),
@@ -98,14 +101,17 @@ pub fn run(
     runs
 }
 
-/// Prints a row for each system, target, update size and follower. Ratios are to the first follower.
+/// Prints a row for each system, target, update size and solver. Ratios are relative to the first
+/// solver.
 pub fn compare(
     systems: &[System],
     targets: [Target; 2],
     workload: &Workload,
     solvers: fn(&LinearSystem, &Options) -> Solvers,
 ) {
-    println!("| system | edits | | steady mean | ratio | ratio of totals | updates | strategies |");
+    println!(
+        "| system | edits | solver | steady mean | ratio | ratio of totals | updates | strategies |"
+    );
     println!("|---|---|---|---|---|---|---|---|");
     for name in systems {
         let system = name.build();

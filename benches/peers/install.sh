@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Makes the peers ready under target/peers and prints one line `name<TAB>program` for each that there is;
-# what is missing is said on the error output, with what would bring it.
+# Installs or builds the libraries that weir is compared with, under target/peers. Prints a line
+# `name<TAB>program` for each one that is available, and reports the others on standard error.
 #
-#   python     a venv with numpy, SciPy, pyamg and PARDISO (pypardiso)
-#   petsc      a Python that has petsc4py with hypre: apt-get install python3-petsc4py-real
-#   eigen      keep_solved.cpp: apt-get install libeigen3-dev
-#   factors    factors.c, CHOLMOD and KLU: apt-get install libsuitesparse-dev
+#   python       a virtual environment with NumPy, SciPy, pyamg and PARDISO (pypardiso)
+#   petsc        a Python with petsc4py and hypre: apt-get install python3-petsc4py-real
+#   eigen        eigen_updates.cpp: apt-get install libeigen3-dev
+#   suitesparse  suitesparse_updates.c (CHOLMOD and KLU): apt-get install libsuitesparse-dev
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 work=$PWD/target/peers
@@ -16,7 +16,7 @@ if [ ! -x "$work/venv/bin/python" ]; then
 fi
 for package in numpy scipy pyamg pypardiso; do
   if ! "$work/venv/bin/python" -c "import $package" 2>/dev/null; then
-    "$work/venv/bin/pip" install --quiet "$package" >&2 || echo "$package cannot be installed and is left out" >&2
+    "$work/venv/bin/pip" install --quiet "$package" >&2 || echo "skipping $package: pip could not install it" >&2
   fi
 done
 if "$work/venv/bin/python" -c 'import numpy, scipy' 2>/dev/null; then
@@ -31,7 +31,7 @@ PYTHON
 then
   printf 'petsc\t%s\n' /usr/bin/python3
 else
-  echo "PETSc is not installed and left out: apt-get install python3-petsc4py-real" >&2
+  echo "skipping PETSc: not installed; run apt-get install python3-petsc4py-real" >&2
 fi
 
 build() {
@@ -39,11 +39,13 @@ build() {
   shift 2
   if [ ! -x "$work/$name" ] || [ "$source" -nt "$work/$name" ]; then
     "$@" -o "$work/$name" 2>"$work/$name.log" || {
-      echo "$name cannot be built and is left out: see target/peers/$name.log" >&2
+      echo "skipping $name: the build failed; see target/peers/$name.log" >&2
       return
     }
   fi
   printf '%s\t%s\n' "$name" "$work/$name"
 }
-build eigen benches/peers/keep_solved.cpp g++ -O3 -march=native -I/usr/include/eigen3 benches/peers/keep_solved.cpp
-build factors benches/peers/factors.c gcc -O3 -I/usr/include/suitesparse benches/peers/factors.c -lcholmod -lklu -lm
+build eigen benches/peers/eigen_updates.cpp \
+  g++ -O3 -march=native -I/usr/include/eigen3 benches/peers/eigen_updates.cpp
+build suitesparse benches/peers/suitesparse_updates.c \
+  gcc -O3 -I/usr/include/suitesparse benches/peers/suitesparse_updates.c -lcholmod -lklu -lm

@@ -1,9 +1,11 @@
 #!/usr/bin/python3
-"""Times PETSc on one system: petsc_solve.py SYSTEM.npz KSP PC REPEATS [PETSc options] [look].
+"""Times a single-threaded PETSc solve.
 
-One thread. The residual that PETSc watches is the true one (right preconditioning, or the
-unpreconditioned norm). Prints one JSON line; the times are
-seconds, reading left out: of wall clock, and of processor time, which holds on a busy machine.
+    petsc_solve.py SYSTEM.npz KSP PC REPEATS [PETSc options] [monitor]
+
+Convergence is tested on the true residual, through right preconditioning or the unpreconditioned
+norm. Prints one line of JSON with the median wall time and CPU time, excluding file input. CPU time
+is the more reliable of the two on a busy machine.
 """
 import glob
 import json
@@ -12,17 +14,17 @@ import time
 
 import numpy as np
 
-for found in glob.glob("/usr/lib/petscdir/petsc*/*-real/lib/python3/dist-packages"):
-    sys.path.insert(0, found)
+for directory in glob.glob("/usr/lib/petscdir/petsc*/*-real/lib/python3/dist-packages"):
+    sys.path.insert(0, directory)
 import petsc4py  # noqa: E402
 
-# Not PETSc's: watch the residual in every iteration, which PETSc's SOR leaves out otherwise.
-LOOK = "look" in sys.argv[5:]
-petsc4py.init(["petsc_solve"] + [word for word in sys.argv[5:] if word != "look"])
+# `monitor` is not a PETSc option. It forces a residual check in every iteration, which SOR otherwise skips.
+MONITOR = "monitor" in sys.argv[5:]
+petsc4py.init(["petsc_solve"] + [argument for argument in sys.argv[5:] if argument != "monitor"])
 from petsc4py import PETSc  # noqa: E402
 
 
-def solver(matrix, ksp_type, pc_type):
+def create_solver(matrix, ksp_type, pc_type):
     ksp = PETSc.KSP().create()
     ksp.setOperators(matrix)
     ksp.setType(ksp_type)
@@ -33,7 +35,7 @@ def solver(matrix, ksp_type, pc_type):
         ksp.setNormType(PETSc.KSP.NormType.UNPRECONDITIONED)
     ksp.setTolerances(rtol=1e-8, atol=1e-300, max_it=20_000)
     ksp.setFromOptions()
-    if LOOK:
+    if MONITOR:
         ksp.setMonitor(lambda ksp, iteration, norm: None)
     return ksp
 
@@ -52,16 +54,16 @@ def main():
         matrix.setOption(PETSc.Mat.Option.SYMMETRIC, True)
     b = PETSc.Vec().createWithArray(rhs)
     x = b.duplicate()
-    set_ups, solves, processor = [], [], []
+    setup_times, wall_times, cpu_times = [], [], []
     for _ in range(int(repeats)):
-        started, processor_started = time.perf_counter(), time.process_time()
-        ksp = solver(matrix, ksp_type, pc_type)
+        started, cpu_started = time.perf_counter(), time.process_time()
+        ksp = create_solver(matrix, ksp_type, pc_type)
         ksp.setUp()
-        set_ups.append(time.perf_counter() - started)
+        setup_times.append(time.perf_counter() - started)
         x.set(0.0)
         ksp.solve(b, x)
-        solves.append(time.perf_counter() - started)
-        processor.append(time.process_time() - processor_started)
+        wall_times.append(time.perf_counter() - started)
+        cpu_times.append(time.process_time() - cpu_started)
         iterations = ksp.getIterationNumber()
         ksp.destroy()
     residual = b.duplicate()
@@ -70,9 +72,9 @@ def main():
     print(
         json.dumps(
             {
-                "solve": float(np.median(solves)),
-                "solve_processor": float(np.median(processor)),
-                "set_up": float(np.median(set_ups)),
+                "wall_seconds": float(np.median(wall_times)),
+                "cpu_seconds": float(np.median(cpu_times)),
+                "setup_seconds": float(np.median(setup_times)),
                 "iterations": max(iterations, 1),
                 "relative_residual": residual.norm() / b.norm(),
             }

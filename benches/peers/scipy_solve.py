@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
-"""Times SciPy on one system: scipy_solve.py SYSTEM.npz METHOD VARIANT REPEATS.
+"""Times a SciPy solve.
 
-METHOD is cg, bicgstab, gmres (VARIANT: none or jacobi) or direct (VARIANT: a column ordering of
-SuperLU). Prints one JSON line; the times are seconds, reading left out:
-of wall clock, and of processor time, which holds on a busy machine.
+    scipy_solve.py SYSTEM.npz METHOD VARIANT REPEATS
+
+METHOD is cg, bicgstab or gmres, with the preconditioner (none or jacobi) as VARIANT; or direct, with
+a SuperLU column ordering as VARIANT. Prints one line of JSON with the median wall time and CPU time,
+excluding file input. CPU time is the more reliable of the two on a busy machine.
 """
 import json
 import sys
@@ -34,21 +36,21 @@ def iterative(matrix, b, method, preconditioner):
     if preconditioner == "jacobi":
         inverse = 1.0 / matrix.diagonal()
         operator = linalg.LinearOperator((order, order), matvec=lambda r: inverse * r)
-    set_up = time.perf_counter() - started
+    setup_time = time.perf_counter() - started
     extra = {"restart": 50, "callback_type": "pr_norm"} if method == "gmres" else {}
     limit = 400 if method == "gmres" else 20_000
     x, _ = getattr(linalg, method)(
         matrix, b, rtol=1e-8, atol=0.0, maxiter=limit, M=operator, callback=count, **extra
     )
-    return x, set_up, time.perf_counter() - started, iterations
+    return x, setup_time, time.perf_counter() - started, iterations
 
 
 def direct(matrix, b, ordering):
     started = time.perf_counter()
     factors = linalg.splu(matrix.tocsc(), permc_spec=ordering)
-    set_up = time.perf_counter() - started
+    setup_time = time.perf_counter() - started
     x = factors.solve(b)
-    return x, set_up, time.perf_counter() - started, 1
+    return x, setup_time, time.perf_counter() - started, 1
 
 
 def run(matrix, b, method, variant):
@@ -57,21 +59,21 @@ def run(matrix, b, method, variant):
 
 def main():
     path, method, variant, repeats = sys.argv[1:5]
-    # What Python loads late is loaded on a system that does not count.
+    # Trigger lazy imports with an untimed solve.
     run(sparse.identity(10, format="csr") * 2.0, np.ones(10), method, variant)
     matrix, b = load(path)
-    runs, processor = [], []
+    runs, cpu_times = [], []
     for _ in range(int(repeats)):
         started = time.process_time()
         runs.append(run(matrix, b, method, variant))
-        processor.append(time.process_time() - started)
+        cpu_times.append(time.process_time() - started)
     x, _, _, iterations = runs[-1]
     print(
         json.dumps(
             {
-                "solve": float(np.median([took for _, _, took, _ in runs])),
-                "solve_processor": float(np.median(processor)),
-                "set_up": float(np.median([set_up for _, set_up, _, _ in runs])),
+                "wall_seconds": float(np.median([elapsed for _, _, elapsed, _ in runs])),
+                "cpu_seconds": float(np.median(cpu_times)),
+                "setup_seconds": float(np.median([setup_time for _, setup_time, _, _ in runs])),
                 "iterations": iterations,
                 "relative_residual": float(np.linalg.norm(b - matrix @ x) / np.linalg.norm(b)),
             }

@@ -1,4 +1,5 @@
-//! Many sessions of 1,000 unknowns in a cost storm, with many subscribers, of which a few never read.
+//! Fan-out: a cost storm over many sessions of 1,000 unknowns, with many subscribers, a few of
+//! which never read.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use crate::process::Process;
 
 const ORDER: usize = 1_000;
 
-/// Subscribers that never read.
+/// Number of subscribers that never read.
 const STALLED: usize = 10;
 
 #[derive(clap::Args)]
@@ -27,7 +28,7 @@ pub struct Arguments {
     rate: u64,
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Seconds before the measurement, in which histories fill and planners learn
+    /// Warm-up time in seconds, during which frame histories fill and planners calibrate
     #[arg(long, default_value_t = 15)]
     warm_up: u64,
 }
@@ -49,7 +50,7 @@ pub fn run(arguments: &Arguments) {
     println!("with {streams} idle streams: {:.0} MB", server.resident_megabytes());
     let readers = std::thread::spawn(move || read_all(sockets));
 
-    // An update gives one frame to each subscriber of its session.
+    // Each update produces one frame for every subscriber of its session.
     let rate = (rate * session_count as u64 / streams as u64).max(1);
     let (start, count) = (Instant::now(), ((warm_up + seconds) * rate) as usize);
     let measured_from = start + Duration::from_secs(warm_up);
@@ -72,7 +73,7 @@ pub fn run(arguments: &Arguments) {
         let measured = due.zip(solved.0).filter(|(due, _)| *due >= measured_from);
         latencies.extend(measured.map(|(due, time)| time - due));
     }
-    println!("{} deliveries of an update: {}", latencies.len(), percentiles(&latencies));
+    println!("{} update deliveries: {}", latencies.len(), percentiles(&latencies));
     println!("server CPU time per delivery: {:.1?}", cpu / latencies.len() as u32);
 }
 
@@ -87,7 +88,7 @@ fn subscribe(address: SocketAddr, session: &Session) -> TcpStream {
 /// Reads all streams to their end, on one thread.
 fn read_all(sockets: Vec<TcpStream>) -> Vec<SolvedTimes> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
-    runtime.expect("a runtime").block_on(async {
+    runtime.expect("a runtime can be created").block_on(async {
         let readers = sockets.into_iter().map(|socket| tokio::spawn(read(socket)));
         futures_util::future::try_join_all(readers).await.expect("no reader panics")
     })
@@ -106,7 +107,7 @@ async fn read(socket: TcpStream) -> SolvedTimes {
     }
 }
 
-/// Sends `count` updates to the sessions in turn, through one request. All must be accepted.
+/// Sends `count` updates round-robin to the sessions, through one request. All must be accepted.
 fn send(address: SocketAddr, sessions: &[Session], (start, rate): (Instant, u64), count: usize) {
     let mut client = Client::connect(address);
     let mut response = client.start_upload("POST /api/v1/swarm/costs?acknowledge=rejected");

@@ -21,7 +21,7 @@ use process::Process;
 /// Benchmarks of one server
 #[derive(clap::Subcommand)]
 enum Benchmark {
-    /// Parsing of requests and updates against serde_json
+    /// Parsing of requests and updates, compared with serde_json
     Parse,
     /// Time from a request to the first and the last frame of its stream
     FirstFrame,
@@ -29,13 +29,13 @@ enum Benchmark {
     Frames {
         #[arg(long, default_value_t = 1)]
         streams: u32,
-        /// Iterations of all solves together, at most 400,000 each
+        /// Total iterations over all solves; at most 400,000 per solve
         #[arg(long, default_value_t = 400_000)]
         iterations: u32,
     },
     /// Acknowledgement latency, staleness and throughput in a cost storm
     Storm {
-        #[arg(default_values = ["a", "e"])]
+        #[arg(default_values = ["dominant-10k", "power-grid"])]
         systems: Vec<System>,
         /// Updates per second
         #[arg(long, default_value_t = 50_000)]
@@ -45,9 +45,9 @@ enum Benchmark {
     },
     /// Latency and memory with many sessions and subscribers
     Fanout(fanout::Arguments),
-    /// Latency of /verify, and the CPU time of a session's own checks
+    /// Latency of /verify, and CPU time of a session's automatic checks
     Verification {
-        #[arg(default_values = ["a", "e"])]
+        #[arg(default_values = ["dominant-10k", "power-grid"])]
         systems: Vec<System>,
         #[arg(long, default_value_t = 5)]
         seconds: u64,
@@ -57,14 +57,14 @@ enum Benchmark {
         #[arg(long, default_value_t = 10_000)]
         requests: u32,
     },
-    /// Latency of an update with each store. Needs redis-server
+    /// Update latency with each store. Requires redis-server
     Persistence {
         #[arg(long, default_value_t = 2_000)]
         requests: u32,
     },
 }
 
-/// Starts a server without a store that accepts the largest standard system.
+/// Starts a server without a store, with body limits that fit the largest standard system.
 fn start_server() -> Process {
     Process::weir(&["--store", "none", "--max-body", "1GiB", "--max-body-memory", "2GiB"])
 }

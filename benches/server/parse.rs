@@ -1,4 +1,4 @@
-//! weir's JSON reader, which also validates, against parsing into a `serde_json::Value`.
+//! Compares weir's validating JSON reader with parsing into a `serde_json::Value`.
 
 use serde_json::{Value, json};
 use weir::ids::SessionId;
@@ -19,7 +19,7 @@ pub fn run() {
         Contender::cpu("weir", || SolveRequest::from_json(&body).expect("a valid request")),
         Contender::cpu("serde_json::Value", || generic(&body)),
     ];
-    let title = format!("a request of {} MB", body.len() / 1_000_000);
+    let title = format!("solve request of {} MB", body.len() / 1_000_000);
     print_comparison(&title, &interleave(9, contenders));
 
     let lines: Vec<String> = (0..50_000).map(update_lines(&system)).collect();
@@ -29,5 +29,5 @@ pub fn run() {
         Contender::cpu("weir", || assert!(lines().all(|line| read_line(line, session).is_ok()))),
         Contender::cpu("serde_json::Value", || lines().all(|line| generic(line).is_object())),
     ];
-    print_comparison("50,000 updates of one edit", &interleave(9, contenders));
+    print_comparison("50,000 single-edit updates", &interleave(9, contenders));
 }

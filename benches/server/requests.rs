@@ -1,4 +1,4 @@
-//! What authentication and persistence add to a small request.
+//! The overhead of authentication and persistence on a small request.
 
 use serde_json::json;
 use weir::protocol::access_file::KeyHash;
@@ -19,8 +19,8 @@ pub fn authentication(requests: u32) {
     std::fs::write(&file, access).expect("the file is writable");
     let path = file.path().to_str().expect("a UTF-8 path");
     let servers = [
-        ("without a key", Process::weir(&["--store", "none"])),
-        ("with a key", Process::weir(&["--store", "none", "--access", path])),
+        ("without an API key", Process::weir(&["--store", "none"])),
+        ("with an API key", Process::weir(&["--store", "none", "--access", path])),
     ];
     for (title, request) in
         [("status", ("GET", "", "")), ("update", ("POST", "/costs", SMALL_UPDATE))]
@@ -35,8 +35,8 @@ pub fn authentication(requests: u32) {
 }
 
 pub fn persistence(requests: u32) {
-    // A temporary folder in memory would make syncing free.
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary folder");
+    // A temporary directory in memory would make syncing free.
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
     let (path, redis) = (dir.path().to_str().expect("a UTF-8 path"), Process::redis());
     let servers = [
         ("no store", Process::weir(&["--store", "none"])),

@@ -1,5 +1,5 @@
-//! One session in a cost storm. Staleness is the time from when an update is due until a subscriber reads a solution
-//! that includes it.
+//! One session in a cost storm. Staleness is the time from when an update is due until a subscriber
+//! reads a solution that includes it.
 
 use serde_json::json;
 
@@ -11,7 +11,7 @@ use crate::start_server;
 pub fn run(name: System, rate: u64, seconds: u64) {
     let (server, system) = (start_server(), name.build());
     let count = (rate * seconds) as usize;
-    // No single residual may exceed 1e-8 ‖b‖∞, and the tolerance is relative to ‖b‖₂.
+    // Limit each residual entry to 1e-8 ‖b‖∞. The tolerance is relative to ‖b‖₂, so convert it.
     let norm = system.rhs().iter().map(|value| value * value).sum::<f64>().sqrt();
     let options = json!({"tolerance": 1e-8 * rhs_max(&system) / norm});
     let mut client = Client::connect(server.address);
@@ -30,10 +30,10 @@ pub fn run(name: System, rate: u64, seconds: u64) {
     let solved = subscriber.join().expect("the subscriber does not panic");
     let per_second = |storm: &Storm| count as f64 / storm.duration.as_secs_f64();
 
-    println!("{name}: {:.0} updates per second", per_second(&paced));
+    println!("system {name}: {:.0} updates per second", per_second(&paced));
     println!("  server CPU: {:.0} % of a core", 100.0 * cpu.div_duration_f64(paced.duration));
     println!("  acknowledgement: {}", percentiles(&paced.latencies(&paced.acknowledged)));
-    // The planner learns during the first quarter.
+    // Skip the first quarter, during which the planner calibrates.
     println!("  staleness: {}", percentiles(&paced.latencies(&solved.0)[count / 4..]));
     println!("  without pacing: {:.0} updates per second", per_second(&storm(None)));
 }

@@ -12,7 +12,8 @@ use crate::start_server;
 
 pub fn first_frame() {
     let server = start_server();
-    let body = json_request(&System::A.build(), "hybrid", &json!({"include_solution": false}));
+    let body =
+        json_request(&System::Dominant10k.build(), "hybrid", &json!({"include_solution": false}));
     let request = |_| {
         let mut client = Client::connect(server.address);
         client.send("POST /api/v1/solve-stream", &body);
@@ -23,7 +24,7 @@ pub fn first_frame() {
         (frames[0].0, *last)
     };
     let (first, last): (Vec<_>, Vec<_>) = (0..101).map(request).skip(1).unzip();
-    println!("a: from the last byte of the request");
+    println!("system dominant-10k: time from the last byte of the request");
     println!("  to the first frame: {}", percentiles(&first));
     println!("  to the last frame: {}", percentiles(&last));
 }

@@ -1,4 +1,5 @@
-//! The latency of `POST /api/v1/verify` at rest and in a cost storm, and the CPU time of a session's own checks.
+//! The latency of `POST /api/v1/verify` when idle and in a cost storm, and the CPU time of a
+//! session's automatic checks.
 
 use std::time::{Duration, Instant};
 
@@ -22,10 +23,10 @@ pub fn run(name: System, seconds: u64) {
     let session = connect().open_session(&system, json!({}));
     for probes in [10, 100] {
         let verify = || verify(connect(), &session, probes, Duration::from_secs(seconds));
-        println!("{name}, at rest, {}", verify());
+        println!("system {name}, idle, {}", verify());
         std::thread::scope(|scope| {
             scope.spawn(|| storm(&session));
-            println!("{name}, in a storm, {}", verify());
+            println!("system {name}, in a storm, {}", verify());
         });
     }
     connect().request(&session.target("DELETE", ""), "");
@@ -40,10 +41,14 @@ pub fn run(name: System, seconds: u64) {
         Contender::new("without checks", || cpu_time(json!({"verification_enabled": false}))),
         Contender::new("with checks", || cpu_time(json!({"verification_enabled": true}))),
     ];
-    print_comparison(&format!("{name}: server CPU time of a storm"), &interleave(5, contenders));
+    print_comparison(
+        &format!("system {name}: server CPU time of a storm"),
+        &interleave(5, contenders),
+    );
 }
 
-/// Requests one verification after another, and describes their latency.
+/// Sends verification requests back to back for `duration`, and summarizes their throughput and
+/// latency.
 fn verify(mut client: Client, session: &Session, probes: usize, duration: Duration) -> String {
     let body = json!({"session_id": session.id, "probe_count": probes}).to_string();
     let (start, mut times, mut verified) = (Instant::now(), vec![], 0);

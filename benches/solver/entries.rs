@@ -1,4 +1,5 @@
-//! Two entries of `x` against a full solve, as `weir solve` computes them with and without `--entries`.
+//! Compares computing two entries of `x` with a full solve, like `weir solve` with and without
+//! `--entries`.
 
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::entries::{AccuracyTarget, Deadline, EntryOptions, EntrySolver};
@@ -34,7 +35,7 @@ fn compare(title: &str, system: &LinearSystem) {
     print_comparison(&format!("{title}, n = {}", system.order()), &interleave(5, contenders));
 }
 
-/// Computes two entries, and returns how many matrix entries that touched after the O(nnz) setup.
+/// Computes two entries, and returns the number of matrix entries touched after the O(nnz) setup.
 fn query_entries(system: LinearSystem, accuracy: f64, failure_probability: f64) -> u64 {
     let options = EntryOptions {
         accuracy: AccuracyTarget::Relative(accuracy),

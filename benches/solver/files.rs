@@ -1,4 +1,4 @@
-//! weir's side of `peers.sh`, which runs each library in a process of its own on the same files.
+//! weir's side of `peers.sh`, which runs each library in its own process on the same files.
 
 use std::fs::File;
 use std::io::BufWriter;
@@ -27,8 +27,9 @@ pub struct Arguments {
 }
 
 pub fn write(dir: &Path, systems: &[System]) {
-    std::fs::create_dir_all(dir).expect("the folder can be created");
-    let create = |name| BufWriter::new(File::create(dir.join(name)).expect("a new file"));
+    std::fs::create_dir_all(dir).expect("the directory can be created");
+    let create =
+        |name| BufWriter::new(File::create(dir.join(name)).expect("the file can be created"));
     for name in systems {
         let system = name.build();
         write_matrix(&mut create(format!("{name}.mtx")), system.matrix(), &[]).expect("written");
@@ -36,7 +37,8 @@ pub fn write(dir: &Path, systems: &[System]) {
     }
 }
 
-/// Prints the median wall time and CPU time of setup and solve, in seconds. The analysis is not included.
+/// Prints the median wall time and CPU time of setup and solve, in seconds. The analysis is not
+/// included.
 pub fn solve(arguments: &Arguments) {
     let system = systems::read(&arguments.file);
     let analysis = Analysis::new(&system);
@@ -57,8 +59,8 @@ pub fn solve(arguments: &Arguments) {
         cpus.push(cpu);
     }
     let line = json!({
-        "solve": median(&walls).as_secs_f64(),
-        "solve_processor": median(&cpus).as_secs_f64(),
+        "wall_seconds": median(&walls).as_secs_f64(),
+        "cpu_seconds": median(&cpus).as_secs_f64(),
         "iterations": solver.iteration(),
         "relative_residual": solver.residual_norm() / solver.rhs_norm(),
     });

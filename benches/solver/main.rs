@@ -17,34 +17,34 @@ use harness::systems::System;
 /// Benchmarks of single solves
 #[derive(clap::Subcommand)]
 enum Benchmark {
-    /// Each method and preconditioner against `hybrid`
+    /// Each method and preconditioner compared with `hybrid`
     Methods {
-        #[arg(default_values = ["a", "e", "q"])]
+        #[arg(default_values = ["dominant-10k", "power-grid", "poisson2d-90k"])]
         systems: Vec<System>,
     },
-    /// `hybrid` against the fastest single method, on many kinds of systems
+    /// `hybrid` compared with the fastest single method, on many kinds of systems
     Choice {
         /// Matrix Market files to use instead, each NAME.mtx with its NAME_b.mtx
         files: Vec<PathBuf>,
     },
-    /// The matrix-vector product against sprs, memory bandwidth and the analysis
+    /// The matrix-vector product compared with sprs, memory bandwidth and the analysis
     Kernels {
-        #[arg(default_values = ["c", "d"])]
+        #[arg(default_values = ["poisson2d-1m", "poisson3d-1m"])]
         systems: Vec<System>,
     },
-    /// Single entries of x against a full solve
+    /// Single entries of x compared with a full solve
     Entries {
         /// Approximate numbers of unknowns
         #[arg(default_values = ["10000", "1000000"])]
         orders: Vec<usize>,
     },
-    /// Writes systems as Matrix Market files, for peers.sh
+    /// Write systems as Matrix Market files, for peers.sh
     Write {
         folder: PathBuf,
-        #[arg(default_values = ["a", "b", "c", "d", "e", "g"])]
+        #[arg(default_values = ["dominant-10k", "dominant-1m", "poisson2d-1m", "poisson3d-1m", "power-grid", "convection-250k"])]
         systems: Vec<System>,
     },
-    /// Solves one file and prints a line of JSON, for peers.sh
+    /// Solve one file and print a line of JSON, for peers.sh
     File(files::Arguments),
 }
 

@@ -1,4 +1,5 @@
-//! `hybrid` against single methods: CPU time from an analyzed system to a relative residual of 1e-8.
+//! Compares `hybrid` with single methods by the CPU time from an analyzed system to a relative
+//! residual of 1e-8.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,12 +12,13 @@ use weir_solver::{MethodName, Options, PreconditionerName, Solver, gallery};
 use crate::harness::systems::{self, System};
 use crate::harness::{Contender, interleave, print_comparison};
 
-/// An optimistic speed. A factorization that would exceed its time limit even so is not started.
+/// An optimistic flop rate. A factorization is skipped if it would exceed the time limit even at
+/// this rate.
 const FLOPS_PER_SECOND: f64 = 2e10;
 
 /// Prints every method that takes at most ten times as long as `hybrid`.
 pub fn all(system: System) {
-    print_comparison(&format!("{system}: setup and solve"), &compare(&system.build(), 10));
+    print_comparison(&format!("system {system}: setup and solve"), &compare(&system.build(), 10));
 }
 
 /// Prints one row for each file, or for each of a fixed set of systems if there are no files.
@@ -72,7 +74,8 @@ fn print_choice(title: &str, system: &LinearSystem) {
     println!("| {title} | {} | {hybrid} | {time:.2?} | {fastest} |", system.order());
 }
 
-/// Returns the time of `hybrid`, followed by those of the methods that take at most `factor` times as long.
+/// Returns the time of `hybrid`, followed by those of the methods that take at most `factor` times
+/// as long.
 fn compare(system: &LinearSystem, factor: u32) -> Vec<(String, Duration)> {
     let analysis = &Analysis::new(system);
     let contender = |options: Options, limit| {

@@ -1,97 +1,101 @@
-// Who asks. A server that wants a key gets the one of this tab; for people without one, a link in the address shows one
-// session.
+'use strict';
+// Authentication and authenticated requests. The page uses either the API key stored in this tab or a signed link from
+// the URL, which grants read access to one session.
 
 const access = {
   key: sessionStorage.getItem('key'),
-  /** That of the address. Where there is one, it is used and the key is not. */
+  /** The signed link from the URL. It takes precedence over the API key. */
   link: null,
-  /** Rights that the key was found not to have. */
-  lacks: new Set(),
-  /** So many requests the server takes at once from here. */
-  left: Infinity,
+  /** Permissions that the server has denied to this API key. */
+  deniedPermissions: new Set(),
+  /** Requests remaining under the rate limit, as of the last response. */
+  remainingRequests: Infinity,
 };
 
-/** Whether it is worth trying. */
-function may(right) {
-  if (access.link) return right === 'read';
-  // Whoever may open systems may read them.
-  return !access.lacks.has(right) && !(right === 'solve' && access.lacks.has('read'));
+/** Returns true unless the permission is known to be missing. */
+function isPermitted(permission) {
+  if (access.link) return permission === 'read';
+  // `solve` implies `read`, so a key without `read` cannot have `solve`.
+  const denied = access.deniedPermissions;
+  return !denied.has(permission) && !(permission === 'solve' && denied.has('read'));
 }
 
-/** Offers what may be done, and nothing else: `data-needs` says of a part of the page what it needs. */
-function offer() {
-  const lacks = ['read', 'change', 'solve'].filter(right => !may(right));
-  if (access.link || !may('read')) lacks.push('list');
-  if (access.link) lacks.push('program');
-  // What is seen already stays while another key is asked for.
-  if (!$('enter').hidden && !picture.places) lacks.push('all');
-  document.body.dataset.lacks = lacks.join(' ');
-  $('forget').hidden = !access.key || Boolean(access.link);
-  $('guest').hidden = !access.link;
+/** Hides the controls that the user cannot use. Each element declares its requirement in `data-requires`. */
+function updateControls() {
+  const unavailable = ['read', 'change', 'solve'].filter(permission => !isPermitted(permission));
+  if (access.link || !isPermitted('read')) unavailable.push('list');
+  if (access.link) unavailable.push('snippets');
+  // A session that is already displayed stays visible while the page prompts for another key.
+  if (!$('sign-in').hidden && !picture.positions) unavailable.push('all');
+  document.body.dataset.unavailable = unavailable.join(' ');
+  $('sign-out').hidden = !access.key || Boolean(access.link);
+  $('link-notice').hidden = !access.link;
 }
 
-/** How long whoever asks again and again rests, in milliseconds: the longer, the fewer requests are left for all else. */
-const rest = () => 100_000 / (access.left + 1);
+/** Returns the minimum delay between polling requests. It grows as the rate limit nears, to spare other requests. */
+const pollDelayMs = () => 100_000 / (access.remainingRequests + 1);
 
-/** What the server answers. What it cannot do is thrown in its own words. */
-async function ask(path, request = {}) {
+/** Sends an authenticated request. Retries when rate limited; throws the server's message for any other error. */
+async function apiFetch(path, request = {}) {
   const headers = { ...request.headers };
   if (access.link) path += `${path.includes('?') ? '&' : '?'}link=${access.link}`;
   else if (access.key) headers.authorization = `Bearer ${access.key}`;
   const response = await fetch(path, { ...request, headers });
   if (response.ok) {
     const quotas = (response.headers.get('ratelimit') ?? '').matchAll(/r=(\d+)/g);
-    access.left = Math.min(...Array.from(quotas, ([, left]) => Number(left)));
+    access.remainingRequests = Math.min(...Array.from(quotas, ([, remaining]) => Number(remaining)));
     return response;
   }
   const problem = await response.json().catch(() => ({}));
-  if (!/quota-exceeded$/.test(problem.type)) throw refusal(problem, response);
-  say('The server makes this page wait.', sentence(problem.detail), true);
+  if (!/quota-exceeded$/.test(problem.type)) throw handleProblem(problem, response);
+  showError('Rate limited. Waiting to retry.', toSentence(problem.detail));
   await new Promise(resolve => setTimeout(resolve, 1000 * response.headers.get('retry-after')));
-  const answer = await ask(path, request);
-  if (tell.last) say(...tell.last);
-  return answer;
+  const retried = await apiFetch(path, request);
+  restoreSessionStatus();
+  return retried;
 }
 
-/** The error that a problem document describes. What it says of keys and rights counts from now on. */
-function refusal(problem, { status, statusText } = problem) {
+/** Converts a problem document to an `Error`. Also prompts for a key or records a denied permission, as needed. */
+function handleProblem(problem, { status, statusText } = problem) {
   const detail = problem.detail ?? statusText;
-  // One fault is the whole detail.
-  const faults = (problem.errors ?? []).map(({ detail, pointer }) => detail ?? pointer).filter(fault => !detail.includes(fault));
-  const words = [detail, ...faults, problem.hint].filter(Boolean);
-  if (/-credentials$/.test(problem.type)) askForKey(problem.detail);
+  // With a single field error, `detail` already contains it.
+  const fieldErrors = (problem.errors ?? [])
+    .map(({ detail, pointer }) => detail ?? pointer)
+    .filter(fieldError => !detail.includes(fieldError));
+  const message = [detail, ...fieldErrors, problem.hint].filter(Boolean).join('. ');
+  if (/\/(authentication-required|invalid-credentials)$/.test(problem.type)) promptForKey(problem.detail);
   if (problem.required_permission) {
-    access.lacks.add(problem.required_permission);
-    offer();
+    access.deniedPermissions.add(problem.required_permission);
+    updateControls();
   }
-  return Object.assign(new Error(words.join('. ')), { status, needs: problem.required_permission });
+  return Object.assign(new Error(message), { status, requiredPermission: problem.required_permission });
 }
 
-function askForKey(detail) {
-  const isNew = $('enter').hidden;
-  $('enter').hidden = false;
-  offer();
-  if (access.link) say('This link is no longer good.', `${sentence(detail)} Ask for a new one, or use a key.`, true);
-  else if (access.key) say('This key is not good.', sentence(detail), true);
-  else say('This server wants a key.');
-  if (isNew) $('key').focus();
+function promptForKey(detail) {
+  const wasHidden = $('sign-in').hidden;
+  $('sign-in').hidden = false;
+  updateControls();
+  if (access.link) showError('This link is no longer valid.', `${toSentence(detail)} Ask for a new link, or use an API key.`);
+  else if (access.key) showError('Invalid API key.', toSentence(detail));
+  else showStatus('Authentication required.');
+  if (wasHidden) $('api-key').focus();
 }
 
-/** From now on this tab uses another key, or none. */
-function useKey(key) {
+/** Sets the API key of this tab, or clears it if `key` is null. Removes any signed link from the URL. */
+function setKey(key) {
   if (key) sessionStorage.setItem('key', key); else sessionStorage.removeItem('key');
-  Object.assign(access, { key, link: null, lacks: new Set() });
+  Object.assign(access, { key, link: null, deniedPermissions: new Set() });
   history.replaceState(null, '', location.hash.replace(/&link=.*/, '') || location.pathname);
-  $('enter').hidden = true;
-  $('key').value = '';
-  offer();
+  $('sign-in').hidden = true;
+  $('api-key').value = '';
+  updateControls();
 }
 
-/** Where a socket is opened for a session. Browsers send no key then, so that a link lets it in. */
-async function socketAddress(session) {
-  const link = access.link ?? (access.key && (await share(session)).link);
+/** Returns the WebSocket URL. Browsers cannot send an API key in the handshake, so the URL carries a signed link. */
+async function socketUrl(sessionId) {
+  const link = access.link ?? (access.key && (await createLink(sessionId)).link);
   return `${location.origin.replace('http', 'ws')}/ws/solver${link ? `?link=${link}` : ''}`;
 }
 
-/** A page that shows a session to anybody, and the link in it where one is needed. */
-const share = async session => (await ask(`/api/v1/sessions/${session}/link`, { method: 'POST' })).json();
+/** Requests a shareable `url` for a session, and its signed `link` if the server requires authentication. */
+const createLink = async sessionId => (await apiFetch(`/api/v1/sessions/${sessionId}/link`, { method: 'POST' })).json();

@@ -1,40 +1,41 @@
-// Systems to begin with. Each opens as files, like a system of your own.
+'use strict';
+// Example systems. Each is uploaded as files, in the same way as a user's own system.
 
-/** Files of the server. */
-const served = name => async () => {
-  const read = async file => (await ask(`/examples/${file}.mtx`)).blob();
-  return { matrix: await read(name), vector: await read(`${name}_b`) };
+/** Returns a loader for an example that is bundled with the server. */
+const bundledExample = name => async () => {
+  const download = async file => (await apiFetch(`/examples/${file}.mtx`)).blob();
+  return { matrix: await download(name), vector: await download(`${name}_b`) };
 };
 
-/** A square plate with a cold rim and two warm spots; each point has the mean temperature of those beside it. */
-async function plate() {
+/** Generates the steady-state heat equation (five-point stencil) on a square with a cold boundary and two heat sources. */
+async function generatePlate() {
   const side = 44, points = side * side, entries = [], heat = [];
   for (let point = 0; point < points; point++) {
-    const column = point % side, line = Math.floor(point / side);
-    const isNear = (across, down) => Math.hypot(column - across * side, line - down * side) < side / 12;
+    const column = point % side, row = Math.floor(point / side);
+    const isNear = (x, y) => Math.hypot(column - x * side, row - y * side) < side / 12;
     entries.push(`${point + 1} ${point + 1} 4`);
     if (column + 1 < side) entries.push(`${point + 2} ${point + 1} -1`);
-    if (line + 1 < side) entries.push(`${point + side + 1} ${point + 1} -1`);
+    if (row + 1 < side) entries.push(`${point + side + 1} ${point + 1} -1`);
     heat.push(isNear(0.3, 0.35) ? 1 : isNear(0.7, 0.6) ? 0.6 : 0);
   }
-  const head = `%%MatrixMarket matrix coordinate real symmetric\n${points} ${points} ${entries.length}\n`;
-  return { matrix: new Blob([head + entries.join('\n')]), vector: new Blob([heat.join('\n')]) };
+  const header = `%%MatrixMarket matrix coordinate real symmetric\n${points} ${points} ${entries.length}\n`;
+  return { matrix: new Blob([header + entries.join('\n')]), vector: new Blob([heat.join('\n')]) };
 }
 
 const examples = {
   ieee118: {
-    about: 'A part of the American power grid, 1962. Height is the voltage angle, and power flows downhill. '
-      + 'Pull a node up to feed power in. Click a line to open it.',
-    files: served('ieee118'),
+    caption: 'The IEEE 118-bus system, part of the US power grid in 1962. Height shows the voltage angle, so power flows '
+      + 'downhill. Drag a node up to inject power. Click a line to disconnect it.',
+    loadFiles: bundledExample('ieee118'),
   },
   europe: {
-    about: 'A model of Europe’s high-voltage grid (Josz et al. 2016, CC BY 4.0). Height is the voltage angle, and power '
-      + 'flows downhill. Pull a node up to feed power in. Click a line to open it.',
-    files: served('case9241pegase'),
+    caption: 'A model of the European high-voltage grid (Josz et al. 2016, CC BY 4.0). Height shows the voltage angle, so '
+      + 'power flows downhill. Drag a node up to inject power. Click a line to disconnect it.',
+    loadFiles: bundledExample('case9241pegase'),
   },
   plate: {
-    about: 'A metal plate with a cold rim. Height is the temperature. Pull a point up to heat it. Click between two points '
-      + 'to part them.',
-    files: plate,
+    caption: 'A metal plate with a cold boundary. Height shows the temperature. Drag a point up to heat it. Click between '
+      + 'two points to disconnect them.',
+    loadFiles: generatePlate,
   },
 };

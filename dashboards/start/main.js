@@ -1,273 +1,297 @@
-// What is looked at, and what is said of it.
+'use strict';
+// Entry point: routes the URL to a session, connects the session to the views, and shows its status.
 
-const picture = new Picture($('picture')), chart = new Chart($('chart')), code = new Code();
-const hand = new Hand(picture, deed => {
-  if (deed.error) {
-    if (!may('change')) letGo();
-    return say('That was not done.', sentence(deed.error.message), true);
+const picture = new Picture($('picture')), chart = new Chart($('chart')), snippets = new Snippets();
+const editor = new Editor(picture, edit => {
+  if (edit.error) {
+    if (!isPermitted('change')) editor.disable();
+    return showError('Update failed.', toSentence(edit.error.message));
   }
-  if (deed.index !== undefined || deed.entries) code.show(session.id, deed);
-  remember();
+  if (edit.index !== undefined || edit.entries) snippets.show(session.id, edit);
+  saveOwnedSession();
 });
 
-/** The session that is shown, and its first frame. */
-let session, opened;
-/** Where this page has opened it: its id, the example that it began with, and what was changed by hand. */
-let own;
+/** The displayed session. */
+let session;
+/** Its `session_opened` frame, extended with the current `method`, the `strategy` and the `solvedHeadline`. */
+let sessionInfo;
+/** Set if this page opened the session or enabled editing: its `id`, its `example`, and the saved edits. */
+let owned;
 
-// ---- what is said ----
+// ---- Status ----
 
-/** Says it in large letters, and to those who listen when it has held for a moment. */
-function say(first, then = '', isWrong = false) {
-  $('verdict').replaceChildren(make('strong', {}, first), ' ', make('span', {}, then));
-  $('verdict').classList.toggle('wrong', isWrong);
-  clearTimeout(say.pause);
-  say.pause = setTimeout(() => { $('told').textContent = `${first} ${then}`; }, 800);
+/** The arguments of the last `setSessionStatus`. */
+let sessionStatus;
+let announcementTimer;
+
+/** Shows a status message. Screen readers announce it only after it has stopped changing. */
+function showStatus(headline, detail = '', severity = 'info') {
+  $('status').replaceChildren(createElement('strong', {}, headline), ' ', createElement('span', {}, detail));
+  $('status').classList.toggle('error', severity === 'error');
+  clearTimeout(announcementTimer);
+  announcementTimer = setTimeout(() => { $('status-announcement').textContent = `${headline} ${detail}`; }, 800);
 }
 
-/** Says how the system stands; while the server is away that is kept for when it is back. */
-function tell(...words) {
-  tell.last = words;
-  say(...words);
+const showError = (headline, detail) => showStatus(headline, detail, 'error');
+
+/** Shows the status of the session and saves it, so that it can be restored after a temporary error. */
+function setSessionStatus(...status) {
+  sessionStatus = status;
+  showStatus(...status);
 }
 
-const sayLost = () => say('The server does not answer.', 'This page goes on when it is back.', true);
+function restoreSessionStatus() {
+  if (sessionStatus) showStatus(...sessionStatus);
+}
 
-const sayBound = ({ kind, absolute }) => ({
-  proven: `Error below ${bound(absolute)}, proven.`,
-  estimated: `Error about ${bound(absolute)}, estimated.`,
-  none: 'How far it is off is not known.',
+const showUnreachable = () => showError('Server unreachable.', 'This page will reconnect automatically.');
+
+const describeBound = ({ kind, absolute }) => ({
+  proven: `Error at most ${formatBound(absolute)} (proven).`,
+  estimated: `Error about ${formatBound(absolute)} (estimated).`,
+  none: 'No error bound is available.',
 })[kind];
 
-const changes = [];
+/** The updates of the last three seconds, as `{ time, count }`. */
+const recentUpdates = [];
 
-/** Unknowns, changes a second over the last three, and who works. */
-function tellFacts() {
-  while (changes.length && session.now() - changes[0].at > 3000) changes.shift();
-  const rate = changes.reduce((sum, change) => sum + change.updates, 0) / 3;
-  const facts = { unknowns: count(opened.analysis.order), 'changes a second': short(rate, 2), strategy: opened.strategy ?? opened.method };
-  $('facts').replaceChildren(...Object.entries(facts).map(([name, fact]) => make('div', {}, make('dt', {}, name), make('dd', {}, fact))));
+function renderStats() {
+  while (recentUpdates.length && session.serverTime() - recentUpdates[0].time > 3000) recentUpdates.shift();
+  const rate = recentUpdates.reduce((sum, { count }) => sum + count, 0) / 3;
+  const stats = {
+    unknowns: formatCount(sessionInfo.analysis.order),
+    'updates/s': formatNumber(rate, 2),
+    strategy: sessionInfo.strategy ?? sessionInfo.method,
+  };
+  $('stats').replaceChildren(...Object.entries(stats).map(([name, value]) =>
+    createElement('div', {}, createElement('dt', {}, name), createElement('dd', {}, value))));
 }
 
-/** Tells the bound that is known by now: more may be proven than when the system was solved. Asks once for a while. */
-function sharpen() {
-  return sharpen.asked ??= new Promise(resolve => setTimeout(resolve, 50)).then(async () => {
-    sharpen.asked = null;
-    const { verdict } = opened, solution = await (await ask(`${session.path}/solution?indices=0`)).json();
-    if (solution.settled && solution.error_bound && verdict === opened.verdict) tell(verdict, sayBound(solution.error_bound));
+let pendingBoundRefresh;
+
+/** Fetches and shows the error bound, which can improve after the solve. Calls within 50 ms share one request. */
+function refreshErrorBound() {
+  return pendingBoundRefresh ??= new Promise(resolve => setTimeout(resolve, 50)).then(async () => {
+    pendingBoundRefresh = null;
+    const { solvedHeadline } = sessionInfo, solution = await (await apiFetch(`${session.path}/solution?indices=0`)).json();
+    if (solution.settled && solution.error_bound && solvedHeadline === sessionInfo.solvedHeadline) {
+      setSessionStatus(solvedHeadline, describeBound(solution.error_bound));
+    }
     return solution;
   });
 }
 
-/** From now on the session is only looked at. */
-function letGo() {
-  hand.session = null;
-  hand.show();
-}
+// ---- Frames ----
 
-// ---- what a session tells ----
-
-const hear = {
+const frameHandlers = {
   session_opened(frame) {
-    opened = frame;
-    hand.norm = frame.analysis.norm_infinity;
-    if (!own?.example) $('about').textContent = `${count(frame.analysis.order)} unknowns. ${sentence(frame.reasons[0])}`;
-    if (own && !own.example) $('refusal').textContent = frame.warnings.map(warning => sentence(warning.detail)).join(' ');
-    tell('Solving.');
+    sessionInfo = frame;
+    editor.matrixNorm = frame.analysis.norm_infinity;
+    if (!owned?.example) $('caption').textContent = `${formatCount(frame.analysis.order)} unknowns. ${toSentence(frame.reasons[0])}`;
+    if (owned && !owned.example) $('upload-message').textContent = frame.warnings.map(warning => toSentence(warning.detail)).join(' ');
+    setSessionStatus('Solving…');
   },
   iteration_update({ timestamp, iteration, residual_norm, relative_residual, error_bound, converged, strategy }) {
     chart.add(Date.parse(timestamp), iteration, residual_norm, error_bound?.absolute);
-    if (strategy) opened.strategy = strategy.name;
-    opened.verdict = converged ? strategy ? `Solved again after ${time(strategy.elapsed_ms)}.` : 'Solved again.' : null;
-    if (converged) tell(opened.verdict, sayBound(error_bound));
-    // Only the states of a first solve have no bound.
-    else if (!error_bound) tell('Solving.', `Relative residual ${short(relative_residual, 2)} after ${count(iteration)} iterations.`);
+    if (strategy) sessionInfo.strategy = strategy.name;
+    const headline = strategy ? `Re-solved in ${formatDuration(strategy.elapsed_ms)}.` : 'Re-solved.';
+    sessionInfo.solvedHeadline = converged ? headline : null;
+    if (converged) setSessionStatus(headline, describeBound(error_bound));
+    else if (!error_bound) {
+      // Only the frames of the initial solve have no error bound.
+      setSessionStatus('Solving…', `Relative residual ${formatNumber(relative_residual, 2)} after ${formatCount(iteration)} iterations.`);
+    }
   },
   async convergence_signal({ timestamp, converged }) {
-    if (!converged || opened.verdict) return;
-    opened.verdict = 'Solved.';
-    const { iteration, residual_norm, error_bound } = await sharpen();
-    // A short course is not worth watching.
+    if (!converged || sessionInfo.solvedHeadline) return;
+    sessionInfo.solvedHeadline = 'Solved.';
+    const { iteration, residual_norm, error_bound } = await refreshErrorBound();
+    // A few iterations make no useful convergence plot. A point with a bound switches the chart to the time axis.
     if (iteration < 5) chart.add(Date.parse(timestamp), iteration, residual_norm, error_bound?.absolute);
   },
-  prepared() { return opened.verdict && sharpen(); },
-  costs_accepted({ timestamp, updates }) { changes.push({ at: Date.parse(timestamp), updates }); },
-  method_changed({ to }) { opened.method = to; },
-  error({ problem }) { tell('Not solved.', sentence(problem.detail), true); },
+  prepared() { return sessionInfo.solvedHeadline && refreshErrorBound(); },
+  costs_accepted({ timestamp, updates }) { recentUpdates.push({ time: Date.parse(timestamp), count: updates }); },
+  method_changed({ to }) { sessionInfo.method = to; },
+  error({ problem }) { setSessionStatus('Solve failed.', toSentence(problem.detail), 'error'); },
   end({ reason, detail }) {
     if (['draining', 'evicted'].includes(reason)) return;
-    const canBegin = Boolean(own?.again || own?.example);
-    // It was out of sight for too long, or no server has it any more.
-    if (canBegin && ['subscriber_disconnected', 'lost', 'unknown'].includes(reason)) return attempt(beginAgain);
-    if (reason !== 'converged') tell('This session has ended.', sentence(detail), true);
-    letGo();
-    $('take').hidden = true;
-    $('again').hidden = !canBegin;
+    const canReopen = Boolean(owned?.reopen || owned?.example);
+    // Reopen automatically if the tab was hidden for too long or no server has the session any more.
+    if (canReopen && ['subscriber_disconnected', 'lost', 'unknown'].includes(reason)) return reportErrors(reopenSession);
+    if (reason !== 'converged') setSessionStatus('Session ended.', toSentence(detail), 'error');
+    editor.disable();
+    $('enable-editing').hidden = true;
+    $('reopen').hidden = !canReopen;
   },
 };
 
-// ---- what is looked at ----
+// ---- Sessions and routing ----
 
-/** Shows a session. What others have opened is changed only when that is asked for. */
-async function look(id) {
+/** Displays a session. A session opened by another client is read-only until the user enables editing. */
+async function showSession(id) {
   session?.close();
-  changes.length = 0;
-  tell.last = null;
-  hand.forget();
+  recentUpdates.length = 0;
+  sessionStatus = null;
+  editor.reset();
   picture.clear();
-  $('again').hidden = true;
-  $('hand').hidden = $('share').hidden = false;
-  const example = examples[own?.example], isShown = () => session === shown;
+  $('reopen').hidden = true;
+  $('editor').hidden = $('share').hidden = false;
+  const example = examples[owned?.example], isCurrent = () => session === newSession;
   for (const link of document.querySelectorAll('nav a')) {
-    if (example && link.hash === `#${own.example}`) link.setAttribute('aria-current', 'true');
+    if (example && link.hash === `#${owned.example}`) link.setAttribute('aria-current', 'true');
     else link.removeAttribute('aria-current');
   }
-  $('about').textContent = example?.about ?? '';
-  const shown = session = new Session(id, {
-    frame: frame => {
-      if (!isShown()) return;
-      attempt(async () => hear[frame.type]?.(frame));
-      tellFacts();
+  $('caption').textContent = example?.caption ?? '';
+  const newSession = session = new Session(id, {
+    onFrame: frame => {
+      if (!isCurrent()) return;
+      reportErrors(async () => frameHandlers[frame.type]?.(frame));
+      renderStats();
     },
-    x: x => {
-      if (!isShown() || !picture.places) return;
-      picture.take(x);
-      hand.show();
+    onSolution: x => {
+      if (!isCurrent() || !picture.positions) return;
+      picture.setSolution(x);
+      editor.render();
     },
-    back: () => { if (isShown() && tell.last) say(...tell.last); },
-    lost: how => { if (isShown()) recover(how); },
+    onConnect: () => { if (isCurrent()) restoreSessionStatus(); },
+    onDisconnect: cause => { if (isCurrent()) reconnect(cause); },
   });
-  chart.show(() => shown.now());
-  const structure = await (await ask(`${session.path}/picture`)).json();
-  if (!isShown()) return;
-  picture.show(structure);
-  const middle = picture.places.length + (picture.columns ?? 0) >> 1;
-  code.show(id, { index: picture.index(middle), added: 0.5 });
-  if (own && may('change')) hand.take(session, own);
-  $('take').hidden = Boolean(own);
-  if (session.x) picture.take(session.x);
-  hand.select(middle);
+  chart.reset(() => newSession.serverTime());
+  const structure = await (await apiFetch(`${session.path}/picture`)).json();
+  if (!isCurrent()) return;
+  picture.setStructure(structure);
+  const middleNode = picture.positions.length + (picture.columns ?? 0) >> 1;
+  snippets.show(id, { index: picture.indexOf(middleNode), delta: 0.5 });
+  if (owned && isPermitted('change')) editor.enable(session, owned);
+  $('enable-editing').hidden = Boolean(owned);
+  if (session.x) picture.setSolution(session.x);
+  editor.select(middleNode);
 }
 
-/** The connection to the session has ended: says why, and goes on as soon as it can. */
-async function recover({ isOpen, error }) {
-  const lost = session;
+/** Shows why the connection was lost and schedules a reconnect, unless the session has ended or access is denied. */
+async function reconnect({ wasOpen, error }) {
+  const disconnected = session;
   try {
     if (error) throw error;
-    const { end_reason } = await (await ask(lost.path)).json();
+    const { end_reason } = await (await apiFetch(disconnected.path)).json();
     if (end_reason && end_reason !== 'draining') {
-      return hear.end({ reason: end_reason, detail: `the reason: ${end_reason.replaceAll('_', ' ')}` });
+      return frameHandlers.end({ reason: end_reason, detail: `reason: ${end_reason.replaceAll('_', ' ')}` });
     }
-    if (!isOpen && !end_reason) {
-      const listener = new AbortController();
-      await ask(`${lost.path}/stream`, { signal: listener.signal });
-      listener.abort();
-      // Where a stream is let through and requests are left, it is not the server that refuses a socket.
-      if (access.left > 2) say('This page needs WebSockets.', 'Something between it and the server does not let them through.', true);
+    if (!wasOpen && !end_reason) {
+      const controller = new AbortController();
+      await apiFetch(`${disconnected.path}/stream`, { signal: controller.signal });
+      controller.abort();
+      // The server accepts an HTTP stream and the rate limit is not exhausted, so something else blocked the WebSocket.
+      if (access.remainingRequests > 2) {
+        showError('WebSocket connection failed.', 'This page requires WebSockets. Check that no proxy or firewall blocks them.');
+      }
     }
   } catch (error) {
-    if (error.status === 404) return hear.end({ reason: 'unknown', detail: 'the server does not know it' });
-    // A key is asked for. With that the session goes on.
-    if (error.status === 401 || error.needs) return;
-    sayLost();
+    if (error.status === 404) return frameHandlers.end({ reason: 'unknown', detail: 'the session was not found on the server' });
+    // Retrying with the same credentials cannot succeed. Submitting the sign-in form reconnects.
+    if (error.status === 401 || error.requiredPermission) return;
+    showUnreachable();
   }
-  setTimeout(() => session === lost && lost.follow(), access.left > 2 ? 2000 : 10_000);
+  setTimeout(() => session === disconnected && disconnected.connect(), access.remainingRequests > 2 ? 2000 : 10_000);
 }
 
-/** Opens an example, or files with these options. */
-async function begin(example, files, options) {
-  say('Solving.');
-  const id = await open(files ?? await examples[example].files(), options).catch(error => {
-    if (error.status !== 401) say('Not solved.');
+/** Opens and displays a session, either for the named example or for `files` and `options`. */
+async function startSession(example, files, options) {
+  showStatus('Solving…');
+  const id = await openSession(files ?? await examples[example].loadFiles(), options).catch(error => {
+    if (error.status !== 401) showStatus('Solve failed.');
     throw error;
   });
-  own = { id, example, again: () => begin(example, files, options) };
-  hand.forget();
-  remember();
+  owned = { id, example, reopen: () => startSession(example, files, options) };
+  editor.reset();
+  saveOwnedSession();
   if (!example) history.pushState(null, '', `#session=${id}`);
   scrollTo({ top: 0 });
-  await look(id);
+  await showSession(id);
 }
 
-/** A page that is loaded again goes on with its session. */
-function remember() {
-  if (own) sessionStorage.setItem('own', JSON.stringify({ ...own, ...hand.changes() }));
+/** Opens a new session for the system that this page opened last. */
+const reopenSession = () => owned.reopen ? owned.reopen() : startSession(owned.example);
+
+/** Saves the session ID and the edits, so that the page resumes the session after a reload. */
+function saveOwnedSession() {
+  if (owned) sessionStorage.setItem('owned', JSON.stringify({ ...owned, ...editor.savedEdits() }));
 }
 
-/** Shows what the address names. */
+/** Displays the example or session that the URL fragment names. */
 async function route() {
-  const name = location.hash.slice(1), [, id, link] = name.match(/^session=([\w-]+)(?:&link=([\w-]+))?$/) ?? [];
-  if (name && !id && !examples[name]) return;
+  const fragment = location.hash.slice(1), [, id, link] = fragment.match(/^session=([\w-]+)(?:&link=([\w-]+))?$/) ?? [];
+  if (fragment && !id && !examples[fragment]) return;
   access.link = link;
-  offer();
-  const example = id ? undefined : name || 'ieee118';
-  const candidates = link ? [] : [own, JSON.parse(sessionStorage.getItem('own'))];
-  own = candidates.find(own => own && (id ? own.id === id : own.example === example));
-  if (id || own) return look(id ?? own.id);
-  await begin(example).catch(error => {
-    if (error.needs !== 'solve') throw error;
-    return lookAtOthers();
+  updateControls();
+  const example = id ? undefined : fragment || 'ieee118';
+  const candidates = link ? [] : [owned, JSON.parse(sessionStorage.getItem('owned'))];
+  owned = candidates.find(candidate => candidate && (id ? candidate.id === id : candidate.example === example));
+  if (id || owned) return showSession(id ?? owned.id);
+  await startSession(example).catch(error => {
+    if (error.requiredPermission !== 'solve') throw error;
+    return showNewestSession();
   });
 }
 
-/** For whoever may open nothing. */
-async function lookAtOthers() {
-  const { sessions } = await (await ask('/api/v1/status')).json();
-  const latest = sessions.findLast(({ state }) => state !== 'ended');
-  $('hand').hidden = !latest;
-  if (!latest) return say('There is nothing to see.', 'This key does not open systems, and nobody else has one open.');
-  history.replaceState(null, '', `#session=${latest.session_id}`);
-  await look(latest.session_id);
+/** Displays the newest active session. This is the fallback for a key without the `solve` permission. */
+async function showNewestSession() {
+  const { sessions } = await (await apiFetch('/api/v1/status')).json();
+  const newest = sessions.findLast(({ state }) => state !== 'ended');
+  $('editor').hidden = !newest;
+  if (!newest) return showStatus('No active sessions.', 'This API key does not have permission to open one.');
+  history.replaceState(null, '', `#session=${newest.session_id}`);
+  await showSession(newest.session_id);
 }
 
-/** Opens once more what this page had opened. */
-const beginAgain = () => own.again ? own.again() : begin(own.example);
-
-/** What goes wrong is said; a session that is not there is looked for when its connection ends. */
-const attempt = work => work().catch(error => {
+/** Runs an async task and shows its error, except for 401 and 404, which `promptForKey` and `reconnect` handle. */
+const reportErrors = task => task().catch(error => {
   if ([401, 404].includes(error.status)) return;
-  if (error.needs !== 'read') return say('That was not done.', sentence(error.message), true);
-  // Such as that of a meter.
-  say('This key is for programs.', 'It does not allow to look at systems.');
-  if (session) code.show(session.id, { index: 0, added: 0.5 });
+  if (error.requiredPermission !== 'read') return showError('Request failed.', toSentence(error.message));
+  // A key without `read`, such as a meter's, can still be used with the client code.
+  showStatus('No read permission.', 'This API key cannot view sessions. Use it from a client program.');
+  if (session) snippets.show(session.id, { index: 0, delta: 0.5 });
 });
 
-takeSystems((files, options) => begin(undefined, files, options));
-$('again').addEventListener('click', () => attempt(beginAgain));
-$('take').addEventListener('click', () => {
-  own = { id: session.id };
-  $('take').hidden = true;
-  hand.take(session, own);
-  hand.show();
+// ---- Startup ----
+
+initUpload((files, options) => startSession(undefined, files, options));
+$('reopen').addEventListener('click', () => reportErrors(reopenSession));
+$('enable-editing').addEventListener('click', () => {
+  owned = { id: session.id };
+  $('enable-editing').hidden = true;
+  editor.enable(session, owned);
+  editor.render();
 });
-$('enter').addEventListener('submit', event => {
+$('sign-in').addEventListener('submit', event => {
   event.preventDefault();
-  const canGoOn = picture.places && !access.link;
-  useKey($('key').value.trim());
-  attempt(async () => canGoOn ? session.follow() : route());
-  attempt(listSessions);
+  const canResume = picture.positions && !access.link;
+  setKey($('api-key').value.trim());
+  reportErrors(async () => canResume ? session.connect() : route());
+  reportErrors(refreshSessionList);
 });
-$('forget').addEventListener('click', () => {
-  useKey(null);
+$('sign-out').addEventListener('click', () => {
+  setKey(null);
   location.reload();
 });
-$('own-key').addEventListener('click', () => { location.hash = `session=${session.id}`; });
-$('share').addEventListener('click', () => attempt(async () => {
-  // Who has no key but a link can pass that on.
-  const { url, expires_at } = access.link ? { url: location.href } : await share(session.id);
-  await copyFor($('share'), url, expires_at ? 'Link copied, good for an hour' : 'Link copied');
+$('use-key').addEventListener('click', () => { location.hash = `session=${session.id}`; });
+$('share').addEventListener('click', () => reportErrors(async () => {
+  // A user who arrived by a signed link shares that same link.
+  const { url, expires_at } = access.link ? { url: location.href } : await createLink(session.id);
+  await copyToClipboard($('share'), url, expires_at ? 'Link copied (valid for 1 hour)' : 'Link copied');
 }));
-addEventListener('hashchange', () => attempt(route));
-// A caller may have few streams at a time: a page that nobody sees keeps none.
-document.addEventListener('visibilitychange', () => document.hidden ? session?.close() : session?.follow());
-let listed = 0;
+addEventListener('hashchange', () => reportErrors(route));
+// The server limits concurrent streams per caller, so a hidden tab closes its connection.
+document.addEventListener('visibilitychange', () => document.hidden ? session?.close() : session?.connect());
+let lastListRefresh = 0;
 setInterval(() => {
   if (document.hidden) return;
-  if (opened) tellFacts();
-  const isDue = performance.now() - listed > 4 * rest(), isSeen = $('others').getBoundingClientRect().top < innerHeight;
-  if (!isDue || !isSeen || !$('enter').hidden) return;
-  listed = performance.now();
-  listSessions().catch(error => error.status || sayLost());
+  if (sessionInfo) renderStats();
+  const isDue = performance.now() - lastListRefresh > 4 * pollDelayMs();
+  const isInView = $('sessions').getBoundingClientRect().top < innerHeight;
+  if (!isDue || !isInView || !$('sign-in').hidden) return;
+  lastListRefresh = performance.now();
+  refreshSessionList().catch(error => error.status || showUnreachable());
 }, 2000);
-attempt(route);
-attempt(listSessions);
+reportErrors(route);
+reportErrors(refreshSessionList);

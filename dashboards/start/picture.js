@@ -1,39 +1,47 @@
-// Draws x: every unknown stands as high as its value, above its place in the plane.
+'use strict';
+// Draws the solution as a height field: each node is raised above its position in the plane by its entry of x.
+// A "node" is a point of the picture and an "index" is an unknown. They differ when only some unknowns are drawn.
 
-/** How much of the canvas's shorter side is height, how flat the plane is seen, and the room around. */
-const RISE = 0.3, TILT = 0.62, MARGIN = 22;
+/** Fraction of the canvas's shorter side that is used for heights. */
+const HEIGHT_FRACTION = 0.3;
+
+/** Vertical foreshortening of the ground plane. */
+const TILT = 0.62;
+
+const MARGIN_PX = 22;
 
 class Picture {
   constructor(canvas) {
     this.canvas = canvas;
-    this.pen = canvas.getContext('2d');
-    this.marks = new Map();
+    this.context = canvas.getContext('2d');
+    this.labels = new Map();
     this.clear();
-    this.theme();
-    new ResizeObserver(() => { this.fit(); this.draw(); }).observe(canvas);
-    matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => { this.theme(); this.draw(); });
+    this.loadTheme();
+    new ResizeObserver(() => { this.layOut(); this.requestPaint(); }).observe(canvas);
+    matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => { this.loadTheme(); this.requestPaint(); });
   }
 
-  /** Colours of the page's style, low to high. */
-  theme() {
+  /** Reads the colors from the style sheet and interpolates a 32-step palette from low to high values. */
+  loadTheme() {
     this.shadow = null;
     const style = getComputedStyle(document.documentElement);
-    this.colour = name => style.getPropertyValue(name).trim();
-    const stops = this.colour('--heights').split(/\s+/).map(stop => stop.match(/\w\w/g).map(part => parseInt(part, 16)));
-    this.colours = Array.from({ length: 32 }, (_, at) => {
-      const place = at / 32 * (stops.length - 1), low = Math.floor(place), part = place - low;
-      return `rgb(${stops[low].map((from, i) => Math.round(from + part * (stops[low + 1][i] - from)))})`;
+    this.themeColor = name => style.getPropertyValue(name).trim();
+    const stops = this.themeColor('--color-scale').split(/\s+/).map(stop => stop.match(/\w\w/g).map(hex => parseInt(hex, 16)));
+    this.palette = Array.from({ length: 32 }, (_, i) => {
+      const position = i / 32 * (stops.length - 1), low = Math.floor(position), fraction = position - low;
+      return `rgb(${stops[low].map((from, channel) => Math.round(from + fraction * (stops[low + 1][channel] - from)))})`;
     });
   }
 
   clear() {
-    Object.assign(this, { places: null, target: null, heights: null, range: null, selected: null, near: null });
-    this.marks.clear();
-    this.draw();
+    // `values` is the solution at each node. `heights` is what is drawn; it is animated toward `values`.
+    Object.assign(this, { positions: null, values: null, heights: null, range: null, selected: null, hovered: null });
+    this.labels.clear();
+    this.requestPaint();
   }
 
-  /** Takes what the server says of a session's structure. */
-  show(structure) {
+  /** Sets the nodes and edges from the response of `GET /api/v1/sessions/{id}/picture`. */
+  setStructure(structure) {
     this.clear();
     const { unknowns, kind } = structure;
     this.kind = kind;
@@ -42,215 +50,221 @@ class Picture {
     this.couplings = structure.couplings;
     this.diagonal = structure.diagonal;
     this.indices = structure.indices;
-    this.places = structure.positions;
-    // A grid is seen from a corner.
+    this.positions = structure.positions;
+    // A grid is rotated by 45°, so that it is viewed from a corner.
     if (kind === 'grid') {
-      const lines = structure.positions.at(-1)[1];
-      this.columns = structure.positions.at(-1)[0] + 1;
-      this.places = structure.positions.map(([across, down]) => [across - down + lines, across + down]);
+      const [lastColumn, lastRow] = structure.positions.at(-1);
+      this.columns = lastColumn + 1;
+      this.positions = structure.positions.map(([column, row]) => [column - row + lastRow, column + row]);
     }
     if (kind === 'profile') {
-      const shown = Math.min(unknowns, 2000);
-      this.places = Array.from({ length: shown }, (_, at) => [at, 0]);
-      if (shown < unknowns) this.indices = this.places.map((_, at) => Math.floor(at * unknowns / shown));
+      const nodeCount = Math.min(unknowns, 2000);
+      this.positions = Array.from({ length: nodeCount }, (_, node) => [node, 0]);
+      if (nodeCount < unknowns) this.indices = this.positions.map((_, node) => Math.floor(node * unknowns / nodeCount));
     }
-    this.nodeOf = this.indices && new Map(this.indices.map((index, node) => [index, node]));
-    this.lines = this.places.map(() => []);
-    this.edges.forEach((edge, at) => edge.forEach(node => this.lines[node].push(at)));
-    this.fit();
+    this.nodeByIndex = this.indices && new Map(this.indices.map((index, node) => [index, node]));
+    this.incidentEdges = this.positions.map(() => []);
+    this.edges.forEach((ends, edge) => ends.forEach(node => this.incidentEdges[node].push(edge)));
+    this.layOut();
   }
 
-  index(node) { return this.indices ? this.indices[node] : node; }
-  node(index) { return this.nodeOf ? this.nodeOf.get(index) : index; }
+  indexOf(node) { return this.indices ? this.indices[node] : node; }
+  nodeOf(index) { return this.nodeByIndex ? this.nodeByIndex.get(index) : index; }
 
-  /** Takes the whole of x; heights follow in a moment. */
-  take(x) {
-    this.target = Float64Array.from(this.places, (_, node) => x[this.index(node)]);
-    const [low, high] = this.extremes();
-    if (!this.range || !this.isHeld) this.wanted = [low, high > low ? high : low + 1];
-    if (!this.heights || isCalm()) Object.assign(this, { heights: this.target.slice(), range: this.wanted });
-    this.draw();
+  /** Sets the full solution vector and starts the animation toward it. The scale is frozen during a drag. */
+  setSolution(x) {
+    this.values = Float64Array.from(this.positions, (_, node) => x[this.indexOf(node)]);
+    const [low, high] = this.valueRange();
+    if (!this.range || !this.isDragging) this.targetRange = [low, high > low ? high : low + 1];
+    if (!this.heights || prefersReducedMotion()) Object.assign(this, { heights: this.values.slice(), range: this.targetRange });
+    this.requestPaint();
   }
 
-  extremes() {
-    return this.target.reduce(([low, high], value) => [Math.min(low, value), Math.max(high, value)], [Infinity, -Infinity]);
+  valueRange() {
+    return this.values.reduce(([low, high], value) => [Math.min(low, value), Math.max(high, value)], [Infinity, -Infinity]);
   }
 
-  /** Places on the canvas: as large as fits, and upright where the canvas is. */
-  fit() {
+  /** Scales the ground plane to fill the canvas, swapping its axes if that matches the canvas's orientation. */
+  layOut() {
     const { clientWidth: width, clientHeight: height } = this.canvas, scale = devicePixelRatio || 1;
     this.shadow = null;
     this.canvas.width = width * scale;
     this.canvas.height = height * scale;
-    if (!this.places) return;
-    const isFlat = this.kind === 'profile', tilt = isFlat ? 0 : TILT;
-    this.rise = isFlat ? height - 2 * MARGIN : RISE * Math.min(width, height);
-    const far = axis => this.places.reduce((most, place) => Math.max(most, place[axis]), 0) || 1;
-    const room = [width - 2 * MARGIN, height - this.rise - 2 * MARGIN];
-    const isUpright = !isFlat && (far(0) - far(1)) * (room[0] - room[1] / tilt) < 0;
-    const [across, down] = isUpright ? [1, 0] : [0, 1];
-    const size = isFlat ? room[0] / far(0) : Math.min(room[0] / far(across), room[1] / (tilt * far(down)));
-    const left = (width - size * far(across)) / 2;
-    const top = isFlat ? height - MARGIN : (height + this.rise - size * tilt * far(down)) / 2;
-    this.ground = this.places.map(place => [left + size * place[across], top + size * tilt * place[down]]);
+    if (!this.positions) return;
+    const isProfile = this.kind === 'profile', tilt = isProfile ? 0 : TILT;
+    this.maxHeightPx = isProfile ? height - 2 * MARGIN_PX : HEIGHT_FRACTION * Math.min(width, height);
+    const extent = axis => this.positions.reduce((max, position) => Math.max(max, position[axis]), 0) || 1;
+    const available = [width - 2 * MARGIN_PX, height - this.maxHeightPx - 2 * MARGIN_PX];
+    const swapAxes = !isProfile && (extent(0) - extent(1)) * (available[0] - available[1] / tilt) < 0;
+    const [xAxis, yAxis] = swapAxes ? [1, 0] : [0, 1];
+    const zoom = isProfile
+      ? available[0] / extent(0)
+      : Math.min(available[0] / extent(xAxis), available[1] / (tilt * extent(yAxis)));
+    const left = (width - zoom * extent(xAxis)) / 2;
+    const top = isProfile ? height - MARGIN_PX : (height + this.maxHeightPx - zoom * tilt * extent(yAxis)) / 2;
+    this.groundPoints = this.positions.map(position => [left + zoom * position[xAxis], top + zoom * tilt * position[yAxis]]);
   }
 
-  /** Of a height, from 0 to 1. */
-  part(value) { return (value - this.range[0]) / (this.range[1] - this.range[0]); }
-  place(node) {
-    const [left, top] = this.ground[node];
-    return [left, top - this.rise * this.part(this.heights[node])];
-  }
-  shade(value) { return Math.max(0, Math.min(31, Math.floor(32 * this.part(value)))); }
-  isOpen(edge) { return this.couplings?.[edge].every(value => value === 0); }
+  /** Maps the displayed range of values to [0, 1]. */
+  normalize(value) { return (value - this.range[0]) / (this.range[1] - this.range[0]); }
 
-  /** The nearest node and edge within reach of a point of the canvas, and whether the edge is meant more than the node. */
-  at([left, top], reach) {
-    let node, edge, toNode = reach, toEdge = reach / 2, isEdge = true;
-    this.places.forEach((_, at) => {
-      const place = this.place(at), distance = Math.hypot(place[0] - left, place[1] - top);
-      if (distance < toNode) [node, toNode] = [at, distance];
+  /** Returns the canvas coordinates of a node at its current height. */
+  project(node) {
+    const [left, top] = this.groundPoints[node];
+    return [left, top - this.maxHeightPx * this.normalize(this.heights[node])];
+  }
+
+  paletteIndex(value) { return Math.max(0, Math.min(31, Math.floor(32 * this.normalize(value)))); }
+  colorOf(value) { return this.palette[this.paletteIndex(value)]; }
+  isDisconnected(edge) { return this.couplings?.[edge].every(value => value === 0); }
+
+  /** Finds the nearest node and edge within `radius` of a canvas point. `isEdge` is true if the edge is the better hit. */
+  hitTest([left, top], radius) {
+    let node, edge, nodeDistance = radius, edgeDistance = radius / 2, isEdge = true;
+    this.positions.forEach((_, candidate) => {
+      const point = this.project(candidate), distance = Math.hypot(point[0] - left, point[1] - top);
+      if (distance < nodeDistance) [node, nodeDistance] = [candidate, distance];
     });
-    if (this.couplings) this.edges.forEach(([one, other], at) => {
-      const [from, to] = [this.place(one), this.place(other)], along = [to[0] - from[0], to[1] - from[1]];
-      const part = ((left - from[0]) * along[0] + (top - from[1]) * along[1]) / (along[0] ** 2 + along[1] ** 2 || 1);
-      if (part < 0 || part > 1) return;
-      const distance = Math.hypot(from[0] + part * along[0] - left, from[1] + part * along[1] - top);
-      // A line is meant by its middle, or where no node is close.
-      if (distance < toEdge) [edge, toEdge, isEdge] = [at, distance, toNode > Math.min(8, Math.hypot(...along) / 3)];
+    if (this.couplings) this.edges.forEach(([i, j], candidate) => {
+      const [from, to] = [this.project(i), this.project(j)], dx = to[0] - from[0], dy = to[1] - from[1];
+      const fraction = ((left - from[0]) * dx + (top - from[1]) * dy) / (dx ** 2 + dy ** 2 || 1);
+      if (fraction < 0 || fraction > 1) return;
+      const distance = Math.hypot(from[0] + fraction * dx - left, from[1] + fraction * dy - top);
+      // The edge wins near its middle, or if no node is close.
+      if (distance < edgeDistance) {
+        [edge, edgeDistance, isEdge] = [candidate, distance, nodeDistance > Math.min(8, Math.hypot(dx, dy) / 3)];
+      }
     });
     return { node, edge, isEdge: edge !== undefined && isEdge };
   }
 
-  /** Draws with the next frame of the screen. */
-  draw() { this.waiting ??= requestAnimationFrame(() => { this.waiting = null; this.paint(); }); }
+  requestPaint() { this.pendingPaint ??= requestAnimationFrame(() => { this.pendingPaint = null; this.paint(); }); }
 
   paint() {
-    const { pen, canvas } = this, scale = canvas.width / canvas.clientWidth;
-    pen.setTransform(scale, 0, 0, scale, 0, 0);
-    pen.clearRect(0, 0, canvas.clientWidth, canvas.clientHeight);
-    if (!this.target || !canvas.clientWidth) return;
-    const size = this.wanted[1] - this.wanted[0];
-    this.range = this.range.map((end, at) => {
-      const way = this.wanted[at] - end;
-      return Math.abs(way) < 1e-3 * size ? this.wanted[at] : end + 0.25 * way;
+    const { context, canvas } = this, scale = canvas.width / canvas.clientWidth;
+    context.setTransform(scale, 0, 0, scale, 0, 0);
+    context.clearRect(0, 0, canvas.clientWidth, canvas.clientHeight);
+    if (!this.values || !canvas.clientWidth) return;
+    const span = this.targetRange[1] - this.targetRange[0];
+    this.range = this.range.map((limit, i) => {
+      const remaining = this.targetRange[i] - limit;
+      return Math.abs(remaining) < 1e-3 * span ? this.targetRange[i] : limit + 0.25 * remaining;
     });
-    let isMoving = this.range.some((end, at) => end !== this.wanted[at]);
+    let isAnimating = this.range.some((limit, i) => limit !== this.targetRange[i]);
     this.heights.forEach((height, node) => {
-      const way = this.target[node] - height;
-      const isThere = Math.abs(way) * this.rise < 0.2 * size;
-      this.heights[node] = isThere ? this.target[node] : height + 0.4 * way;
-      isMoving ||= !isThere;
+      const remaining = this.values[node] - height;
+      const hasArrived = Math.abs(remaining) * this.maxHeightPx < 0.2 * span;
+      this.heights[node] = hasArrived ? this.values[node] : height + 0.4 * remaining;
+      isAnimating ||= !hasArrived;
     });
-    pen.lineCap = pen.lineJoin = 'round';
-    this.tops = this.places.map((_, node) => this.place(node));
+    context.lineCap = context.lineJoin = 'round';
+    this.points = this.positions.map((_, node) => this.project(node));
     this.paintGround();
     if (this.kind === 'grid') this.paintSurface();
     this.paintEdges();
     this.paintNodes();
-    if (isMoving) this.draw();
+    if (isAnimating) this.requestPaint();
   }
 
-  /** One path for all of these pieces. */
-  stroke(colour, width, pieces) {
-    const { pen } = this;
-    pen.strokeStyle = colour;
-    pen.lineWidth = width;
-    pen.beginPath();
-    for (const [from, to] of pieces) { pen.moveTo(...from); pen.lineTo(...to); }
-    pen.stroke();
+  /** Strokes all segments as a single path. */
+  strokeSegments(color, width, segments, context = this.context) {
+    context.strokeStyle = color;
+    context.lineWidth = width;
+    context.beginPath();
+    for (const [from, to] of segments) { context.moveTo(...from); context.lineTo(...to); }
+    context.stroke();
   }
 
-  /** The shadow of the network, which stays where it is, and what carries its nodes. */
+  /** Paints the graph's shadow, which is cached because it never moves, and a stem under each node of a small graph. */
   paintGround() {
     if (this.kind === 'grid') return;
-    const { canvas, pen } = this, colour = this.colour('--shadow');
+    const { canvas, context, groundPoints } = this, color = this.themeColor('--shadow');
     if (!canvas.width || !canvas.height) return;
     if (!this.shadow) {
-      this.shadow = Object.assign(document.createElement('canvas'), { width: canvas.width, height: canvas.height });
-      this.pen = this.shadow.getContext('2d');
-      this.pen.setTransform(pen.getTransform());
-      this.stroke(colour, 1, this.edges.map(([one, other]) => [this.ground[one], this.ground[other]]));
-      this.pen = pen;
+      this.shadow = createElement('canvas', { width: canvas.width, height: canvas.height });
+      const shadowContext = this.shadow.getContext('2d');
+      shadowContext.setTransform(context.getTransform());
+      this.strokeSegments(color, 1, this.edges.map(([i, j]) => [groundPoints[i], groundPoints[j]]), shadowContext);
     }
-    pen.drawImage(this.shadow, 0, 0, canvas.clientWidth, canvas.clientHeight);
-    if (this.places.length <= 400) this.stroke(colour, 1, this.ground.map((place, node) => [place, this.tops[node]]));
+    context.drawImage(this.shadow, 0, 0, canvas.clientWidth, canvas.clientHeight);
+    if (this.positions.length <= 400) this.strokeSegments(color, 1, groundPoints.map((point, node) => [point, this.points[node]]));
   }
 
-  /** The cells of a grid, the farthest first; those beside each other of one colour together. */
+  /** Paints the cells of a grid from back to front. Consecutive cells of the same color share one path. */
   paintSurface() {
-    const { pen, tops, places, heights, columns } = this;
-    let colour;
-    const finish = () => { pen.fill(); pen.stroke(); };
-    pen.lineWidth = 0.6;
-    pen.beginPath();
-    for (let node = 0; node + columns + 1 < places.length; node++) {
+    const { context, points, positions, heights, columns } = this;
+    let pathColor;
+    const flush = () => { context.fill(); context.stroke(); };
+    context.lineWidth = 0.6;
+    context.beginPath();
+    for (let node = 0; node + columns + 1 < positions.length; node++) {
       if ((node + 1) % columns === 0) continue;
       const corners = [node, node + 1, node + columns + 1, node + columns];
-      const shade = this.colours[this.shade((heights[corners[0]] + heights[corners[2]]) / 2)];
-      if (shade !== colour) {
-        if (colour) finish();
-        pen.fillStyle = pen.strokeStyle = colour = shade;
-        pen.beginPath();
+      const color = this.colorOf((heights[corners[0]] + heights[corners[2]]) / 2);
+      if (color !== pathColor) {
+        if (pathColor) flush();
+        context.fillStyle = context.strokeStyle = pathColor = color;
+        context.beginPath();
       }
-      pen.moveTo(...tops[corners[0]]);
-      corners.forEach(corner => pen.lineTo(...tops[corner]));
-      pen.closePath();
+      context.moveTo(...points[corners[0]]);
+      corners.forEach(corner => context.lineTo(...points[corner]));
+      context.closePath();
     }
-    finish();
+    flush();
   }
 
-  /** Lines in the colour of their height, the broader the more flows in them. */
+  /** Paints the edges, with color showing the height and width showing the flow. Disconnected edges are dashed. */
   paintEdges() {
-    const { edges, heights, couplings, tops } = this, isLarge = edges.length > 3000, groups = new Map(), open = [];
+    const { edges, heights, couplings, points } = this, isLarge = edges.length > 3000;
+    const segmentsByStyle = new Map(), disconnected = [];
     const flows = !isLarge && couplings && this.kind === 'graph'
-      && edges.map(([one, other], edge) => Math.abs(couplings[edge][0] * (heights[one] - heights[other])));
-    const most = flows && flows.toSorted((one, other) => one - other)[Math.floor(0.97 * flows.length)] || 1;
-    edges.forEach(([one, other], edge) => {
-      const piece = [tops[one], tops[other]];
-      if (this.isOpen(edge)) return open.push(piece);
-      const width = flows ? Math.round(1 + 5 * Math.sqrt(Math.min(1, flows[edge] / most))) : isLarge ? 0.9 : 1.6;
-      const key = `${width} ${this.shade((heights[one] + heights[other]) / 2)}`;
-      groups.has(key) ? groups.get(key).push(piece) : groups.set(key, [piece]);
+      && edges.map(([i, j], edge) => Math.abs(couplings[edge][0] * (heights[i] - heights[j])));
+    const fullWidthFlow = flows && flows.toSorted((a, b) => a - b)[Math.floor(0.97 * flows.length)] || 1;
+    edges.forEach(([i, j], edge) => {
+      const segment = [points[i], points[j]];
+      if (this.isDisconnected(edge)) return disconnected.push(segment);
+      const width = flows ? Math.round(1 + 5 * Math.sqrt(Math.min(1, flows[edge] / fullWidthFlow))) : isLarge ? 0.9 : 1.6;
+      const style = `${width} ${this.paletteIndex((heights[i] + heights[j]) / 2)}`;
+      segmentsByStyle.has(style) ? segmentsByStyle.get(style).push(segment) : segmentsByStyle.set(style, [segment]);
     });
     if (this.kind !== 'grid') {
-      for (const [key, pieces] of groups) {
-        const [width, shade] = key.split(' ').map(Number);
-        this.stroke(this.colours[shade], width, pieces);
+      for (const [style, segments] of segmentsByStyle) {
+        const [width, paletteIndex] = style.split(' ').map(Number);
+        this.strokeSegments(this.palette[paletteIndex], width, segments);
       }
     }
-    this.pen.setLineDash([2, 6]);
-    this.stroke(this.colour('--ink'), 1.5, open);
-    this.pen.setLineDash([]);
-    if (this.near?.isEdge) {
-      this.stroke(this.colour('--ink'), 3, [edges[this.near.edge].map(node => tops[node])]);
+    this.context.setLineDash([2, 6]);
+    this.strokeSegments(this.themeColor('--text'), 1.5, disconnected);
+    this.context.setLineDash([]);
+    if (this.hovered?.isEdge) {
+      this.strokeSegments(this.themeColor('--text'), 3, [edges[this.hovered.edge].map(node => points[node])]);
     }
   }
 
   paintNodes() {
-    const { pen, tops } = this, paper = this.colour('--paper'), isSmall = tops.length <= 400;
-    const dot = (node, radius, ring) => {
-      pen.beginPath();
-      pen.arc(...tops[node], radius, 0, 7);
-      pen.fillStyle = this.colours[this.shade(this.heights[node])];
-      pen.fill();
-      pen.strokeStyle = ring;
-      pen.lineWidth = 1.5;
-      pen.stroke();
+    const { context, points } = this, background = this.themeColor('--background'), foreground = this.themeColor('--text');
+    const paintDot = (node, radius, outline) => {
+      context.beginPath();
+      context.arc(...points[node], radius, 0, 2 * Math.PI);
+      context.fillStyle = this.colorOf(this.heights[node]);
+      context.fill();
+      context.strokeStyle = outline;
+      context.lineWidth = 1.5;
+      context.stroke();
     };
-    if (isSmall) tops.forEach((_, node) => dot(node, 4.5, paper));
-    else if (!this.edges.length) tops.forEach((_, node) => dot(node, 1, this.colours[this.shade(this.heights[node])]));
-    if (this.near && !this.near.isEdge) dot(this.near.node, 7, this.colour('--ink'));
-    if (this.selected !== null) dot(this.selected, 8, this.colour('--ink'));
-    pen.font = '600 12px system-ui, sans-serif';
-    pen.textAlign = 'center';
-    pen.lineWidth = 4;
-    pen.strokeStyle = paper;
-    pen.fillStyle = this.colour('--ink');
-    for (const [node, mark] of this.marks) {
-      const [left, top] = tops[node];
-      pen.strokeText(mark, left, top - 13);
-      pen.fillText(mark, left, top - 13);
+    if (points.length <= 400) points.forEach((_, node) => paintDot(node, 4.5, background));
+    else if (!this.edges.length) points.forEach((_, node) => paintDot(node, 1, this.colorOf(this.heights[node])));
+    if (this.hovered && !this.hovered.isEdge) paintDot(this.hovered.node, 7, foreground);
+    if (this.selected !== null) paintDot(this.selected, 8, foreground);
+    context.font = '600 12px system-ui, sans-serif';
+    context.textAlign = 'center';
+    context.lineWidth = 4;
+    context.strokeStyle = background;
+    context.fillStyle = foreground;
+    for (const [node, label] of this.labels) {
+      const [left, top] = points[node];
+      context.strokeText(label, left, top - 13);
+      context.fillText(label, left, top - 13);
     }
   }
 }

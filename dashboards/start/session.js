@@ -1,139 +1,157 @@
-// A session of the server: it is opened, followed and changed through the public interface.
+'use strict';
+// A client for one session. It uses only the public API.
 
-/** The server keeps a session so long for a page that is reloaded, or out of sight. */
+/** How long the server retains a session without subscribers, so that it survives a reload or a hidden tab. */
 const LINGER_MS = 120_000;
 
-/** Updates carry so many entries of x. Where it has more, they are those that have changed most, and x is read, too. */
-const CARRIED_MAX = 10_000;
+/** Maximum number of entries of x per frame. For larger systems, frames carry the largest changes and x is polled. */
+const MAX_X_PARTIAL_ENTRIES = 10_000;
 
-/** Opens a live session with files, or with a request as JSON. It ends when nobody listens to it any more. */
-async function open({ matrix, vector, json }, options = {}) {
-  const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, max_x_partial_entries: CARRIED_MAX });
+/** Opens a live session from files or a JSON request and returns its ID. It ends after `LINGER_MS` without subscribers. */
+async function openSession({ matrix, vector, json }, options = {}) {
+  const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, max_x_partial_entries: MAX_X_PARTIAL_ENTRIES });
   const form = new FormData();
   if (matrix) form.append('matrix', matrix);
   if (vector) form.append('vector', vector);
   const request = json ? { body: json, headers: { 'content-type': 'application/json' } } : { body: form };
-  const listener = new AbortController();
-  const response = await ask(`/api/v1/solve-stream?${query}`, { ...request, method: 'POST', signal: listener.signal });
-  listener.abort();
+  const controller = new AbortController();
+  const response = await apiFetch(`/api/v1/solve-stream?${query}`, { ...request, method: 'POST', signal: controller.signal });
+  controller.abort();
   return response.headers.get('weir-session-id');
 }
 
-/** Follows and changes a session over a socket. Unlike requests, its messages count against no quota. */
+/** Subscribes to and updates a session over a WebSocket, whose messages do not count against the request rate limit. */
 class Session {
-  /** `on` has `frame`, `x`, `back` and `lost`, which are called when that happens. */
-  constructor(id, on) {
-    Object.assign(this, { id, on, path: `/api/v1/sessions/${id}`, x: null, delay: Infinity, settled: -1 });
-    // Who waits for an answer, by the number of the message, and for the solution of a version.
-    Object.assign(this, { asked: new Map(), solving: new Set(), messages: 0, visits: 0, rests: 0 });
-    this.follow();
+  /** `handlers` has the callbacks `onFrame`, `onSolution`, `onConnect` and `onDisconnect`. */
+  constructor(id, handlers) {
+    Object.assign(this, {
+      id,
+      handlers,
+      path: `/api/v1/sessions/${id}`,
+      x: null,
+      settledVersion: -1,
+      clockOffsetMs: Infinity,
+      /** Requests that await a reply, by request ID. */
+      pendingRequests: new Map(),
+      /** Updates that await the solution of their system version. */
+      pendingUpdates: new Set(),
+      lastRequestId: 0,
+      /** Incremented by `close`, so that events from an earlier socket are ignored. */
+      generation: 0,
+      nextPollTime: 0,
+    });
+    this.connect();
   }
 
-  /** Listens from the first frame that it has not had. */
-  async follow() {
+  /** Connects and subscribes, resuming after the last frame received. */
+  async connect() {
     if (this.hasEnded) return;
     this.close();
-    const visit = this.visits, isCurrent = () => visit === this.visits;
-    let isOpen = false;
+    const { generation } = this, isCurrent = () => generation === this.generation;
+    let wasOpen = false;
     try {
-      const address = await socketAddress(this.id);
+      const url = await socketUrl(this.id);
       if (!isCurrent()) return;
-      const socket = this.socket = new WebSocket(address);
-      socket.onmessage = ({ data }) => isCurrent() && this.hear(JSON.parse(data));
-      socket.onclose = () => isCurrent() && this.lose({ isOpen });
+      const socket = this.socket = new WebSocket(url);
+      socket.onmessage = ({ data }) => isCurrent() && this.handleMessage(JSON.parse(data));
+      socket.onclose = () => isCurrent() && this.handleDisconnect({ wasOpen });
       await new Promise(resolve => { socket.onopen = resolve; });
-      isOpen = true;
-      // The link lets it read. What else the key is good for comes with the key.
-      if (access.key && !access.link) await this.ask({ type: 'authorize', token: access.key });
-      await this.ask({ type: 'subscribe', session_id: this.id, include_solution: false, from_sequence: this.next });
-      this.on.back();
+      wasOpen = true;
+      // The signed link in the URL grants only `read`. Sending the API key adds its other permissions.
+      if (access.key && !access.link) await this.request({ type: 'authorize', token: access.key });
+      await this.request({ type: 'subscribe', session_id: this.id, include_solution: false, from_sequence: this.nextSequence });
+      this.handlers.onConnect();
     } catch (error) {
-      if (isCurrent()) this.lose({ error });
+      if (isCurrent()) this.handleDisconnect({ error });
     }
   }
 
-  /** `how` says whether it was open before, or what went wrong. */
-  lose(how) {
+  /** `cause` is `{ wasOpen }` if the socket closed, or `{ error }` if connecting failed. */
+  handleDisconnect(cause) {
     this.close();
-    this.on.lost(how);
+    this.handlers.onDisconnect(cause);
   }
 
   close() {
-    this.visits++;
+    this.generation++;
     this.socket?.close();
-    this.asked.forEach(({ reject }) => reject(new Error('the connection was lost')));
-    this.asked.clear();
-    this.release(() => true);
+    this.pendingRequests.forEach(({ reject }) => reject(new Error('the connection was lost')));
+    this.pendingRequests.clear();
+    this.resolveUpdates(() => true);
   }
 
-  ask(message) {
-    if (this.socket?.readyState !== WebSocket.OPEN) throw new Error('there is no connection to the session');
-    const request_id = ++this.messages;
+  request(message) {
+    if (this.socket?.readyState !== WebSocket.OPEN) throw new Error('not connected to the session');
+    const request_id = ++this.lastRequestId;
     this.socket.send(JSON.stringify({ ...message, request_id }));
-    return new Promise((resolve, reject) => this.asked.set(request_id, { resolve, reject }));
+    return new Promise((resolve, reject) => this.pendingRequests.set(request_id, { resolve, reject }));
   }
 
-  hear(message) {
+  handleMessage(message) {
     if (message.in_reply_to) {
-      const { resolve, reject } = this.asked.get(message.request_id);
-      this.asked.delete(message.request_id);
-      return message.problem ? reject(refusal(message.problem)) : resolve(message);
+      const { resolve, reject } = this.pendingRequests.get(message.request_id);
+      this.pendingRequests.delete(message.request_id);
+      return message.problem ? reject(handleProblem(message.problem)) : resolve(message);
     }
-    this.next = message.sequence + 1;
-    this.delay = Math.min(this.delay, performance.now() - Date.parse(message.timestamp));
-    this.note(message);
-    this.on.frame(message);
-    // A server that stops comes back, as does a session that is parked, and so does this page.
+    this.nextSequence = message.sequence + 1;
+    this.clockOffsetMs = Math.min(this.clockOffsetMs, performance.now() - Date.parse(message.timestamp));
+    this.applyFrame(message);
+    this.handlers.onFrame(message);
+    // A session outlives a server shutdown and an eviction, so the page reconnects after both.
     this.hasEnded = message.type === 'end' && !['draining', 'evicted'].includes(message.reason);
     if (this.hasEnded) this.close();
-    else if (message.reason === 'evicted') this.lose({ isOpen: true });
+    else if (message.reason === 'evicted') this.handleDisconnect({ wasOpen: true });
   }
 
-  /** Takes what a frame says of x and of how far it is. */
-  note({ type, system_version, settled_version = -1, x, x_partial, converged, problem }) {
-    if (type === 'error' && !problem.type.startsWith('/problems/feed-')) this.isStuck = true;
-    if (converged) this.isStuck = false;
-    this.settled = Math.max(this.settled, settled_version);
-    // A snapshot comes before updates that carry all of x.
-    if (type === 'snapshot') Object.assign(this, { x: Float64Array.from(x), isWhole: true });
-    if (x_partial && this.x) x_partial.indices.forEach((index, at) => { this.x[index] = x_partial.values[at]; });
-    if (x_partial || type === 'convergence_signal' && !this.x) this.refresh();
-    if (this.x && (x || x_partial)) this.on.x(this.x);
-    this.release(version => version <= this.settled || this.isStuck && version <= system_version);
+  /** Updates the local copy of x and the settled version from a frame. */
+  applyFrame({ type, system_version, settled_version = -1, x, x_partial, converged, problem }) {
+    if (type === 'error' && !problem.type.startsWith('/problems/feed-')) this.isUnsolvable = true;
+    if (converged) this.isUnsolvable = false;
+    this.settledVersion = Math.max(this.settledVersion, settled_version);
+    // A snapshot precedes frames that carry every change of x, so polling is no longer needed.
+    if (type === 'snapshot') Object.assign(this, { x: Float64Array.from(x), hasSnapshot: true });
+    if (x_partial && this.x) x_partial.indices.forEach((index, i) => { this.x[index] = x_partial.values[i]; });
+    if (x_partial || type === 'convergence_signal' && !this.x) this.pollSolution();
+    if (this.x && (x || x_partial)) this.handlers.onSolution(this.x);
+    this.resolveUpdates(version => version <= this.settledVersion || this.isUnsolvable && version <= system_version);
   }
 
-  release(isSolved) {
-    for (const one of this.solving) if (isSolved(one.version)) { this.solving.delete(one); one.resolve(); }
+  resolveUpdates(isDone) {
+    for (const update of this.pendingUpdates) {
+      if (!isDone(update.version)) continue;
+      this.pendingUpdates.delete(update);
+      update.resolve();
+    }
   }
 
-  /** The time by the server's clock, in milliseconds: as the frame said that was the least on its way. */
-  now() { return performance.now() - this.delay; }
+  /** Estimates the server's time in milliseconds, using the frame with the lowest latency so far. */
+  serverTime() { return performance.now() - this.clockOffsetMs; }
 
-  /** Reads x where updates do not carry all of it: again while there is news, and no more than half of the time. */
-  async refresh() {
+  /** Downloads x if frames carry only part of it. Repeats while x changes, but is idle at least half of the time. */
+  async pollSolution() {
     this.isStale = true;
-    if (this.isReading) return;
-    this.isReading = true;
-    while (this.isStale && !this.isWhole) {
-      // A snapshot may be on its way, which makes it needless.
-      await new Promise(resolve => setTimeout(resolve, Math.max(50, this.rests - performance.now())));
-      if (this.isWhole) break;
+    if (this.isPolling) return;
+    this.isPolling = true;
+    while (this.isStale && !this.hasSnapshot) {
+      // Always wait briefly: a snapshot may be in flight, which makes the download unnecessary.
+      await new Promise(resolve => setTimeout(resolve, Math.max(50, this.nextPollTime - performance.now())));
+      if (this.hasSnapshot) break;
       this.isStale = false;
-      const began = performance.now();
+      const start = performance.now();
       try {
-        const response = await ask(`${this.path}/solution`, { headers: { accept: 'application/octet-stream' } });
+        const response = await apiFetch(`${this.path}/solution`, { headers: { accept: 'application/octet-stream' } });
         const x = new Float64Array(await response.arrayBuffer());
-        if (x.length && !this.isWhole) this.on.x(this.x = x);
+        if (x.length && !this.hasSnapshot) this.handlers.onSolution(this.x = x);
       } catch { break; }
       const now = performance.now();
-      this.rests = now + Math.max(now - began, rest());
+      this.nextPollTime = now + Math.max(now - start, pollDelayMs());
     }
-    this.isReading = false;
+    this.isPolling = false;
   }
 
-  /** Changes the system, and waits until it is solved again, or cannot be. */
-  async change(update) {
-    const { system_version: version } = await this.ask({ type: 'cost_update', session_id: this.id, ...update });
-    if (version > this.settled) await new Promise(resolve => this.solving.add({ version, resolve }));
+  /** Sends an update and waits until the updated system is solved or found to be unsolvable. */
+  async update(update) {
+    const { system_version: version } = await this.request({ type: 'cost_update', session_id: this.id, ...update });
+    if (version > this.settledVersion) await new Promise(resolve => this.pendingUpdates.add({ version, resolve }));
   }
 }

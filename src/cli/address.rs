@@ -1,37 +1,40 @@
-//! Addresses and names of machines, as flags take them.
+//! Parsers for flags that take a socket address or a host name.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
-/// An address or a name of this machine, with a port.
+/// Parses `HOST:PORT`, resolving a host name and preferring IPv4.
 pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let resolved = text.to_socket_addrs().ok().and_then(|mut addresses| {
         let all: Vec<SocketAddr> = addresses.by_ref().collect();
         all.iter().find(|address| address.is_ipv4()).or(all.first()).copied()
     });
-    resolved.ok_or_else(|| {
-        "expected an address and a port, such as 127.0.0.1:3001 or localhost:3001".to_owned()
-    })
+    resolved
+        .ok_or_else(|| "expected HOST:PORT, such as 127.0.0.1:3001 or localhost:3001".to_owned())
 }
 
-/// An address that somebody else can ask.
+/// Parses an address that other nodes can connect to: not a wildcard, not multicast, and not port
+/// 0.
 pub fn parse_reachable(text: &str) -> Result<SocketAddr, String> {
     let address = parse_address(text)?;
     match address.ip().is_unspecified() || address.ip().is_multicast() || address.port() == 0 {
         true => {
-            Err("expected an address of one machine and a port, such as 10.0.0.7:3000".to_owned())
+            Err("expected a unicast address and a nonzero port, such as 10.0.0.7:3000".to_owned())
         }
         false => Ok(address),
     }
 }
 
-/// A host without scheme, port or path, so that what is written is what is compared.
+/// Parses a bare host name. A scheme, port or path is rejected, because it would never match a
+/// request's host.
 pub fn parse_host(text: &str) -> Result<String, String> {
     let name = text.trim().strip_suffix('.').unwrap_or(text.trim());
     let is_address = name.starts_with('[') && name.ends_with(']');
     let is_name = !name.is_empty() && !name.contains([':', '/', '@', ' ']);
     match is_address || is_name {
         true => Ok(name.to_owned()),
-        false => Err("a name alone, without scheme and port, such as weir.example".to_owned()),
+        false => {
+            Err("expected a host name without scheme or port, such as weir.example".to_owned())
+        }
     }
 }
 

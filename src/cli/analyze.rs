@@ -1,5 +1,5 @@
-//! `weir analyze`: what a matrix is like and what each method will make of it, for people, for programs,
-//! and as a picture. Exit code 0, or 2 when the file or the picture's path is at fault.
+//! `weir analyze`: reports the properties of a matrix and the suitability of each method, as text
+//! or JSON, and plots the sparsity pattern.
 
 mod report;
 
@@ -22,21 +22,21 @@ Examples:
   weir analyze A.mtx --picture A.svg
   weir analyze A.mtx --json | jq '.suitability[] | {method, verdict}'";
 
-/// Find out what a matrix is like and which methods suit it
+/// Analyze a matrix and report which methods suit it
 ///
-/// One pass over the matrix finds symmetry, diagonal dominance, signs, definiteness as far as it can be
-/// proven, bandwidth, components and structural rank, and from them a verdict for each method: certain
-/// and impossible are said only where a theorem says so.
+/// Checks symmetry, diagonal dominance, signs, definiteness (where it can be proven), bandwidth,
+/// connected components and structural rank in one pass, then gives a verdict for each method. The
+/// verdicts "certain" and "impossible" are given only when a theorem guarantees them.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct AnalyzeArguments {
-    /// The matrix, square: Matrix Market, Harwell-Boeing, or what SciPy and NumPy save; - is standard input
+    /// Square matrix in Matrix Market, Harwell-Boeing, .npz or .npy format; - reads standard input
     #[arg(value_name = "A.mtx")]
     matrix: PathBuf,
-    /// Report as one JSON document
+    /// Print the report as JSON
     #[arg(long)]
     json: bool,
-    /// Draw the sparsity pattern into this file: .svg with labels, or .png without
+    /// Output file for a plot of the sparsity pattern: .svg (with labels) or .png (without)
     #[arg(long, value_name = "FILE")]
     picture: Option<PathBuf>,
 }
@@ -45,9 +45,9 @@ pub struct AnalyzeArguments {
 enum InputError {
     #[error(transparent)]
     File(#[from] FileError),
-    #[error("cannot write {}: {source}", path.display())]
+    #[error("cannot write {}: {source}; choose another path with --picture", path.display())]
     Output { path: PathBuf, source: std::io::Error },
-    #[error("--picture {}: the name must end in .svg or .png", path.display())]
+    #[error("--picture {}: expected a file name that ends in .svg or .png", path.display())]
     UnknownImageFormat { path: PathBuf },
 }
 
@@ -57,7 +57,7 @@ enum ImageFormat {
     Png,
 }
 
-/// The analysis with the name of its file, as one document.
+/// The output of `--json`: the analysis and the path of the matrix file.
 #[derive(Debug, Serialize)]
 struct JsonReport<'a> {
     matrix: String,
@@ -65,7 +65,8 @@ struct JsonReport<'a> {
     analysis: &'a Analysis,
 }
 
-/// Runs `weir analyze`.
+/// Runs `weir analyze`. Exits with code 2 if the matrix cannot be read or the plot cannot be
+/// written.
 pub fn run(arguments: &AnalyzeArguments) -> ExitCode {
     match analyze(arguments) {
         Ok(()) => ExitCode::SUCCESS,
@@ -80,7 +81,7 @@ fn analyze(arguments: &AnalyzeArguments) -> Result<(), InputError> {
     let matrix = arguments.matrix.display().to_string();
     let text = match arguments.json {
         true => serde_json::to_string_pretty(&JsonReport { matrix, analysis: &analysis })
-            .expect("an analysis holds plain values"),
+            .expect("an analysis serializes to JSON"),
         false => report::render(&matrix, &analysis),
     };
     outln!("{text}");

@@ -1,15 +1,16 @@
-//! Sizes as people write them on a command line: `512KiB`, `50MiB`, `8GiB`, `1GB`.
+//! Parser for byte sizes on the command line, such as `512KiB`, `50MiB`, `8GiB` or `1GB`.
 
-/// Reads a whole or decimal number with one of the units `B`, `kB`, `MB`, `GB`, `KiB`, `MiB`, `GiB`.
+/// Parses an integer or decimal number with one of the units `B`, `kB`, `MB`, `GB`, `KiB`, `MiB` or
+/// `GiB`.
 ///
 /// # Errors
-/// A sentence for people: clap shows it beside the flag.
+/// Returns a message for clap to show next to the flag.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
     let unit_start = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
     let (number, unit) = text.split_at(unit_start);
     let factor = match unit.to_ascii_lowercase().as_str() {
-        // `8` is meant as GiB by one and as MiB by another.
-        "" => return Err(format!("expected a size with its unit, such as {text}GiB")),
+        // A bare number is ambiguous: `8` could mean GiB or MiB.
+        "" => return Err(format!("expected a size with a unit, such as {text}GiB")),
         "b" => 1.0,
         "kb" => 1e3,
         "mb" => 1e6,
@@ -17,13 +18,16 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         "kib" | "k" => 1_024.0,
         "mib" | "m" => 1_048_576.0,
         "gib" | "g" => 1_073_741_824.0,
-        _ => return Err(format!("unknown unit `{unit}`, expected B, KiB, MiB, GiB, kB, MB or GB")),
+        _ => return Err(format!("unknown unit `{unit}`; expected B, KiB, MiB, GiB, kB, MB or GB")),
     };
-    let number: f64 = number.trim().parse().map_err(|_| format!("`{number}` is not a number"))?;
+    let number: f64 = number
+        .trim()
+        .parse()
+        .map_err(|_| format!("expected a number before the unit, found `{number}`"))?;
     let bytes = number * factor;
     match (1.0..9e15).contains(&bytes) {
         true => Ok(bytes as u64),
-        false => Err("expected a size of at least one byte".to_owned()),
+        false => Err("expected a size of at least 1 byte and less than 9 petabytes".to_owned()),
     }
 }
 

@@ -1,4 +1,5 @@
-//! `weir cluster`: several servers on this machine that share a Redis, to see one of them die.
+//! `weir cluster`: runs several local servers that share a Redis store, for trying out failover and
+//! certificates.
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, TcpListener};
@@ -17,57 +18,58 @@ use crate::cli::serve::next_signal;
 use crate::policy::quorum::quorum_size;
 use crate::runtime::clock::Clock;
 
-/// How often it is looked whether all are there.
+/// How often the child processes are checked for exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Where validators are listed, and the folder of their keys.
+/// The validator list. The validators' signing keys are in `KEY_DIR`.
 const VALIDATORS_FILE: &str = "validators.json";
 const KEY_DIR: &str = "validators";
 
-/// Start several servers that answer for and take over each other's sessions
+/// Start a local cluster with request relaying and failover
 ///
-/// Starts a Redis, if one is installed, and three servers that share it, and says how to see one of them die. All end
-/// with this command. On several machines, run `weir serve --store redis://HOST` on each.
+/// Starts Redis (which must be installed, unless you pass --store) and three nodes that share it,
+/// then prints commands that demonstrate failover. All processes stop when this command exits. For
+/// a cluster of several machines, run `weir serve --store redis://HOST` on each.
 #[derive(Debug, Args)]
 pub struct ClusterArguments {
-    /// How many servers; 4 with --validators
+    /// Number of nodes; the default is 4 with --validators
     #[arg(long, value_name = "COUNT", default_value_t = 3, default_value_if("validators", "true", "4"), value_parser = clap::value_parser!(u16).range(1..=16))]
     nodes: u16,
-    /// Make each server a validator, so that solutions can be certified. Their list is written to validators.json, their
-    /// keys to validators/; both are used again the next time
+    /// Make every node a validator, so that solutions can be certified. The validator list is
+    /// written to validators.json and the signing keys to validators/; later runs reuse both
     #[arg(long)]
     validators: bool,
-    /// Of the first server; the others have the next ones. 0 takes free ones
+    /// Port of the first node; the others use the following ports. 0 picks free ports
     #[arg(short, long, value_name = "PORT", default_value_t = 3000)]
     port: u16,
-    /// A Redis that runs already, such as redis://HOST
-    #[arg(long, value_name = "REDIS", env = "WEIR_STORE", hide_env_values = true)]
+    /// URL of an existing Redis server, such as redis://HOST
+    #[arg(long, value_name = "URL", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<String>,
-    /// A server that has not been heard of for this long is taken for gone
+    /// Lease duration: a node that does not renew its lease within this time is considered dead
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_lease, env = "WEIR_LEASE")]
     lease: Duration,
 }
 
-/// A program that ends with this one.
+/// A child process that is stopped on drop.
 struct ChildProcess {
     name: String,
     child: Child,
-    /// Held, so that it can go on writing.
+    /// The child's standard output, kept open so that its writes do not fail.
     _output: Option<BufReader<ChildStdout>>,
 }
 
 impl Drop for ChildProcess {
     fn drop(&mut self) {
         match self.child.stdin.take() {
-            // It waits for that.
+            // The shell that wraps Redis stops it when standard input closes.
             Some(input) => drop(input),
-            // It may have ended by itself.
+            // Fails harmlessly if the child has already exited.
             None => drop(self.child.kill()),
         }
         let _ = self.child.wait();
     }
 }
 
-/// Runs until a signal; exit code 2 where it cannot begin.
+/// Runs the cluster until SIGTERM or SIGINT. Exits with code 2 if it cannot start.
 pub fn run(arguments: &ClusterArguments) -> ExitCode {
     match start(arguments) {
         Ok(children) => supervise(children),
@@ -94,14 +96,16 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
     for number in 0..arguments.nodes {
         let port = match arguments.port {
             0 => 0,
-            first => first.checked_add(number).ok_or("there are no ports above 65535")?,
+            first => first
+                .checked_add(number)
+                .ok_or("the node ports would exceed 65535; choose a lower --port")?,
         };
         let (node, address) =
             start_node(&weir, port, &store, arguments.lease, keys.get(usize::from(number)))?;
         addresses.push((node.child.id(), address));
         children.push(node);
     }
-    outln!("{} servers share a Redis:\n", addresses.len());
+    outln!("Started a cluster on a shared Redis store (nodes: {}):\n", addresses.len());
     for (pid, address) in &addresses {
         outln!("  {address}   process {pid}");
     }
@@ -113,7 +117,9 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
     Ok(children)
 }
 
-/// Gives the files of the keys. A list that is there already is never replaced: certificates may depend on it.
+/// Creates the validator list and signing keys if there is no list yet, and returns the key paths.
+///
+/// An existing list is never replaced, because certificates may depend on it.
 fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
     let (list, dir) = (Path::new(VALIDATORS_FILE), Path::new(KEY_DIR));
     let keys: Vec<_> = (1..=nodes).map(|number| dir.join(format!("node-{number}.key"))).collect();
@@ -126,32 +132,41 @@ fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
     let listed = read_validators(list)?;
     if !keys.iter().all(|key| key.exists()) || listed.all() != validators()? {
         return Err(format!(
-            "{VALIDATORS_FILE} lists {} validators, which are not {nodes} with keys in {KEY_DIR}/: move it away, or start in another folder",
+            "{VALIDATORS_FILE} does not match this cluster (validators listed: {}; expected \
+             {nodes}, with their keys in {KEY_DIR}/); move the file away, or run in another \
+             directory",
             listed.all().len()
         ));
     }
     Ok(keys)
 }
 
-/// A Redis in memory, on a free port of this machine.
+/// Starts Redis without persistence on a free local port, and returns the process and its URL.
 fn start_redis() -> Result<(ChildProcess, String), String> {
     let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
     let port = free.map_err(|error| error.to_string())?.port();
-    // Its shell waits for the end of this program, however that ends.
+    // The shell kills Redis when its standard input closes, which happens however this process
+    // exits.
     let script = "redis-server \"$@\" & exec >/dev/null; cat; kill $!";
     let mut command = Command::new("sh");
     command.args(["-c", script, "sh", "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]);
     command.args(["--port", &port.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| format!("no Redis starts: {error}"))?;
+    let mut child = command.spawn().map_err(|error| {
+        format!(
+            "cannot start Redis: {error}; pass a running Redis server with --store redis://HOST"
+        )
+    })?;
     let mut output = child.stdout.take().map(BufReader::new);
     let lines = output.as_mut().map(|output| output.lines()).into_iter().flatten();
     let is_ready = lines.map_while(Result::ok).any(|line| line.contains("Ready to accept"));
-    let redis = ChildProcess { name: "the Redis".to_owned(), child, _output: output };
+    let redis = ChildProcess { name: "Redis".to_owned(), child, _output: output };
     match is_ready {
         true => Ok((redis, format!("redis://127.0.0.1:{port}"))),
-        false => Err("redis-server does not start\n      install it (apt-get install redis-server), or name a \
-                      Redis that runs with --store redis://HOST"
-            .to_owned()),
+        false => Err(
+            "cannot start redis-server\nhint: install it (apt-get install redis-server), or pass \
+             a running Redis server with --store redis://HOST"
+                .to_owned(),
+        ),
     }
 }
 
@@ -176,18 +191,21 @@ fn start_node(
         command.args(["--validators", VALIDATORS_FILE, "--key"]).arg(key);
     }
     command.stdin(Stdio::null()).stdout(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| format!("no server starts: {error}"))?;
+    let mut child = command.spawn().map_err(|error| {
+        format!("cannot start a node: {error}; check that the weir executable can be run")
+    })?;
     let mut output = child.stdout.take().map(BufReader::new);
     let mut line = String::new();
-    // Where it ends before, it has said why.
+    // A node that exits before printing its startup line has already reported the reason.
     let read = output.as_mut().map(|output| output.read_line(&mut line));
-    let address = line.trim().strip_prefix("weir listens on ").map(str::to_owned);
+    let address = line.trim().strip_prefix("weir is listening on ").map(str::to_owned);
     let name = address.clone().unwrap_or_default();
     let node = ChildProcess { name, child, _output: output };
     match address.filter(|_| read.is_some_and(|read| read.is_ok())) {
         Some(address) => Ok((node, address)),
         None => {
-            Err("a server could not start; choose other ports with --port, such as --port 0"
+            Err("a node failed to start; if its port is in use, choose another --port (0 picks \
+                 free ports)"
                 .to_owned())
         }
     }
@@ -196,12 +214,12 @@ fn start_node(
 fn print_certificate_example(nodes: &[(u32, String)]) {
     let [(_, first), ..] = nodes else { return };
     outln!(
-        "\nThey are the validators of {VALIDATORS_FILE}. Solve a system, fetch its certificate, and check that:\n\n  \
+        "\nThe nodes are the validators in {VALIDATORS_FILE}. To solve a system, fetch its certificate and verify it:\n\n  \
          SESSION=$(curl -s '{first}/api/v1/sessions?swarm_enabled=true' -H 'accept: text/plain' \\\n       \
          -H 'content-type: application/json' -d '{{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}}')\n  \
          curl -s \"$SESSION/certificate?include_solution=1\" -o certificate.json\n  \
          weir verify-certificate certificate.json --validators {VALIDATORS_FILE}\n\n\
-         A certificate takes {} of them, and the check none. Ctrl-C ends them.",
+         A certificate needs a quorum of {}; verification works offline. Press Ctrl-C to stop the cluster.",
         quorum_size(nodes.len())
     );
 }
@@ -209,7 +227,7 @@ fn print_certificate_example(nodes: &[(u32, String)]) {
 fn print_failover_example(nodes: &[(u32, String)]) {
     let [(pid, first), others @ ..] = nodes else { return };
     outln!(
-        "\nOpen a session that stays solved at the first, kill that, and ask the others:\n\n  \
+        "\nTo try failover, open a live session on the first node, kill that node, and query the others:\n\n  \
          SESSION=$(curl -s '{first}/api/v1/sessions?live=true' -H 'accept: text/plain' \\\n       \
          -H 'content-type: application/json' -d '{{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}}')\n  \
          kill -9 {pid}"
@@ -219,18 +237,21 @@ fn print_failover_example(nodes: &[(u32, String)]) {
     }
     let (_, last) = others.last().unwrap_or(&nodes[0]);
     outln!(
-        "\nOne of them goes on with the session, and every server answers for it. {last}/api/v1/swarm lists \
-         all servers. Ctrl-C ends them."
+        "\nAnother node takes over the session, and any node can serve requests for it. \
+         {last}/api/v1/swarm lists the nodes. Press Ctrl-C to stop the cluster."
     );
 }
 
-/// Tells which of them have ended, until a signal comes.
+/// Reports each child that exits, until a signal arrives or all have exited.
 fn supervise(mut children: Vec<ChildProcess>) -> ExitCode {
     let system = actix::System::new();
     system.block_on(async {
         let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
         let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
-            errln!("weir: signals cannot be received here");
+            errln!(
+                "weir: cannot install the SIGTERM and SIGINT handlers; check that the sandbox \
+                 allows signal handling"
+            );
             return ExitCode::FAILURE;
         };
         let clock = Clock::system();
@@ -239,7 +260,7 @@ fn supervise(mut children: Vec<ChildProcess>) -> ExitCode {
                 children.retain_mut(|it| match it.child.try_wait() {
                     Ok(None) => true,
                     Ok(Some(_)) | Err(_) => {
-                        outln!("{} has ended", it.name);
+                        outln!("{} has exited", it.name);
                         false
                     }
                 });

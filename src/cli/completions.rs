@@ -1,4 +1,4 @@
-//! `weir completions`: what a shell needs to complete weir's commands and flags.
+//! `weir completions`: prints a shell completion script.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -16,13 +16,13 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct CompletionsArguments {
-    /// The shell to print for
+    /// Shell to generate completions for
     shell: Shell,
 }
 
-/// Prints the completions of `command`.
+/// Prints the completion script for `command`.
 pub fn run(arguments: &CompletionsArguments, mut command: Command) -> ExitCode {
-    // Into memory first: a reader that has seen enough would make it panic.
+    // Buffer the script, because `clap_complete` panics on a broken pipe.
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut command, "weir", &mut script);
     let _ = std::io::stdout().write_all(&script);

@@ -1,5 +1,5 @@
-//! `weir demo`: starts a server in this process and uses it as a client would, over HTTP, on real systems;
-//! believes nothing that it has not computed again itself.
+//! `weir demo`: starts an in-process server, solves real systems through its HTTP API, and verifies
+//! every result on the client side.
 
 mod client;
 mod live;
@@ -29,31 +29,32 @@ use crate::runtime::config::NodeConfig;
 
 const TOLERANCE: f64 = 1e-8;
 
-/// Show what weir does, end to end over HTTP, in a few seconds
+/// Run a short end-to-end demo over HTTP
 ///
-/// Starts a server in this process on a free port, posts two real power grids and a Poisson problem to it,
-/// keeps a grid solved while thousands of changes come in, shows what it finds out and how it converges, recomputes every residual from the x in the stream, and
-/// ends with exit code 0 only if everything held.
+/// Starts an in-process server on a free port, solves two real power grids and a Poisson problem,
+/// and keeps one grid solved through thousands of updates. Shows the matrix analysis and the
+/// convergence, and recomputes each residual from the returned x. Exits with code 0 only if all
+/// checks pass.
 #[derive(Debug, Args)]
 pub struct DemoArguments {
-    /// Stay up afterwards, for the page in a browser and for curl
+    /// Keep the server running afterward, for use from a browser or curl
     #[arg(long)]
     serve: bool,
-    /// Side of the square on which the Poisson problem is solved
+    /// Grid points per side in the Poisson problem
     #[arg(long, value_name = "COUNT", default_value_t = 400, value_parser = clap::value_parser!(u16).range(2..=600))]
     side: u16,
 }
 
-/// What stops the demo before its claims can be checked.
+/// An error that stops the demo before its checks are complete.
 #[derive(Debug, thiserror::Error)]
 enum DemoError {
-    #[error("cannot listen on 127.0.0.1: {0}")]
+    #[error("cannot listen on 127.0.0.1: {0}; check that the loopback interface is available")]
     Listen(std::io::Error),
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("refused with status {status}: {problem}")]
+    #[error("the server rejected the request with status {status}: {problem}")]
     Rejected { status: u16, problem: Value },
-    #[error("cg was not refused on an indefinite matrix")]
+    #[error("the server did not reject cg for an indefinite matrix; please report this as a bug")]
     NotRejected,
     #[error(transparent)]
     Gallery(#[from] weir_solver::gallery::GalleryError),
@@ -61,12 +62,15 @@ enum DemoError {
     Server(std::io::Error),
 }
 
-/// Runs the demo: 0 when every claim held, 1 when one did not or nothing could be shown.
+/// Runs the demo. Exits with code 0 if all checks pass, and 1 otherwise.
 pub fn run(arguments: &DemoArguments) -> ExitCode {
     match actix::System::new().block_on(run_demo(arguments)) {
         Ok((_, 0)) => ExitCode::SUCCESS,
         Ok((passed, failed)) => {
-            errln!("error: {failed} of {} claims did not hold", passed + failed);
+            errln!(
+                "error: {failed} of {} checks failed; please report this as a bug",
+                passed + failed
+            );
             ExitCode::FAILURE
         }
         Err(error) => {
@@ -83,7 +87,7 @@ async fn run_demo(arguments: &DemoArguments) -> Result<(u32, u32), DemoError> {
     let base = format!("http://{}", server.address);
     let mut demo =
         Demo { url: format!("{base}/api/v1/solve-stream"), screen: Screen::new(&clock), clock };
-    outln!("weir serves on {base}; everything below goes through that socket");
+    outln!("Started a server on {base}; everything below uses its HTTP API");
     demo.show_grid(&IEEE_118).await?;
     demo.show_grid(&PEGASE_9241).await?;
     demo.show_rejection(&PEGASE_9241).await?;
@@ -92,19 +96,20 @@ async fn run_demo(arguments: &DemoArguments) -> Result<(u32, u32), DemoError> {
     let (passed, failed) = demo.screen.tally();
     demo.screen.title(&match failed {
         0 => format!(
-            "All {passed} claims held, in {}",
+            "All {passed} checks passed in {}",
             format_duration(demo.clock.now().since(started))
         ),
-        _ => format!("{failed} of {} claims did NOT hold", passed + failed),
+        _ => format!("{failed} of {} checks FAILED", passed + failed),
     });
     if arguments.serve {
-        // Before the invitation, so that whoever follows it is heard.
+        // Install the handler before printing the Ctrl-C prompt, so that an immediate Ctrl-C is
+        // caught.
         let interrupt = signal(SignalKind::interrupt());
         let mut interrupt = interrupt.map_err(DemoError::Server)?;
         print_usage(&server);
         interrupt.recv().await;
     } else {
-        demo.screen.line("yourself", "weir serve, and then:");
+        demo.screen.line("try it", "run `weir serve`, then:");
         outln!("{}", curl_command(&PEGASE_9241, "http://127.0.0.1:3000"));
     }
     server.drain().await.map_err(DemoError::Server)?;
@@ -119,9 +124,9 @@ fn start_server() -> Result<RunningServer, DemoError> {
 }
 
 fn print_usage(server: &RunningServer) {
-    outln!("  the page is http://{}/ and this does the same by hand:", server.address);
+    outln!("  Open http://{}/ in a browser, or send the same request with curl:", server.address);
     outln!("{}", curl_command(&PEGASE_9241, &format!("http://{}", server.address)));
-    outln!("  stop with ctrl-c");
+    outln!("  Press Ctrl-C to stop.");
 }
 
 fn curl_command(grid: &Grid, base: &str) -> String {
@@ -131,7 +136,7 @@ fn curl_command(grid: &Grid, base: &str) -> String {
     )
 }
 
-/// The demo's acts, each a request and what came of it.
+/// State shared by the steps of the demo, each of which sends a request and checks the response.
 struct Demo {
     url: String,
     screen: Screen,
@@ -139,7 +144,7 @@ struct Demo {
 }
 
 impl Demo {
-    /// A shipped grid, uploaded as the files that it is; the server chooses the method.
+    /// Uploads the files of a bundled grid and lets the server choose the method.
     async fn show_grid(&mut self, grid: &Grid) -> Result<(), DemoError> {
         self.screen.title(&format!("{}: B θ = P, voltage angles from injections", grid.title));
         let screen = &self.screen;
@@ -158,9 +163,9 @@ impl Demo {
         Ok(())
     }
 
-    /// The same grid with a method that must not be used on it.
+    /// Requests CG for an indefinite grid and checks that the server rejects it.
     async fn show_rejection(&mut self, grid: &Grid) -> Result<(), DemoError> {
-        self.screen.title("The same grid, asking for cg, which it would lead astray");
+        self.screen.title("The same grid with cg, which is unsuitable for it");
         let form = grid.multipart_body(Some(r#"{"method": "cg"}"#));
         let response =
             client::solve(&self.clock, &self.url, &systems::multipart_content_type(), form, |_| {})
@@ -169,38 +174,41 @@ impl Demo {
             return Err(DemoError::NotRejected);
         };
         let detail = text(&problem["detail"]);
-        self.screen.line("answer", &format!("{status} {}", text(&problem["title"])));
-        self.screen.line("because", detail);
+        self.screen.line("response", &format!("{status} {}", text(&problem["title"])));
+        self.screen.line("reason", detail);
         let has_expected_type = text(&problem["type"]).ends_with("/unsuitable-method");
         self.screen.check(
             status == 422 && has_expected_type && detail.contains("positive definite"),
-            "refused before the first iteration, with the reason and what to use instead",
+            "rejected before the first iteration, with the reason and an alternative method",
         );
         Ok(())
     }
 
-    /// The grid kept solved while its injections change.
+    /// Keeps the grid solved in a live session while its injections change.
     async fn show_live(&mut self, grid: &Grid, base: &str) -> Result<(), DemoError> {
-        self.screen
-            .title(&format!("The same grid, live: {} changes", format_count(live::UPDATE_COUNT)));
+        self.screen.title(&format!(
+            "The same grid in a live session: {} updates",
+            format_count(live::UPDATE_COUNT)
+        ));
         let result = live::run(&self.clock, base, grid).await?;
         self.screen.line(
-            "answer",
+            "result",
             &format!(
-                "each acknowledged with the version from which it counts, {} in all: {} a second",
+                "each update acknowledged with its version; {} in total, {} updates per second",
                 format_duration(result.elapsed),
                 format_count((live::UPDATE_COUNT as f64 / result.elapsed.as_secs_f64()) as usize)
             ),
         );
         self.screen.check(
             result.accepted == live::UPDATE_COUNT as u64 && result.version == result.accepted,
-            &format!("{} accepted, each once", format_count(result.accepted as usize)),
+            &format!("{} updates applied exactly once", format_count(result.accepted as usize)),
         );
         let residual = systems::relative_residual(&result.system, &result.x);
         self.screen.check(
             result.converged && residual <= TOLERANCE,
             &format!(
-                "‖b − A x‖ / ‖b‖ = {residual:.1e} with the b of version {}, computed again; solved {} after the last acknowledgement",
+                "‖b − A x‖ / ‖b‖ = {residual:.1e}, recomputed for version {}; solved {} after the \
+                 last acknowledgement",
                 format_count(result.version as usize),
                 format_duration(result.settle_time)
             ),
@@ -208,13 +216,14 @@ impl Demo {
         Ok(())
     }
 
-    /// A large system that takes a few hundred iterations, watched while it converges.
+    /// Solves a Poisson problem that takes a few hundred iterations, and plots the residual as it
+    /// converges.
     async fn show_poisson(&mut self, side: usize) -> Result<(), DemoError> {
         let system = systems::poisson(side)?;
         let options = serde_json::json!({ "tolerance": TOLERANCE, "max_x_partial_entries": 0 });
         let body = json_request(&system, "cg", &options);
         self.screen.title(&format!(
-            "Poisson on {side} × {side}, {} of JSON, cg, live",
+            "Poisson problem on a {side} × {side} grid ({} of JSON), solved with cg and streamed",
             megabytes(body.len())
         ));
         let mut plot = ResidualPlot::new(TOLERANCE);
@@ -236,7 +245,7 @@ impl Demo {
         self.screen.check(
             plot.count() >= 10 && stream.complete,
             &format!(
-                "{} states shown on the way, each of the {} frames accounted for",
+                "{} intermediate states received; no gaps in the {} frames",
                 plot.count(),
                 format_count(stream.frames as usize)
             ),
@@ -247,9 +256,9 @@ impl Demo {
     fn check_solution(&mut self, system: &LinearSystem, stream: &StreamSummary) {
         let end = &stream.end;
         self.screen.line(
-            "answer",
+            "result",
             &format!(
-                "{} after {}; first line {} after the request, all {} numbers after {}",
+                "{} after {}; first frame in {}, all {} entries of x in {}",
                 text(&end["reason"]),
                 pluralize(end["iterations"].as_u64().unwrap_or(0), "iteration"),
                 format_duration(stream.first_line_latency),
@@ -262,7 +271,8 @@ impl Demo {
         self.screen.check(
             end["reason"] == "converged" && residual <= TOLERANCE,
             &format!(
-                "‖b − A x‖ / ‖b‖ = {residual:.1e}, computed again from the x in the stream (the server said {reported:.1e})"
+                "‖b − A x‖ / ‖b‖ = {residual:.1e}, recomputed from the streamed x (the server \
+                 reported {reported:.1e})"
             ),
         );
     }
@@ -275,29 +285,29 @@ fn expect_stream(response: SolveResponse) -> Result<StreamSummary, DemoError> {
     }
 }
 
-/// What a frame tells about the system and the method.
+/// Prints the analysis, method choice, setup or method switch that `frame` reports.
 fn print_frame(screen: &Screen, frame: &Value) {
     match text(&frame["type"]) {
         "session_opened" => {
-            screen.line("found", &describe_analysis(&frame["analysis"]));
+            screen.line("analysis", &describe_analysis(&frame["analysis"]));
             let cg = frame["analysis"]["suitability"].as_array().into_iter().flatten();
             let cg = cg.into_iter().find(|suitability| suitability["method"] == "cg");
             if let Some(cg) = cg.filter(|cg| cg["verdict"] == "impossible") {
-                screen.line("", &format!("cg cannot solve it: {}", text(&cg["reason"])));
+                screen.line("", &format!("cg is unsuitable: {}", text(&cg["reason"])));
             }
             let preconditioner = match text(&frame["preconditioner"]) {
                 "" | "none" => String::new(),
                 name => format!(" with {name}"),
             };
-            screen.line("chose", &format!("{}{preconditioner}", text(&frame["method"])));
+            screen.line("method", &format!("{}{preconditioner}", text(&frame["method"])));
             for reason in frame["reasons"].as_array().into_iter().flatten() {
-                screen.line("because", text(reason));
+                screen.line("reason", text(reason));
             }
         }
-        "prepared" => screen.line("set up", text(&frame["description"])),
+        "prepared" => screen.line("setup", text(&frame["description"])),
         "method_changed" => {
             screen.line(
-                "changed",
+                "switched",
                 &format!(
                     "{} → {}: {}",
                     text(&frame["from"]),
@@ -310,18 +320,18 @@ fn print_frame(screen: &Screen, frame: &Value) {
     }
 }
 
-/// What the server's analysis says that decides about methods.
+/// Summarizes the size, symmetry and definiteness from the server's analysis.
 fn describe_analysis(analysis: &Value) -> String {
     let definiteness = match text(&analysis["definiteness"]["kind"]) {
         "not_symmetric" => "not symmetric",
         "positive" => "symmetric positive definite",
         "negative" => "symmetric negative definite",
-        "refuted_by_diagonal" | "refuted_by_minor" => "symmetric, INDEFINITE",
+        "refuted_by_diagonal" | "refuted_by_minor" => "symmetric indefinite",
         _ => "symmetric",
     };
     let count = |value: &Value| format_count(value.as_u64().unwrap_or(0) as usize);
     format!(
-        "{} unknowns, {} entries, {definiteness}",
+        "{} unknowns, {} nonzeros, {definiteness}",
         count(&analysis["order"]),
         count(&analysis["nonzeros"])
     )

@@ -1,35 +1,37 @@
-//! Durations on a command line, with the least and the most that each flag takes.
+//! Parsers for duration flags, each with its allowed range.
 
 use std::time::Duration;
 
 pub use crate::protocol::duration::parse_duration;
 
-/// Reads a duration of at least a millisecond: for a limit that would otherwise end what it guards
-/// at once.
+/// Parses a timeout of at least 1 ms. A zero timeout would expire immediately.
 ///
 /// # Errors
-/// As [`parse_duration`].
+/// Returns a message if [`parse_duration`] fails or the value is too small.
 pub fn parse_limit(text: &str) -> Result<Duration, String> {
     parse_at_least(Duration::from_millis(1), text)
 }
 
-/// Reads a duration of at least 100 ms: for what is done again and again after it.
+/// Parses the interval of a periodic task, which must be at least 100 ms.
 ///
 /// # Errors
-/// As [`parse_duration`].
+/// Returns a message if [`parse_duration`] fails or the value is too small.
 pub fn parse_interval(text: &str) -> Result<Duration, String> {
     parse_at_least(Duration::from_millis(100), text)
 }
 
-/// Reads how long a lease lasts: from 100 ms to 10 s.
+/// Parses a lease duration between 100 ms and 10 s.
 ///
 /// # Errors
-/// As [`parse_duration`].
+/// Returns a message if [`parse_duration`] fails or the value is out of range.
 pub fn parse_lease(text: &str) -> Result<Duration, String> {
     let lease = parse_interval(text)?;
     match lease <= Duration::from_secs(10) {
         true => Ok(lease),
-        false => Err("expected at most 10s: changes wait no longer for a store".to_owned()),
+        false => {
+            Err("expected at most 10s, which is the longest that an update waits for the store"
+                .to_owned())
+        }
     }
 }
 

@@ -1,5 +1,4 @@
-//! `weir generate`: writes a system of the gallery as Matrix Market files. Exit code 0, or 2 when a size
-//! or the output path is at fault.
+//! `weir generate`: writes a test system from the gallery as Matrix Market files.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -19,19 +18,19 @@ Examples:
   weir generate dominant --order 10000 --entries 50000 --seed 7
   weir generate page-rank --scale 16 -o - | head";
 
-/// Write a system of a known kind as Matrix Market files
+/// Generate a test system as Matrix Market files
 ///
-/// NAME.mtx gets the matrix, NAME_b.mtx the right-hand side. The same kind, sizes and seed give the same
-/// files everywhere.
+/// Writes the matrix to NAME.mtx and the right-hand side to NAME_b.mtx. The same kind, size and
+/// seed produce identical files on every machine.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct GenerateArguments {
     #[command(subcommand)]
     kind: Kind,
-    /// Where chance comes from
+    /// Random seed
     #[arg(long, global = true, value_name = "NUMBER", default_value_t = 1)]
     seed: u64,
-    /// The matrix file; - writes only the matrix, to standard output [default: KIND.mtx]
+    /// Output file for the matrix; - writes only the matrix, to standard output [default: KIND.mtx]
     #[arg(short, long, global = true, value_name = "NAME.mtx")]
     output: Option<PathBuf>,
     /// Choose a solution x, set b = A x, and write x to NAME_x.mtx
@@ -39,64 +38,72 @@ pub struct GenerateArguments {
     known_solution: bool,
 }
 
-/// A kind of system, with its sizes.
+/// A family of test systems and its parameters.
 #[derive(Debug, Clone, Copy, Subcommand)]
 pub enum Kind {
-    /// Heat or potential on a square grid: symmetric positive definite, n = side²
+    /// Poisson equation on a square grid: symmetric positive definite, n = side²
     #[command(name = "poisson-2d")]
     Poisson2d {
+        /// Grid points per side
         #[arg(long, default_value_t = 100)]
         side: usize,
     },
-    /// Heat or potential on a cube: symmetric positive definite, n = side³
+    /// Poisson equation on a cubic grid: symmetric positive definite, n = side³
     #[command(name = "poisson-3d")]
     Poisson3d {
+        /// Grid points per side
         #[arg(long, default_value_t = 20)]
         side: usize,
     },
-    /// Heat on a square grid, a short time later: strictly dominant, n = side²
+    /// One implicit time step of the heat equation on a square grid: strictly diagonally dominant,
+    /// n = side²
     HeatStep {
+        /// Grid points per side
         #[arg(long, default_value_t = 100)]
         side: usize,
-        /// Length of the step: heat gets about the root of it far, in cells
+        /// Time step; heat spreads about sqrt(time) cells
         #[arg(long, value_name = "NUMBER", default_value_t = 1.0)]
         time: f64,
     },
-    /// What spreads while a wind carries it: an asymmetric M-matrix, n = side²
+    /// Convection-diffusion equation on a square grid: nonsymmetric M-matrix, n = side²
     ConvectionDiffusion {
+        /// Grid points per side
         #[arg(long, default_value_t = 100)]
         side: usize,
-        /// Strength of the wind against the spreading
+        /// Péclet number: the ratio of convection to diffusion
         #[arg(long, default_value_t = 50.0)]
         peclet: f64,
     },
-    /// Random and asymmetric, each diagonal larger than the rest of its row
+    /// Random nonsymmetric matrix with strictly diagonally dominant rows
     Dominant {
-        /// n
+        /// Number of unknowns
         #[arg(long, default_value_t = 10_000)]
         order: usize,
-        /// Entries drawn, the diagonal included [default: 5 for each row]
+        /// Number of entries to generate, including the diagonal [default: 5 per row]
         #[arg(long)]
         entries: Option<usize>,
     },
     /// PageRank on a random graph with hubs: n = 2^scale
     PageRank {
+        /// Base-2 logarithm of the number of pages
         #[arg(long, default_value_t = 13)]
         scale: u32,
-        /// Links drawn [default: 10 for each page]
+        /// Number of links to generate [default: 10 per page]
         #[arg(long)]
         links: Option<usize>,
     },
-    /// Resistors along a square grid of nodes, one corner grounded: n = side² − 1
+    /// Square grid of resistors with one corner grounded: n = side² − 1
     ResistorGrid {
+        /// Nodes per side
         #[arg(long, default_value_t = 100)]
         side: usize,
     },
-    /// Resistors in a ring with random chords, one node grounded: n = nodes − 1
+    /// Ring of resistors with random chords and one node grounded: n = nodes − 1
     ResistorGraph {
+        /// Number of nodes
         #[arg(long, default_value_t = 10_000)]
         nodes: usize,
-        /// Resistors in all [default: 2 for each node]
+        /// Total number of resistors [default: 2 per node]
         #[arg(long)]
         resistors: Option<usize>,
     },
@@ -141,7 +148,7 @@ impl Kind {
         }
     }
 
-    /// The kind with its sizes, as they would be typed.
+    /// Formats the subcommand and its flags as a command line.
     pub fn to_command_line(self) -> String {
         let name = self.name();
         let option = |flag: &str, value: Option<usize>| {
@@ -172,15 +179,18 @@ impl Kind {
 enum InputError {
     #[error(transparent)]
     Size(#[from] GalleryError),
-    #[error("cannot write {}: {source}", path.display())]
+    #[error("cannot write {}: {source}; choose another path with --output", path.display())]
     Output { path: PathBuf, source: std::io::Error },
-    #[error("--output -: only the matrix fits on standard output; give --known-solution a file")]
+    #[error(
+        "--known-solution cannot be combined with --output -, which writes only the matrix; pass \
+         a file name to --output"
+    )]
     SolutionNeedsFile,
-    #[error("--output {}: needs a file name such as A.mtx", path.display())]
+    #[error("--output {}: expected a file name, such as A.mtx", path.display())]
     NoFileName { path: PathBuf },
 }
 
-/// Runs `weir generate`.
+/// Runs `weir generate`. Exits with code 2 if a size is out of range or a file cannot be written.
 pub fn run(arguments: &GenerateArguments) -> ExitCode {
     match generate(arguments) {
         Ok(()) => ExitCode::SUCCESS,
@@ -203,7 +213,7 @@ fn generate(arguments: &GenerateArguments) -> Result<(), InputError> {
     let system = kind.system(arguments.seed)?;
     if to_stdout {
         let mut output = BufWriter::new(std::io::stdout().lock());
-        // A reader that has seen enough is no error.
+        // Ignore a broken pipe, as with `| head`.
         let _ = write_matrix(&mut output, system.matrix(), &comments).and_then(|()| output.flush());
         return Ok(());
     }
@@ -225,11 +235,11 @@ fn generate(arguments: &GenerateArguments) -> Result<(), InputError> {
             format!("{}, {} and {}", path.display(), rhs_path.display(), solution_path.display());
     }
     let (order, nonzeros) = (format_count(system.order()), format_count(system.nonzeros()));
-    outln!("{written}: {order} unknowns, {nonzeros} entries");
+    outln!("{written}: {order} unknowns, {nonzeros} nonzeros");
     Ok(())
 }
 
-/// `NAME_b.mtx` for `NAME.mtx`.
+/// Returns `NAME_{suffix}.mtx` for `NAME.mtx`.
 fn sibling_path(path: &Path, suffix: &str) -> Result<PathBuf, InputError> {
     let stem = path.file_stem().and_then(|stem| stem.to_str());
     let stem = stem.ok_or_else(|| InputError::NoFileName { path: path.to_owned() })?;

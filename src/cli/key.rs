@@ -1,4 +1,4 @@
-//! `weir key`: makes a key for somebody, and the line by which a server knows it.
+//! `weir key`: generates an API key and its entry for the access file.
 
 use std::fs;
 use std::io::{self, Write};
@@ -18,29 +18,31 @@ use crate::protocol::access_file::{AccessFileError, AccessSettings, KEY_PREFIX, 
 use crate::runtime::entropy::Entropy;
 
 const EXAMPLES: &str = "\
-The key goes to standard output. Its line for access.yaml goes into the file that --add names, or else to standard error.
+The key is printed to standard output. Its entry for access.yaml is added to the file given by --add, or else printed to standard error.
 
 Examples:
-  weir key --name anna --permissions solve,change --add access.yaml
+  weir key --name operator --permissions solve,change --add access.yaml
   weir key --name meter-7 --tenant grid --permissions change
   weir serve --bind 0.0.0.0:3000 --access access.yaml";
 
-/// Make a key for somebody who is to use a server
+/// Generate an API key
 ///
-/// The key is shown once. A server keeps its hash alone, from which nobody can tell it.
+/// The key is shown only once. The server stores only its hash, from which the key cannot be
+/// recovered.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct KeyArguments {
-    /// Who is to have it. Requests are counted by this name, whichever of his keys he uses
+    /// Name of the key's user. Keys with the same name share their rate limits
     #[arg(long, value_parser = parse_name)]
     name: String,
-    /// Whose sessions it is for: other tenants do not see them
+    /// Tenant that the key belongs to. Sessions are visible only within their tenant
     #[arg(long, default_value = "default", value_parser = parse_name)]
     tenant: String,
-    /// What it is good for: read, change, solve, metrics or admin. May be given several times, or with commas
-    #[arg(long, value_name = "RIGHT", value_delimiter = ',', required = true, value_parser = parse_permission)]
+    /// Permissions to grant: read, change, solve, metrics or admin. Repeat the flag or separate
+    /// values with commas
+    #[arg(long, value_name = "PERMISSION", value_delimiter = ',', required = true, value_parser = parse_permission)]
     permissions: Vec<Permission>,
-    /// Add its line to this file, which is made if it is not there
+    /// Access file to add the key to; created if it does not exist
     #[arg(long, value_name = "FILE")]
     add: Option<PathBuf>,
 }
@@ -50,25 +52,27 @@ fn parse_permission(name: &str) -> Result<Permission, String> {
     Permission::from_name(name).ok_or_else(|| format!("expected one of {names}"))
 }
 
-/// Only names that YAML takes for names, with or without quotes.
+/// Parses a user or tenant name, allowing only characters that need no escaping in YAML.
 fn parse_name(name: &str) -> Result<String, String> {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
     match name.starts_with(char::is_alphabetic) && name.chars().all(is_plain) {
         true => Ok(name.to_owned()),
-        false => Err("expected a letter, then letters, digits, `-`, `_`, `.` and `@`".to_owned()),
+        false => {
+            Err("expected a letter followed by letters, digits, `-`, `_`, `.` or `@`".to_owned())
+        }
     }
 }
 
-/// Why a line was not added to a file.
+/// An error while adding a key to an access file.
 #[derive(Debug, thiserror::Error)]
 enum AddKeyError {
     #[error("{0}")]
     File(#[from] io::Error),
-    #[error("the line does not go with what is there: {0}")]
+    #[error("the file would be invalid with the new entry: {0}")]
     Content(#[from] AccessFileError),
 }
 
-/// Prints a key; exit code 2 where its line cannot be added to the file.
+/// Generates and prints an API key. Exits with code 2 if it cannot be added to the access file.
 pub fn run(arguments: &KeyArguments) -> ExitCode {
     let KeyArguments { name, tenant, permissions, add } = arguments;
     let random: [u8; 32] = Entropy::system(NodeId::default()).stream("key").random();
@@ -84,25 +88,33 @@ pub fn run(arguments: &KeyArguments) -> ExitCode {
             if let Err(error) = add_line(file, &line) {
                 return fail(
                     OutputFormat::Text,
-                    &format!("nothing was added to {}: {error}", file.display()),
+                    &format!(
+                        "cannot add the key to {}: {error}; fix the file, or omit --add and add \
+                         the entry by hand",
+                        file.display()
+                    ),
                 );
             }
-            errln!("Its line was added to {}. The key is shown only now:", file.display());
+            errln!(
+                "Added the key to {}. Save it now, because it is shown only once:",
+                file.display()
+            );
         }
         None => errln!(
-            "The line for access.yaml, under `keys:`\n  {line}\nThe key, which is shown only now:"
+            "Add this entry to access.yaml, under `keys:`\n  {line}\nSave the key now, because it \
+             is shown only once:"
         ),
     }
     outln!("{key}");
     ExitCode::SUCCESS
 }
 
-/// Adds a line to the keys of a file, as a whole or not at all.
+/// Atomically adds `line` to the `keys:` list of an access file.
 fn add_line(file: &Path, line: &str) -> Result<(), AddKeyError> {
-    // What a symbolic link names is changed, and not the link.
+    // Resolve symbolic links, so that the rename replaces the target and not the link.
     let file = &fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
     let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty());
-    // One after the other: each adds to what it has read.
+    // Lock the directory so that concurrent runs do not overwrite each other's keys.
     let dir = fs::File::open(dir.unwrap_or(Path::new(".")))?;
     dir.lock()?;
     let before = match fs::read_to_string(file) {
@@ -122,13 +134,13 @@ fn add_line(file: &Path, line: &str) -> Result<(), AddKeyError> {
     temp_file.sync_data()?;
     if let Ok(metadata) = fs::metadata(file) {
         fs::set_permissions(&temp_path, metadata.permissions())?;
-        // Only somebody else's file has another owner, and only root can keep that.
+        // Best effort: only root can preserve the owner of another user's file.
         let _ = chown(&temp_path, Some(metadata.uid()), Some(metadata.gid()));
     }
     Ok(fs::rename(&temp_path, file)?)
 }
 
-/// The text with one more item at the end of `keys:`, as far to the right as those that are there.
+/// Returns `text` with `line` appended to the `keys:` list, indented like the existing items.
 fn insert_line(text: &str, line: &str) -> String {
     let mut lines: Vec<&str> = text.lines().collect();
     let header = lines.iter().position(|line| line.trim_end() == "keys:");

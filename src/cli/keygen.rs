@@ -1,4 +1,4 @@
-//! `weir keygen`, and the files of validators: their secret keys and their list.
+//! `weir keygen`, and functions that read and write signing keys and validator lists.
 
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -16,26 +16,29 @@ use crate::protocol::keys::{Hex, SigningKey};
 use crate::protocol::validators::{ValidatorInfo, ValidatorSet};
 use crate::runtime::entropy::Entropy;
 
-/// Make a key with which a validator or an agent signs
+/// Generate a signing key for a validator or an agent
 ///
-/// Writes the secret to a file that only you can read, and prints the public key. A file that is there already is left as
-/// it is, and its public key is printed. Keys for clients are made by `weir key`.
+/// Writes the secret key to a file that only you can read, and prints the public key. If the file
+/// exists, it is left unchanged and its public key is printed. To generate an API key for a client,
+/// use `weir key`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  weir keygen berlin.key --add validators.json")]
+#[command(after_help = "Examples:\n  weir keygen node-1.key --add validators.json")]
 pub struct KeygenArguments {
-    /// Where the secret is kept
+    /// Secret key file
     #[arg(value_name = "FILE")]
     key: PathBuf,
-    /// Add it to this list of validators, named as its file is without the extension. Not for lists of agents
-    #[arg(long, value_name = "LIST")]
+    /// Validator list to add the key to, under the key's file name without the extension. Not for
+    /// agent rosters
+    #[arg(long, value_name = "FILE")]
     add: Option<PathBuf>,
 }
 
-/// Exit code 2 where a file cannot be read or written.
+/// Runs `weir keygen`. Exits with code 2 if a file cannot be read or written.
 pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
     let result = load_or_create_validator(key).and_then(|validator| {
         if let Some(list) = add {
-            // Others may add to it at the same time. The file itself is replaced, so its folder is locked.
+            // Exclude concurrent runs. The list is replaced by a rename, so the lock is on its
+            // directory.
             let dir = File::open(list.with_file_name(".")).map_err(with_path(list))?;
             dir.lock().map_err(with_path(list))?;
             let mut all =
@@ -43,7 +46,7 @@ pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
             if !all.contains(&validator) {
                 if all.iter().any(|other| other.name == validator.name) {
                     return Err(with_path(list)(format!(
-                        "another key is named `{}`: rename the file of this one",
+                        "a different key is already named `{}`; rename the new key file",
                         validator.name
                     )));
                 }
@@ -57,7 +60,8 @@ pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
     result.map_or_else(|error| fail(OutputFormat::Text, &error), |()| ExitCode::SUCCESS)
 }
 
-/// The validator whose secret is in this file, which is made if it is missing.
+/// Returns the validator whose signing key is in `path`, generating the key if the file does not
+/// exist. The validator's name is the file stem.
 pub fn load_or_create_validator(path: &Path) -> Result<ValidatorInfo, String> {
     match File::options().write(true).create_new(true).mode(0o600).open(path) {
         Ok(mut file) => {
@@ -74,10 +78,12 @@ pub fn load_or_create_validator(path: &Path) -> Result<ValidatorInfo, String> {
     Ok(ValidatorInfo { name, public_key: read_key(path)?.verifying_key() })
 }
 
+/// Reads a signing key stored in hexadecimal.
 pub fn read_key(path: &Path) -> Result<SigningKey, String> {
     let secret = fs::read_to_string(path).map_err(with_path(path))?.trim().parse();
-    let Hex(secret) =
-        secret.map_err(|error| with_path(path)(format!("{error}; `weir keygen` makes a key")))?;
+    let Hex(secret) = secret.map_err(|error| {
+        with_path(path)(format!("{error}; generate a signing key with `weir keygen`"))
+    })?;
     Ok(SigningKey::from_secret(secret))
 }
 
@@ -85,7 +91,7 @@ pub fn read_validators(path: &Path) -> Result<ValidatorSet, String> {
     ValidatorSet::from_json(&fs::read(path).map_err(with_path(path))?).map_err(with_path(path))
 }
 
-/// The file has the old list or the new one, never a part.
+/// Replaces the validator list atomically.
 pub fn write_validators(path: &Path, validators: Vec<ValidatorInfo>) -> Result<(), String> {
     let validators = ValidatorSet::new(validators).map_err(with_path(path))?;
     let text = serde_json::to_string_pretty(&validators).map_err(with_path(path))? + "\n";
@@ -93,7 +99,7 @@ pub fn write_validators(path: &Path, validators: Vec<ValidatorInfo>) -> Result<(
     fs::write(&temp_path, text).and_then(|()| fs::rename(temp_path, path)).map_err(with_path(path))
 }
 
-/// Puts the name of a file before what is wrong with it.
+/// Returns a function that prefixes an error with `path`.
 pub fn with_path<E: Display>(path: &Path) -> impl Fn(E) -> String {
     move |error| format!("{}: {error}", path.display())
 }

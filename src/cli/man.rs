@@ -1,4 +1,4 @@
-//! `weir man`: the manual pages, made from the same text as `--help`.
+//! `weir man`: generates man pages from the `--help` text.
 
 use std::io::{IsTerminal, Write};
 use std::process::{ExitCode, Stdio};
@@ -11,15 +11,15 @@ Examples:
   weir man solve
   weir man serve > ~/.local/share/man/man1/weir-serve.1";
 
-/// Print the manual, or that of one command
+/// Show the man page of weir or of one command
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ManArguments {
-    /// The command, such as solve [default: weir as a whole]
+    /// Command to describe, such as solve [default: weir itself]
     command: Option<String>,
 }
 
-/// Shows a page on a terminal as `man` does, if there are both.
+/// Displays `page` with `man`. Returns `false` if standard output is not a terminal or `man` fails.
 fn show_in_pager(page: &[u8]) -> bool {
     if !std::io::stdout().is_terminal() {
         return false;
@@ -28,12 +28,12 @@ fn show_in_pager(page: &[u8]) -> bool {
     let Ok(mut viewer) = viewer.args(["-l", "-"]).stdin(Stdio::piped()).spawn() else {
         return false;
     };
-    // Who leaves before the end of the page has seen enough.
+    // Ignore a broken pipe: the user may quit the pager early.
     viewer.stdin.take().map(|mut input| input.write_all(page));
     viewer.wait().is_ok_and(|status| status.success())
 }
 
-/// Prints the page of `weir` or of one of its commands. Exit code 2 where there is no such command.
+/// Prints the man page of `weir` or of one command. Exits with code 2 if the command is unknown.
 pub fn run(arguments: &ManArguments, mut weir: Command) -> ExitCode {
     weir.build();
     let page = match &arguments.command {
@@ -42,15 +42,15 @@ pub fn run(arguments: &ManArguments, mut weir: Command) -> ExitCode {
             Some(command) => command.clone(),
             None => {
                 let names: Vec<&str> = weir.get_subcommands().map(Command::get_name).collect();
-                errln!("error: there is no command `{name}`; there are {}", names.join(", "));
+                errln!("error: unknown command `{name}`; expected one of {}", names.join(", "));
                 return ExitCode::from(2);
             }
         },
     };
-    // Into memory first: a reader that has seen enough is no error.
+    // Render into a buffer, so that a broken pipe is not reported as an error.
     let mut text = Vec::new();
     if let Err(error) = Man::new(page).render(&mut text) {
-        errln!("error: the page cannot be made: {error}");
+        errln!("error: cannot render the man page: {error}; use --help instead");
         return ExitCode::FAILURE;
     }
     if !show_in_pager(&text) {

@@ -1,6 +1,7 @@
-//! The command line: the only reader of flags and environment. One file for each command.
+//! The command-line interface, with one module per command. No other layer reads flags or
+//! environment variables.
 
-/// Prints a line. A reader that has gone, such as `head`, is no error: `println!` would panic.
+/// Like `println!`, but ignores write errors such as a broken pipe instead of panicking.
 macro_rules! outln {
     ($($text:tt)*) => {{
         use std::io::Write as _;
@@ -8,7 +9,7 @@ macro_rules! outln {
     }};
 }
 
-/// The same on standard error.
+/// Like `eprintln!`, but ignores write errors instead of panicking.
 macro_rules! errln {
     ($($text:tt)*) => {{
         use std::io::Write as _;
@@ -41,7 +42,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
-/// Keeps large sparse linear systems solved while their numbers change
+/// An incremental sparse linear solver that keeps A x = b solved as A and b change
 #[derive(Debug, Parser)]
 #[command(name = "weir", version, propagate_version = true, arg_required_else_help = true)]
 pub struct Cli {
@@ -67,7 +68,7 @@ enum Command {
     Man(man::ManArguments),
 }
 
-/// Reads the command line and does what it says.
+/// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
@@ -91,7 +92,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Answers what cannot be parsed, and `--help`.
+/// Prints a usage error (as JSON with `--json`), or the output of `--help` or `--version`.
 fn handle_parse_error(error: &clap::Error) -> ExitCode {
     let wants_json = std::env::args_os().any(|argument| argument == "--json");
     if error.use_stderr() && wants_json {
@@ -100,16 +101,16 @@ fn handle_parse_error(error: &clap::Error) -> ExitCode {
             &error.render().to_string().trim_start_matches("error: ").trim(),
         );
     }
-    // Where nobody reads any more, nobody misses it.
+    // Ignore a broken pipe.
     let _ = error.print();
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 
-/// How a command tells what it has to tell.
+/// The format of a command's output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OutputFormat {
     Text,
-    /// One document on standard output, also where something is wrong.
+    /// One JSON document on standard output, even for errors.
     Json,
 }
 
@@ -119,7 +120,7 @@ impl OutputFormat {
     }
 }
 
-/// Says that the input is at fault, which is exit code 2.
+/// Reports invalid input and returns exit code 2.
 fn fail(format: OutputFormat, error: &dyn Display) -> ExitCode {
     match format {
         OutputFormat::Text => errln!("error: {error}"),

@@ -1,5 +1,5 @@
-//! `weir replay`: one simulated world as a story for the terminal, in colours, and only the part of it that is
-//! asked for. Exit codes as `weir simulate`.
+//! `weir replay`: prints the trace of one simulation run, filtered and colored. The exit codes are
+//! those of `weir simulate`.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -18,31 +18,32 @@ Examples:
   weir replay scenarios/crash.yaml --source grid --kind update --kind restored
   weir replay scenarios/crash.yaml --source fault --from '5 ms' --to '50 ms'";
 
-/// Show what happened in one simulated world
+/// Show the filtered trace of a simulation run
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ReplayArguments {
-    /// The scenario, YAML
+    /// Scenario file (YAML)
     #[arg(value_name = "FILE")]
     scenario: PathBuf,
-    /// Where all chance in the world comes from
+    /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Only lines of these: sessions, clients, nodes, `fault`, `memory`
+    /// Show only events of this source: a session, a client, a node, `fault` or `memory`. May be
+    /// repeated
     #[arg(long, value_name = "NAME")]
     source: Vec<String>,
-    /// Only events and frames whose kind has one of these in it
+    /// Show only events and frames whose kind contains this text. May be repeated
     #[arg(long, value_name = "KIND")]
     kind: Vec<String>,
-    /// Nothing before this time of the world
+    /// Start of the range to show, in simulated time
     #[arg(long, value_name = "TIME", default_value = "0 s")]
     from: ScenarioDuration,
-    /// Nothing after it
+    /// End of the range to show, in simulated time
     #[arg(long, value_name = "TIME", default_value = "12 h")]
     to: ScenarioDuration,
 }
 
-/// Runs the world and prints what is asked for.
+/// Runs the simulation and prints the trace lines that match the filters.
 pub fn run(arguments: &ReplayArguments) -> ExitCode {
     let path = &arguments.scenario;
     let outcome = read_scenario(path).and_then(|scenario| {
@@ -111,7 +112,7 @@ impl ReplayArguments {
             let parts = line.source.split('/').chain(line.event.split(' '));
             parts.into_iter().any(|part| part == name)
         };
-        // A frame has its number before it.
+        // Skip the `#N` sequence number that precedes a frame's kind.
         let mut words = line.event.split([' ', ':']).filter(|word| !word.starts_with('#'));
         let kind = words.next().unwrap_or_default();
         let matches_kind = |pattern: &String| kind.contains(pattern.as_str());

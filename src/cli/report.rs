@@ -1,4 +1,4 @@
-//! `weir report`: what a server has written down of itself, as a page to look at and in a few lines.
+//! `weir report`: turns a server recording into an HTML report and a latency summary.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -24,29 +24,29 @@ Examples:
   weir report today.ndjson
   weir report today.ndjson --from '10 min' --to '11 min' -o storm.html";
 
-/// Show what a server did, from what it has written down
+/// Create an HTML report from a server recording
 ///
-/// Tells how long changes took to be worked in, and writes a page that needs no network: who was at what and
-/// when, what was said, residuals, versions that waited.
+/// Prints update latencies and writes a self-contained HTML page with a timeline of activity,
+/// messages, residuals and pending versions.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ReportArguments {
-    /// What `weir serve --record` wrote; the server may still be at it
+    /// Recording from `weir serve --record`; the server may still be running
     #[arg(value_name = "FILE.ndjson")]
     recording: PathBuf,
-    /// The page [default: that of the recording, ending in .html]
+    /// Output file [default: the recording's path with the extension .html]
     #[arg(short, long, value_name = "OUT.html")]
     output: Option<PathBuf>,
-    /// Nothing before this time of the recording
+    /// Start of the time range, measured from the start of the recording
     #[arg(long, value_name = "TIME", default_value = "0 s")]
     from: ScenarioDuration,
-    /// Nothing after it
+    /// End of the time range, measured from the start of the recording
     #[arg(long, value_name = "TIME")]
     to: Option<ScenarioDuration>,
 }
 
-/// Reads the recording, writes the page and says how long clients waited. Exit code 2 where the recording cannot
-/// be read or the page not be written.
+/// Reads the recording, writes the HTML report and prints the latencies. Exits with code 2 if the
+/// recording cannot be read or the report cannot be written.
 pub fn run(arguments: &ReportArguments) -> ExitCode {
     match write_report(arguments) {
         Ok(()) => ExitCode::SUCCESS,
@@ -57,7 +57,7 @@ pub fn run(arguments: &ReportArguments) -> ExitCode {
     }
 }
 
-/// What is known of the recording as a whole.
+/// Metadata of a recording.
 #[derive(Default)]
 struct Summary {
     started_at: String,
@@ -70,7 +70,10 @@ fn write_report(arguments: &ReportArguments) -> Result<(), String> {
     let path = &arguments.recording;
     let output = arguments.output.clone().unwrap_or_else(|| path.with_extension("html"));
     if output == *path {
-        return Err(format!("{} would take the place of the recording", output.display()));
+        return Err(format!(
+            "{} would overwrite the recording; choose another path with --output",
+            output.display()
+        ));
     }
     let (summary, data) = read_recording(arguments)?;
     let elapsed = summary.last.since(Moment::default());
@@ -85,16 +88,18 @@ fn write_report(arguments: &ReportArguments) -> Result<(), String> {
         "invariants": [],
         "data": data,
     }));
-    fs::write(&output, page).map_err(|error| format!("{}: {error}", output.display()))?;
+    fs::write(&output, page).map_err(|error| {
+        format!("cannot write {}: {error}; choose another path with --output", output.display())
+    })?;
     let sessions = match summary.sessions.len() {
         1 => "1 session".to_owned(),
         count => format!("{} sessions", format_count(count)),
     };
     let text = format!(
-        "{sessions} in {} from {} on{}\n{}page: {}\n",
+        "{sessions} in {}, starting at {}{}\n{}report: {}\n",
         format_duration(elapsed),
         summary.started_at,
-        if summary.is_full { "; then the recording was full" } else { "" },
+        if summary.is_full { " (truncated at the recording's size limit)" } else { "" },
         latency_table(&data),
         output.display(),
     );
@@ -110,24 +115,35 @@ fn read_recording(arguments: &ReportArguments) -> Result<(Summary, ReportData), 
     for number in 1.. {
         text.clear();
         let bytes_read = lines.read_line(&mut text).map_err(|error| with_path(&error))?;
-        // What a server has not written to its end yet is for the next report.
+        // Skip an incomplete last line: the server may still be writing it.
         if bytes_read == 0 || !text.ends_with('\n') {
             break;
         }
         let line: RecordedLine = serde_json::from_str(&text).map_err(|error| {
-            line_error(path, number, &format!("no line of a recording: {error}"))
+            line_error(
+                path,
+                number,
+                &format!("invalid line: {error}; expected a file written by `weir serve --record`"),
+            )
         })?;
         let offset = line.at().since(Moment::default());
         match &line.event {
             RecordedEvent::RecordingStarted { wall, .. } => summary.started_at.clone_from(wall),
-            _ if number == 1 => return Err(line_error(path, 1, "no recording begins like this")),
+            _ if number == 1 => {
+                return Err(line_error(
+                    path,
+                    1,
+                    "the header is missing; expected a file written by `weir serve --record`",
+                ));
+            }
             _ if arguments.to.as_ref().is_some_and(|to| offset > to.0) => break,
             RecordedEvent::RecordingFull => summary.is_full = true,
             RecordedEvent::SessionOpened { session, .. } => {
                 let name = session.to_string()[..8].to_owned();
                 summary.sessions.insert(*session, name);
             }
-            // Lives are told from their beginning on.
+            // Session starts and ends are processed even before `--from`, so that their spans are
+            // correct.
             RecordedEvent::SessionEnded { .. } => {}
             _ if offset < arguments.from.0 => continue,
             _ => {}
@@ -136,7 +152,7 @@ fn read_recording(arguments: &ReportArguments) -> Result<(Summary, ReportData), 
         builder.record_line(&line);
     }
     if summary.started_at.is_empty() {
-        return Err(with_path(&"nothing was recorded"));
+        return Err(with_path(&"the recording is empty; create one with `weir serve --record`"));
     }
     let from = Moment::default().after(arguments.from.0).min(summary.last);
     let data = builder.build(from, summary.last, &summary.sessions);
@@ -147,12 +163,12 @@ fn line_error(path: &Path, line: usize, message: &str) -> String {
     format!("{}:{line}: {message}", path.display())
 }
 
-/// How long clients waited, by what for.
+/// Formats the latency percentiles of each operation as a table.
 fn latency_table(data: &ReportData) -> String {
     if data.latencies.is_empty() {
         return String::new();
     }
-    let mut table = table(["", "times", "median", "99 %", "longest", "promised", "kept"]);
+    let mut table = table(["", "count", "median", "p99", "max", "limit", "within limit"]);
     let time = |microseconds: f64| format_duration(Duration::from_secs_f64(microseconds / 1e6));
     for latency in &data.latencies {
         let quantile = |percentile| latency.percentile(percentile).map_or_else(String::new, time);

@@ -1,4 +1,4 @@
-//! `weir serve`: a node and its HTTP server, until a signal ends them.
+//! `weir serve`: runs a node and its HTTP server until SIGTERM or SIGINT.
 
 mod access;
 mod agents;
@@ -36,11 +36,11 @@ use crate::runtime::links::tls::TlsLinks;
 use crate::runtime::recording::Recording;
 
 const EXAMPLES: &str = "\
-Every flag can be set through the environment instead, as its help says.
+Most flags can also be set through the environment variable shown in their help.
 
 Signals:
-  SIGTERM, SIGINT  take no more sessions, end every stream with its end frame, then exit
-  a second one     exit at once
+  SIGTERM, SIGINT  shut down gracefully: reject new sessions and end every stream
+  a second signal  exit immediately
 
 Examples:
   weir serve
@@ -49,14 +49,15 @@ Examples:
        -d '{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}'
   curl -N http://127.0.0.1:3000/api/v1/solve-stream -F matrix=@A.mtx -F vector=@b.mtx";
 
-/// Solve and stream over HTTP
+/// Run the HTTP server
 ///
-/// Takes systems at POST /api/v1/solve-stream and streams each solution as it converges; the start
-/// page at / lets you try it in a browser.
+/// Accepts systems at POST /api/v1/solve-stream and streams each solution as it converges. To try
+/// it in a browser, open the start page at /.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ServeArguments {
-    /// Where to listen; port 0 takes a free one. Beyond this machine it takes --access, WEIR_KEY or --no-auth
+    /// Address to listen on; port 0 picks a free port. A non-loopback address requires --access,
+    /// WEIR_KEY or --no-auth
     #[arg(
         short,
         long,
@@ -66,41 +67,42 @@ pub struct ServeArguments {
         value_parser = parse_address
     )]
     bind: SocketAddr,
-    /// The port, on this machine alone: short for --bind 127.0.0.1:PORT
+    /// Port to listen on, on localhost only; short for --bind 127.0.0.1:PORT
     #[arg(short, long, value_name = "PORT", conflicts_with = "bind")]
     port: Option<u16>,
-    /// End when this process is no longer the parent of the server: for programs that start one for themselves
+    /// Parent process ID; the server exits when that process does. For programs that start their
+    /// own server
     #[arg(long, value_name = "PID")]
     parent: Option<u32>,
-    /// Threads that serve connections [default: one for each core, at most 8]
+    /// Number of HTTP threads [default: one per core, at most 8]
     #[arg(long, value_name = "COUNT", env = "WEIR_HTTP_THREADS", value_parser = clap::value_parser!(u16).range(1..=256))]
     http_threads: Option<u16>,
-    /// Threads that iterate [default: one for each core]
+    /// Number of solver workers [default: one per core]
     #[arg(long, value_name = "COUNT", env = "WEIR_WORKERS", value_parser = clap::value_parser!(u16).range(1..=256))]
     workers: Option<u16>,
-    /// An origin whose pages may use this server, beside those of this machine; * allows all. May be
-    /// given several times, or with commas
+    /// Allowed CORS origin, in addition to localhost; * allows all. Repeat the flag or separate
+    /// values with commas
     #[arg(long, value_name = "ORIGIN", env = "WEIR_CORS_ORIGIN", value_delimiter = ',')]
     cors_origin: Vec<String>,
-    /// A name under which this server may be asked for, beside those of this machine, such as the one
-    /// that a proxy passes on; * allows all. May be given several times, or with commas
+    /// Allowed Host header, in addition to this machine's names, such as the name that a proxy
+    /// forwards; * allows all. Repeat the flag or separate values with commas
     #[arg(long, value_name = "NAME", env = "WEIR_ALLOW_HOST", value_delimiter = ',', value_parser = parse_host)]
     allow_host: Vec<String>,
-    /// Speak HTTPS with this certificate, a PEM file with those that vouch for it behind it. A new one is used as soon as
-    /// it is there
+    /// TLS certificate chain (PEM). Enables HTTPS; reloaded when the file changes
     #[arg(long, value_name = "FILE", env = "WEIR_TLS_CERT", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
-    /// The private key of that certificate, a PEM file
+    /// TLS private key (PEM)
     #[arg(long, value_name = "FILE", env = "WEIR_TLS_KEY", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// Only these agents may report costs, and they must sign: {"agents": [{"node_id": NAME, "public_key": HEX}]}
+    /// Agent roster. Only the listed agents may report costs, and they must sign their reports.
+    /// Format: {"agents": [{"node_id": NAME, "public_key": HEX}]}
     #[arg(long, value_name = "FILE", env = "WEIR_AGENTS")]
     agents: Option<PathBuf>,
-    /// Write down what the server does, 1 GB at most, for `weir report`; what an earlier one wrote there is kept
-    /// beside it, with .old at the end of its name
+    /// File to record server activity to (up to 1 GB), for `weir report`. An existing file is
+    /// renamed with the suffix .old
     #[arg(long, value_name = "FILE.ndjson", env = "WEIR_RECORD")]
     record: Option<PathBuf>,
-    // The heading of each holds for all that follows.
+    // Flattened groups come last, because each group's help heading applies to all flags after it.
     #[command(flatten)]
     access: AccessArguments,
     #[command(flatten)]
@@ -114,53 +116,54 @@ pub struct ServeArguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Limits")]
 struct LimitArguments {
-    /// Sessions at work at the same time
+    /// Maximum number of concurrently running sessions
     #[arg(long, value_name = "COUNT", default_value_t = 1_000, env = "WEIR_MAX_SESSIONS")]
     max_sessions: usize,
-    /// Streams that are followed at the same time, over whatever connections
+    /// Maximum number of concurrent streams, over all transports
     #[arg(long, value_name = "COUNT", default_value_t = 1_000, env = "WEIR_MAX_STREAMS")]
     max_streams: usize,
-    /// Memory that all sessions together may hold; when it is short, live sessions that rest are moved to
-    /// the store, the largest first, until they are wanted
+    /// Memory limit for all sessions together. Under memory pressure, idle live sessions are
+    /// evicted to the store, largest first, and restored on demand
     #[arg(long, value_name = "SIZE", default_value = "8GiB", value_parser = parse_bytes, env = "WEIR_MAX_MEMORY")]
     max_memory: u64,
-    /// Largest body taken, as it comes and as it inflates
+    /// Maximum request body size, both before and after decompression
     #[arg(long, value_name = "SIZE", default_value = "50MiB", value_parser = parse_bytes, env = "WEIR_MAX_BODY")]
     max_body: u64,
-    /// Memory that all bodies being read together may hold, and as much again what they become
+    /// Memory limit for all request bodies being read. The same amount again is allowed for their
+    /// decoded form
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse_bytes, env = "WEIR_MAX_BODY_MEMORY")]
     max_body_memory: u64,
-    /// Memory for the latest frames of a session, kept for listeners that come again
+    /// Size of each session's frame history, from which subscribers resume after reconnecting
     #[arg(long, value_name = "SIZE", default_value = "128KiB", value_parser = parse_bytes, env = "WEIR_HISTORY_SIZE")]
     history_size: u64,
-    /// A listener that takes nothing for this long is ended
+    /// Time after which a subscriber that reads nothing is disconnected
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_interval, env = "WEIR_STALL_TIMEOUT")]
     stall_timeout: Duration,
-    /// A connection that is not used is closed after this long, and a WebSocket whose client sends nothing
+    /// Idle timeout for HTTP connections, and for WebSockets whose client sends nothing
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_interval, env = "WEIR_KEEP_ALIVE")]
     keep_alive: Duration,
-    /// A session ends after this long
+    /// Maximum lifetime of a session
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_limit, env = "WEIR_MAX_SESSION_DURATION")]
     max_session_duration: Duration,
-    /// A live session of which nobody has wanted anything for this long ends
+    /// Idle timeout for live sessions
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_limit, env = "WEIR_MAX_IDLE")]
     max_idle: Duration,
-    /// A session rests, and may be moved to the store, when nobody has wanted anything of it for this long
+    /// Idle time after which a session may be evicted to the store
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_interval, env = "WEIR_EVICTABLE_AFTER")]
     evictable_after: Duration,
-    /// The solution of an ended session can be read for this long
+    /// Time for which the solution of an ended session stays readable
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_limit, env = "WEIR_RETENTION")]
     retention: Duration,
-    /// Silence after which a stream gets a heartbeat
+    /// Heartbeat interval on idle streams
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_interval, env = "WEIR_HEARTBEAT")]
     heartbeat: Duration,
-    /// Streams get this long to take their end frames at shutdown
+    /// Time that subscribers have to read their end frames at shutdown
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_limit, env = "WEIR_DRAIN_TIMEOUT")]
     drain_timeout: Duration,
 }
 
 impl ServeArguments {
-    /// The settings of the node and of the server on a machine with `cores` cores.
+    /// Builds the node and HTTP configurations for a machine with `cores` cores.
     fn configs(&self, cores: usize) -> (NodeConfig, HttpConfig) {
         let Self {
             access,
@@ -219,8 +222,11 @@ impl ServeArguments {
         let read = files
             .map(|(certificate, key)| TlsAcceptor::from_pem_files(certificate, key).map(Arc::new));
         read.transpose().map_err(|error| {
-            errln!("weir: HTTPS cannot be spoken: {error}");
-            errln!("      name a certificate with --tls-cert and its private key with --tls-key");
+            errln!("weir: cannot enable TLS: {error}");
+            errln!(
+                "hint: pass a PEM certificate chain with --tls-cert and its private key with \
+                 --tls-key"
+            );
             ExitCode::from(2)
         })
     }
@@ -229,26 +235,27 @@ impl ServeArguments {
         let recording =
             self.record.as_deref().map(|path| Recording::create(path, Clock::system().wall()));
         recording.transpose().map_err(|error| {
-            errln!("weir: nothing can be recorded there: {error}");
-            errln!("      name another file with --record");
+            errln!("weir: cannot create the recording: {error}");
+            errln!("hint: pass a writable path to --record");
             ExitCode::from(2)
         })
     }
 }
 
-/// What goes to standard error by default. A client of HTTP/2 that was given up is no error of ours.
+/// The default log filter. It silences `actix_http::h2`, which logs dropped HTTP/2 clients as
+/// errors.
 const DEFAULT_LOG: &str =
     "weir=warn,weir::http::access=info,weir::http::transport::tls=info,actix_http::h2=off,error";
 
-/// Logs to standard error what `WEIR_LOG` asks for, such as `info,weir=debug`.
+/// Sets up logging to standard error with the filter in `WEIR_LOG`, such as `info,weir=debug`.
 fn init_logging() -> Result<(), ExitCode> {
     let filter = std::env::var("WEIR_LOG").unwrap_or_else(|_| DEFAULT_LOG.to_owned());
     let filter: Targets = filter.parse().map_err(|error| {
-        errln!("weir: WEIR_LOG={filter} cannot be read: {error}");
-        errln!("      name levels as in WEIR_LOG=info,weir=debug");
+        errln!("weir: invalid log filter WEIR_LOG={filter}: {error}");
+        errln!("hint: use a filter such as WEIR_LOG=info,weir=debug");
         ExitCode::from(2)
     })?;
-    // Where nobody reads the log any more, it would panic over that.
+    // Reporting internal errors would panic once standard error is closed.
     let log = tracing_subscriber::fmt::layer()
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
@@ -257,7 +264,8 @@ fn init_logging() -> Result<(), ExitCode> {
     Ok(())
 }
 
-/// Serves until a signal; exit code 0 after a drain, 2 when the address cannot be had.
+/// Serves until SIGTERM or SIGINT. Exits with code 0 after a graceful shutdown, 1 on a runtime
+/// failure, and 2 if the configuration is invalid or the address cannot be bound.
 pub fn run(arguments: &ServeArguments) -> ExitCode {
     if let Err(code) = init_logging() {
         return code;
@@ -282,7 +290,7 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
     };
     let cannot_listen = |error: io::Error| {
         errln!("weir: cannot listen on {address}: {error}");
-        errln!("      try another address with --bind, such as --bind 127.0.0.1:0");
+        errln!("hint: choose another address with --bind; --bind 127.0.0.1:0 picks a free port");
         ExitCode::from(2)
     };
     let socket = match bind(http.bind) {
@@ -291,13 +299,17 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
     };
     let system = actix::System::new();
     let code = system.block_on(async {
-        // Before anything is announced, so that no signal finds us deaf.
+        // Install the handlers before printing the startup line, so that no signal is missed.
         let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
         let (Ok(terminate), Ok(interrupt)) = signals else {
-            errln!("weir: signals cannot be received here");
+            errln!(
+                "weir: cannot install the SIGTERM and SIGINT handlers; check that the sandbox \
+                 allows signal handling"
+            );
             return ExitCode::FAILURE;
         };
-        // A file that may not grow is an error of that write, and would end the process otherwise.
+        // With SIGXFSZ handled, exceeding the file size limit fails the write instead of killing
+        // the process.
         let _ = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
         let bound = socket.local_addr().ok().and_then(|bound| bound.as_socket());
         let (port, bound) = (http.bind.port(), bound.unwrap_or(http.bind));
@@ -313,13 +325,14 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             Err(code) => return code,
         };
         if storage.as_ref().is_some_and(|storage| storage.lease().is_some()) {
-            // Other nodes take one for dead that has a lease and refuses connections.
+            // Listen now: other nodes consider a node dead if it holds a lease but refuses
+            // connections.
             if let Err(error) = listen(&socket) {
                 return cannot_listen(error);
             }
             http.links = Some(links);
         } else if keys.is_some() {
-            errln!("weir: validators meet at a Redis: name it with --store redis://HOST");
+            errln!("weir: --validators requires a shared Redis store; pass --store redis://HOST");
             return ExitCode::from(2);
         }
         let authenticator = arguments.access.authenticator(bound, storage.as_deref_mut());
@@ -332,7 +345,7 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             Err(code) => return code,
         };
         let links = http.links.clone().map(|links| links as _);
-        // The log names the node. By its port it differs from the others on this machine.
+        // The port serves as the node ID, which tells the nodes on one machine apart in logs.
         let node = Node::launch_with(&node, NodeId(bound.port()), storage, links, keys, recording);
         if let Err(code) = restore(&node).await {
             return code;
@@ -350,16 +363,17 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         let parent_exited = pin!(wait_for_parent_exit(arguments.parent));
         match select(served, parent_exited).await {
             Either::Left((code, _)) => code,
-            // Nobody is left who would listen to the end of a stream.
+            // The parent was the only client, so there are no streams to drain.
             Either::Right(_) => ExitCode::SUCCESS,
         }
     });
-    // Actors that are dropped before they began would begin then, without a clock.
+    // Dropping the system would start actors that have not run yet, at a point where there is no
+    // clock.
     std::mem::forget(system);
     code
 }
 
-/// Goes on with what was kept, before anybody can ask for it.
+/// Restores the persisted sessions and prints a summary. Called before any request is served.
 async fn restore(node: &Node) -> Result<(), ExitCode> {
     let RestoreSummary { restored, evicted, expired, failed, truncated } =
         node.restore().await.map_err(|error| {
@@ -368,28 +382,27 @@ async fn restore(node: &Node) -> Result<(), ExitCode> {
         })?;
     let failed = failed.len();
     if restored + evicted + expired + failed > 0 {
-        // The log says what is wrong with each.
+        // The log has the reason for each failure.
         errln!(
-            "weir: sessions that go on: {restored}, expired: {expired}, \
-             not readable and left in the store: {failed}"
+            "weir: sessions restored: {restored}, expired: {expired}, unreadable (left in the \
+             store): {failed}"
         );
     }
     for session in truncated {
         errln!(
-            "weir: warning: what was written last of session {session} is not whole and was left out"
+            "weir: warning: the last write of session {session} was incomplete and has been \
+             discarded"
         );
     }
     if evicted > 0 {
-        errln!(
-            "weir: {evicted} sessions stay in the store for now, and go on when they are wanted"
-        );
+        errln!("weir: sessions left in the store, to be restored on demand: {evicted}");
     }
     Ok(())
 }
 
 fn print_banner(server: &RunningServer, http: &HttpConfig) {
     let (address, scheme) = (server.address, if http.tls.is_some() { "https" } else { "http" });
-    outln!("weir listens on {scheme}://{address}");
+    outln!("weir is listening on {scheme}://{address}");
     if http.authenticator.is_none() {
         outln!(
             "try: curl -N {scheme}://{address}/api/v1/solve-stream -H 'content-type: application/json' \
@@ -399,26 +412,28 @@ fn print_banner(server: &RunningServer, http: &HttpConfig) {
     let is_plaintext = http.tls.is_none() && http.proxies.is_empty();
     if http.authenticator.is_some() && is_plaintext && !address.ip().is_loopback() {
         errln!(
-            "weir: warning: keys and systems travel in the clear: name a certificate with --tls-cert and --tls-key"
+            "weir: warning: API keys and data are sent unencrypted; enable TLS with --tls-cert \
+             and --tls-key"
         );
     }
 }
 
-/// Drains at the first signal, gives up at the second.
+/// Drains the server on the first signal, and returns immediately on the second.
 async fn serve_until_signal(
     server: RunningServer,
     mut terminate: Signal,
     mut interrupt: Signal,
 ) -> ExitCode {
     next_signal(&mut terminate, &mut interrupt).await;
-    errln!("weir: draining; a second signal ends at once");
+    errln!("weir: draining; send a second signal to exit immediately");
     let drained = pin!(server.drain());
     let second_signal = pin!(next_signal(&mut terminate, &mut interrupt));
     match select(drained, second_signal).await {
         Either::Left((Ok(0), _)) => ExitCode::SUCCESS,
         Either::Left((Ok(not_durable), _)) => {
             errln!(
-                "weir: the store has failed: of {not_durable} sessions the latest changes are lost"
+                "weir: the store failed during shutdown (sessions that lost their latest updates: \
+                 {not_durable}); repair the store, then resend those updates"
             );
             ExitCode::FAILURE
         }
@@ -430,7 +445,7 @@ async fn serve_until_signal(
     }
 }
 
-/// Comes when `parent` is no longer the parent of this process, however it ended; never without one.
+/// Completes once `parent` is no longer the parent of this process. Never completes for `None`.
 async fn wait_for_parent_exit(parent: Option<u32>) {
     let Some(parent) = parent else { return std::future::pending().await };
     let clock = Clock::system();
@@ -439,10 +454,10 @@ async fn wait_for_parent_exit(parent: Option<u32>) {
     }
 }
 
-/// How long a server outlives the program that it was started for.
+/// How often `--parent` is checked, which bounds how long the server outlives its parent.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Resolves at the next of either.
+/// Waits for the next SIGTERM or SIGINT.
 pub async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) {
     let (terminate, interrupt) = (pin!(terminate.recv()), pin!(interrupt.recv()));
     select(terminate, interrupt).await;

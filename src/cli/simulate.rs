@@ -1,6 +1,5 @@
-//! `weir simulate`: runs a scenario under virtual time and prints what happened, for one seed or judged over
-//! many. Exit code 0 when every client came to its planned end and all that must hold did, 1 when not, 2 when
-//! the scenario is at fault.
+//! `weir simulate`: runs a scenario in virtual time, either for one seed with its trace or as a
+//! sweep over many seeds.
 
 mod coverage;
 pub(super) mod report;
@@ -21,46 +20,47 @@ use sweep::SeedRange;
 
 const EXAMPLES: &str = "\
 Exit codes:
-  0  every client got its end frame or left as planned, and all that must hold did
-  1  the time limit came first, a stream broke off, or something did not hold
-  2  the scenario cannot be read or built
+  0  every client finished or disconnected as planned, and all invariants held
+  1  the time limit was reached, a stream was interrupted, or an invariant was violated
+  2  the scenario is unreadable or invalid
 
 Examples:
   weir simulate scenarios/client_disconnect.yaml --seed 1
   weir simulate scenarios/client_disconnect.yaml --seed 1 --trace once.txt
-  weir simulate scenarios/client_disconnect.yaml --seed 1 | cmp - once.txt && echo the same bytes
+  weir simulate scenarios/client_disconnect.yaml --seed 1 | cmp - once.txt && echo identical
   weir simulate scenarios/crash.yaml --report crash.html
   weir simulate scenarios/mixed_faults.yaml --seeds 1..1000
   weir simulate --schema > scenario.schema.json";
 
-/// Run a scenario under virtual time
+/// Run a scenario in the deterministic simulator
 ///
-/// The actors that serve real clients run on one thread and a clock that moves only when all of them
-/// wait. The same scenario and seed give the same trace, to the byte.
+/// Runs the server's real actors on one thread, with a virtual clock that advances only when all of
+/// them are waiting. The same scenario and seed produce a byte-identical trace.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct SimulateArguments {
-    /// The scenario, YAML
+    /// Scenario file (YAML)
     #[arg(value_name = "FILE", required_unless_present = "schema")]
     scenario: Option<PathBuf>,
-    /// Where all chance in the world comes from
+    /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Run a world for each of these seeds, on all cores, and tell only what did not hold
+    /// Inclusive range of seeds to run in parallel; prints coverage and invariant violations
+    /// instead of traces
     #[arg(long, value_name = "FIRST..LAST", conflicts_with_all = ["seed", "trace"])]
     seeds: Option<SeedRange>,
-    /// Write the trace to this file instead of standard output
-    #[arg(long, value_name = "OUT")]
+    /// Output file for the trace [default: standard output]
+    #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
-    /// Write a page to look at: who was at what, who told whom what, residuals, latencies
+    /// Output file for an HTML report with a timeline, messages, residuals and latencies
     #[arg(long, value_name = "OUT.html", conflicts_with = "seeds")]
     report: Option<PathBuf>,
-    /// Print the grammar of scenarios as JSON Schema, for editors
+    /// Print the JSON Schema of scenario files, for editors
     #[arg(long, exclusive = true)]
     schema: bool,
 }
 
-/// Runs the scenario and reports.
+/// Runs `weir simulate`.
 pub fn run(arguments: &SimulateArguments) -> ExitCode {
     let result = match (&arguments.scenario, arguments.seeds) {
         (None, _) => write_output(&Scenario::schema(), None).map(|()| true),
@@ -99,7 +99,12 @@ fn simulate(arguments: &SimulateArguments, path: &Path) -> Result<RunOutcome, St
             let (outcome, data) =
                 runner::run_with_report(&scenario, arguments.seed).map_err(with_path)?;
             let text = report::render(&scenario, path, arguments.seed, &outcome, &data);
-            fs::write(page, text).map_err(|error| format!("{}: {error}", page.display()))?;
+            fs::write(page, text).map_err(|error| {
+                format!(
+                    "cannot write {}: {error}; choose another path with --report",
+                    page.display()
+                )
+            })?;
             outcome
         }
     };
@@ -110,21 +115,21 @@ fn simulate(arguments: &SimulateArguments, path: &Path) -> Result<RunOutcome, St
     Ok(outcome)
 }
 
-/// What happened, in one sentence.
+/// Summarizes a run in one line.
 fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
     let clients = match outcome.clients_done == outcome.clients {
-        true => format!("all {} clients came to their end", outcome.clients),
+        true => format!("all {} clients finished", outcome.clients),
         false => {
-            format!("{} of {} clients came to their end", outcome.clients_done, outcome.clients)
+            format!("{} of {} clients finished", outcome.clients_done, outcome.clients)
         }
     };
     let verdict = match outcome.findings.violations.len() {
-        0 => "all that must hold did".to_owned(),
-        1 => "one thing that must hold did not".to_owned(),
-        count => format!("{count} things that must hold did not"),
+        0 => "all invariants held".to_owned(),
+        1 => "1 invariant violation".to_owned(),
+        count => format!("{count} invariant violations"),
     };
     format!(
-        "{name}, seed {seed}: {clients} in {} of simulated time, and {verdict} (trace {}).",
+        "{name}, seed {seed}: {clients} in {} of simulated time; {verdict} (trace {}).",
         format_duration(outcome.elapsed),
         &blake3::hash(outcome.trace.as_bytes()).to_hex()[..16]
     )
@@ -132,16 +137,18 @@ fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
 
 pub(super) fn describe_violation(violation: &Violation) -> String {
     let Violation { invariant, source, detail } = violation;
-    format!("{invariant} does not hold for {source}: {detail}\n  {}", invariant.description())
+    format!("{invariant} violated for {source}: {detail}\n  {}", invariant.description())
 }
 
 pub(super) fn write_output(text: &str, path: Option<&Path>) -> Result<(), String> {
     match path {
-        Some(path) => fs::write(path, text).map_err(|error| format!("{}: {error}", path.display())),
+        Some(path) => fs::write(path, text).map_err(|error| {
+            format!("cannot write {}: {error}; choose another path", path.display())
+        }),
         None => match std::io::stdout().write_all(text.as_bytes()) {
-            // A reader such as `head` that has seen enough is no error.
+            // Ignore a broken pipe, as with `| head`.
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-                Err(format!("standard output: {error}"))
+                Err(format!("cannot write to standard output: {error}"))
             }
             _ => Ok(()),
         },

@@ -1,5 +1,4 @@
-//! `weir solve`: reads a system from files, drives an engine over it and reports. Exit code 0 when
-//! converged, 1 when not, 2 when the input or an option is at fault.
+//! `weir solve`: reads a system from files, solves it and prints a report.
 
 mod driver;
 mod entries;
@@ -38,8 +37,8 @@ const EXIT_CODES: &str = "\
 Exit codes:
   0  converged: the true residual, recomputed at the end, meets the tolerance,
      or is at the rounding floor of double precision, which the summary then reports
-  1  not converged; the summary says why and what would work instead
-  2  a file, an option or the output path is at fault
+  1  not converged; the summary gives the reason and what to try instead
+  2  an input file, an option or the output path is invalid
 
 Examples:
   weir solve scenarios/systems/case9241pegase.mtx
@@ -52,25 +51,27 @@ Examples:
 
 /// Solve A x = b from files
 ///
-/// Reads A and b from files, gzipped or not, finds out what the matrix is like, chooses a method (or uses
-/// the one you name), solves, and checks the residual b − A x of what it returns. On a terminal a bar
-/// shows the decades of residual that are done; piped, only the summary is printed. Ctrl-C ends the solve and
-/// keeps what it has come to; a second one ends weir at once.
+/// Reads A and b (optionally gzipped), analyzes the matrix, chooses a method unless you specify
+/// one, solves the system, and verifies the residual b − A x of the result. Shows a progress bar on
+/// a terminal. Ctrl-C stops the solve and keeps the current iterate; a second Ctrl-C exits
+/// immediately.
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub struct SolveArguments {
-    /// The matrix A, square: Matrix Market, Harwell-Boeing, or what SciPy and NumPy save (.npz, .npy); - is
-    /// standard input. Or a table of the edges of a network (.csv)
+    /// Square matrix A in Matrix Market, Harwell-Boeing, .npz or .npy format, or the edge table of
+    /// a network (.csv); - reads standard input
     #[arg(value_name = "A.mtx")]
     matrix: PathBuf,
-    /// The right-hand side: Matrix Market, .npy or one number a line [default: A_b.mtx beside A.mtx (A_b.npy beside
-    /// A.npz), else what A.mtx holds, else ones]
+    /// Right-hand side b in Matrix Market or .npy format, or one number per line [default: A_b.mtx
+    /// next to A.mtx (A_b.npy next to A.npz), else the right-hand side in the matrix file, else all
+    /// ones]
     #[arg(value_name = "b.mtx")]
     rhs: Option<PathBuf>,
-    /// Write the solution: as .npy, as a table (.csv), else as a Matrix Market array; - is standard output
+    /// Output file for the solution: .npy, .csv, or Matrix Market for any other extension; - writes
+    /// to standard output
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Report as one JSON document
+    /// Print the report as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -84,62 +85,66 @@ pub struct SolveArguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Solve options")]
 struct OptionArguments {
-    /// How to solve; hybrid chooses from the analysis, says why, and changes its mind when stuck
+    /// Solution method; hybrid chooses one from the matrix analysis, explains the choice, and
+    /// switches if it stalls
     #[arg(short, long, value_name = "NAME", default_value = "hybrid", ignore_case = true, value_parser = name_parser(MethodName::ALL.map(MethodName::as_str)).try_map(|name| name.parse::<MethodName>()))]
     method: MethodName,
-    /// Preconditioner [default: what suits the method and the system]
+    /// Preconditioner [default: chosen for the method and the matrix]
     #[arg(short, long, value_name = "NAME", ignore_case = true, value_parser = name_parser(PreconditionerName::ALL.map(PreconditionerName::as_str)).try_map(|name| name.parse::<PreconditionerName>()))]
     preconditioner: Option<PreconditionerName>,
-    /// Relative: how small the residual must be, as a whole and in every row
+    /// Relative tolerance, for the residual norm and for each row
     #[arg(short, long, value_name = "NUMBER", default_value = "1e-8")]
     tolerance: f64,
-    /// Stop after this many iterations
+    /// Iteration limit
     #[arg(long, value_name = "COUNT", default_value_t = Options::default().max_iterations)]
     max_iterations: u64,
-    /// Stop after this long, such as 500ms, 2s, 1m; looked at between steps [default: no limit]
+    /// Time limit, such as 500ms, 2s or 1m; checked between steps [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     time_budget: Option<Duration>,
-    /// Weight of a jacobi or gauss_seidel correction, between 0 and 2
+    /// Relaxation factor for jacobi and gauss_seidel, between 0 and 2
     #[arg(long, value_name = "NUMBER", default_value_t = Options::default().damping)]
     damping: f64,
-    /// Order in which gauss_seidel visits the rows
+    /// Sweep direction for gauss_seidel
     #[arg(long, value_name = "NAME", default_value = "forward", ignore_case = true, value_parser = name_parser(Sweep::ALL.map(Sweep::as_str)).try_map(|name| name.parse::<Sweep>()))]
     sweep: Sweep,
-    /// Basis length of gmres between restarts, 1 to 1000
+    /// Restart length for gmres, from 1 to 1000
     #[arg(long, value_name = "COUNT", default_value_t = Options::default().restart)]
     restart: usize,
-    /// Refuse a method whose factors, basis and vectors would need more memory than this, in MiB
+    /// Memory limit in MiB for factors, Krylov basis and vectors; a method that needs more is
+    /// rejected
     #[arg(long, value_name = "MIB", default_value_t = Options::default().max_memory_bytes >> 20)]
     memory_limit: u64,
-    /// Start from this vector instead of zero
+    /// File with the initial guess [default: zero]
     #[arg(long, value_name = "x0.mtx")]
     initial_guess: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Single entries, without a solve where that is cheaper")]
+#[command(next_help_heading = "Single entries (avoids a full solve when that is cheaper)")]
 struct EntriesArguments {
-    /// Tell only these entries of x, counted from 0: by pushes and walks around them or by a solve, with a bound
+    /// Zero-based indices of the entries of x to compute, each with an error bound. Uses local
+    /// pushes and random walks, or a full solve
     #[arg(long, value_name = "I,J,…", value_delimiter = ',', conflicts_with_all = ["method", "preconditioner", "tolerance", "max_iterations", "damping", "sweep", "restart", "output", "initial_guess"])]
     entries: Vec<usize>,
-    /// Each entry's bound shall be at most this part of the entry
+    /// Target error bound, relative to each entry
     #[arg(long, value_name = "NUMBER", default_value = "1e-3", requires = "entries", value_parser = entries::parse_relative_accuracy)]
     accuracy: f64,
-    /// Each entry's bound shall be at most this, whatever the entry is
+    /// Target error bound as an absolute value
     #[arg(long, value_name = "NUMBER", requires = "entries", conflicts_with = "accuracy", value_parser = entries::parse_absolute_accuracy)]
     absolute_accuracy: Option<f64>,
-    /// Let bounds hold with this probability, such as 0.99, where that is cheaper [default: proven]
+    /// Confidence level for probabilistic bounds, such as 0.99; used when they are cheaper
+    /// [default: proven bounds]
     #[arg(long, value_name = "NUMBER", requires = "entries", value_parser = entries::parse_confidence)]
     confidence: Option<f64>,
-    /// Of the draws behind a confidence
+    /// Random seed for --confidence
     #[arg(long, value_name = "NUMBER", default_value_t = 0, requires = "entries")]
     seed: u64,
-    /// Stop after this many matrix and factor entries were read or written
+    /// Work limit: the number of matrix and factor entries read or written
     #[arg(long, value_name = "COUNT", requires = "entries")]
     max_touched_entries: Option<u64>,
 }
 
-/// Names in any case.
+/// Returns a parser that accepts one of the names in `all` and converts it to lowercase.
 fn name_parser<const N: usize>(all: [&'static str; N]) -> impl TypedValueParser<Value = String> {
     PossibleValuesParser::new(all).map(|name| name.to_ascii_lowercase())
 }
@@ -147,7 +152,7 @@ fn name_parser<const N: usize>(all: [&'static str; N]) -> impl TypedValueParser<
 impl OptionArguments {
     fn solve_options(&self) -> Options {
         Options {
-            // Who names a method here wants to see what becomes of it.
+            // On the command line, the user wants to see how the chosen method itself behaves.
             auto_correction: false,
             method: self.method,
             preconditioner: self.preconditioner,
@@ -162,7 +167,7 @@ impl OptionArguments {
     }
 }
 
-/// What the person who started weir has to mend.
+/// An error in the arguments or input files of `weir solve`.
 #[derive(Debug, thiserror::Error)]
 enum InputError {
     #[error(transparent)]
@@ -173,33 +178,37 @@ enum InputError {
     InitialGuess(weir_solver::Error),
     #[error("{}: {source}", path.display())]
     Network { path: PathBuf, source: EdgeTableError },
-    #[error("--ground and --inject are for a table of edges (.csv), and {} is none", path.display())]
+    #[error("--ground and --inject require an edge table (.csv), found {}; pass an edge table or \
+         remove these flags", path.display())]
     NotANetwork { path: PathBuf },
-    #[error("the currents of a network are named with --inject, not in a file")]
+    #[error("a network does not take a right-hand side file; specify its currents with --inject")]
     RhsWithNetwork,
     #[error(
-        "nothing is fed into the network; name a node and a current, such as --inject battery=1"
+        "no current is injected into the network; specify a node and a current, such as --inject \
+         battery=1"
     )]
     NoInjection,
-    #[error("--entries is for matrices; a network is solved for all its nodes")]
+    #[error("--entries is not supported for networks; omit it to solve for all nodes")]
     EntriesWithNetwork,
-    #[error("cannot write {}: {source}", path.display())]
+    #[error("cannot write {}: {source}; choose another path with --output", path.display())]
     Output { path: PathBuf, source: std::io::Error },
-    #[error("--entries {entry}: the system has {order} unknowns, counted from 0")]
+    #[error("--entries {entry} is out of range; expected a zero-based index below {order}")]
     NoSuchEntry { entry: usize, order: usize },
-    #[error("--entries takes at most {max} entries, found {found}; solve the system instead")]
+    #[error(
+        "--entries takes at most {max} indices, found {found}; omit it to solve the whole system"
+    )]
     TooManyEntries { max: usize, found: usize },
     #[error("{0}")]
     EntryQuery(EntrySolveError),
     #[error(
-        "standard input can be read once; name a file for all but one of A, b and --initial-guess"
+        "standard input can be read only once; use - for at most one of A, b and --initial-guess"
     )]
     StdinConflict,
-    #[error("--json and --output - both want standard output; give --output a file")]
+    #[error("--json and --output - both write to standard output; pass a file name to --output")]
     StdoutConflict,
 }
 
-/// The members' names as flags.
+/// Formats option errors, naming each option by its command-line flag.
 fn format_option_errors(errors: &[OptionError]) -> String {
     let messages = errors.iter().map(|error| {
         let flag = match error.field {
@@ -212,7 +221,7 @@ fn format_option_errors(errors: &[OptionError]) -> String {
 }
 
 impl SolveArguments {
-    /// At most one of the files that are read is `-`.
+    /// Checks that at most one input file is `-` (standard input).
     fn check_stdin(&self) -> Result<(), InputError> {
         let inputs = [Some(&self.matrix), self.rhs.as_ref(), self.options.initial_guess.as_ref()];
         match inputs.into_iter().flatten().filter(|path| *path == Path::new("-")).count() {
@@ -222,7 +231,8 @@ impl SolveArguments {
     }
 }
 
-/// Runs `weir solve`.
+/// Runs `weir solve`. Exits with code 0 if the solve converged, 1 if it did not, and 2 for invalid
+/// input.
 pub fn run(arguments: &SolveArguments) -> ExitCode {
     if !arguments.entries.entries.is_empty() {
         return entries::run(arguments);
@@ -280,7 +290,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
                 report.output = (!to_stdout).then(|| path.display().to_string());
             }
         }
-        // The options themselves were checked above.
+        // The options were validated above, so the error is about the initial guess.
         Err(error) if error.kind() == ErrorKind::InvalidOptions => {
             return Err(InputError::InitialGuess(error));
         }
@@ -293,7 +303,8 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
     Ok(report)
 }
 
-/// The report goes to standard output unless the solution does.
+/// Prints the report to standard output, or to standard error if the solution goes to standard
+/// output.
 fn print_report(report: &Report, json: bool, solution_on_stdout: bool) {
     let text = if json { report.to_json() } else { report.to_text() };
     match solution_on_stdout {
@@ -302,11 +313,11 @@ fn print_report(report: &Report, json: bool, solution_on_stdout: bool) {
     }
 }
 
-/// Ctrl-C sets the flag; a second one ends the process, as it does where nobody listens.
+/// Returns a flag that the first Ctrl-C sets. A second Ctrl-C exits with the conventional code 130.
 fn register_interrupt_flag() -> Arc<AtomicBool> {
     let flag = Arc::new(AtomicBool::new(false));
     let (signal, code) = (signal_hook::consts::SIGINT, 130);
-    // Where a signal cannot be had, it does what it always does.
+    // If registration fails, SIGINT keeps its default behavior.
     let _ = flag::register_conditional_shutdown(signal, code, Arc::clone(&flag));
     let _ = flag::register(signal, Arc::clone(&flag));
     flag

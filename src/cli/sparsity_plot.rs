@@ -1,5 +1,5 @@
-//! Draws the sparsity pattern of a matrix as squares that are darker where there are more entries.
-//! The PNG has only the squares. The SVG embeds that PNG and adds a title, axes and a legend.
+//! Plots the sparsity pattern of a matrix as a grid of cells, shaded by their number of nonzeros.
+//! The PNG has only the cells. The SVG embeds that PNG and adds a title, axes and a legend.
 
 mod canvas;
 
@@ -13,7 +13,7 @@ use crate::layout::sparsity::DensityGrid;
 
 use canvas::{Canvas, Color};
 
-/// Pixels that the pattern takes at most, along a side.
+/// Maximum side length of the pattern in pixels.
 const MAX_PIXELS: usize = 800;
 
 const MARGIN_LEFT: usize = 120;
@@ -25,11 +25,12 @@ const MIN_SIDE: usize = 480;
 const BACKGROUND: Color = [0xff, 0xff, 0xff];
 const FOREGROUND: Color = [0x1f, 0x29, 0x37];
 const MUTED: Color = [0x6b, 0x72, 0x80];
-/// One entry, and the fullest square.
+/// The color of a cell with one nonzero. The fullest cell is `DARK`.
 const LIGHT: Color = [0x4f, 0x95, 0xdb];
 const DARK: Color = [0x0b, 0x1f, 0x4b];
 
-/// Squares along a side: a pixel each, or four where lone pixels would be all there is to see.
+/// Returns the maximum number of cells per side. With few nonzeros, a cell is at least 2 × 2
+/// pixels, because isolated pixels are hard to see.
 pub fn max_cells(entries: usize) -> usize {
     match entries < MAX_PIXELS * MAX_PIXELS / 8 {
         true => MAX_PIXELS / 2,
@@ -37,21 +38,21 @@ pub fn max_cells(entries: usize) -> usize {
     }
 }
 
-/// A pattern with everything that is written around it.
+/// A sparsity pattern with its title, axes and legend.
 pub struct SparsityPlot<'a> {
     grid: &'a DensityGrid,
     name: &'a str,
-    /// Pixels along a square.
+    /// Side length of a cell in pixels.
     scale: usize,
 }
 
 impl<'a> SparsityPlot<'a> {
-    /// `name` is the title.
+    /// Creates a plot of `grid` with the title `name`.
     pub fn new(grid: &'a DensityGrid, name: &'a str) -> Self {
         Self { grid, name, scale: (MAX_PIXELS / grid.cells).clamp(1, 96) }
     }
 
-    /// Pixels of the pattern.
+    /// Returns the side length of the pattern in pixels.
     fn side(&self) -> usize {
         self.scale * self.grid.cells
     }
@@ -69,18 +70,20 @@ impl<'a> SparsityPlot<'a> {
         let percent = 100.0 * entries as f64 / (order as f64).powi(2);
         let percent =
             if percent >= 0.01 { format!("{percent:.2}") } else { format!("{percent:.1e}") };
-        format!("n = {}   {} entries   {percent} %", format_count(order), format_count(entries))
+        format!("n = {}   {} nonzeros   {percent} %", format_count(order), format_count(entries))
     }
 
-    /// What stands at the ends of the bar of shades; no bar where all squares are equal.
+    /// Returns the labels for the two ends of the color bar, or `None` if no cell has more than one
+    /// nonzero.
     fn legend(&self) -> Option<(&'static str, String)> {
         match self.grid.max_count() {
             0 | 1 => None,
-            max => Some(("1", format!("{} entries a square", format_count(max as usize)))),
+            max => Some(("1", format!("{} nonzeros per cell", format_count(max as usize)))),
         }
     }
 
-    /// Index and pixel of each mark along an axis: round steps, at least 90 pixels apart.
+    /// Returns the matrix index and pixel offset of each axis tick. Ticks are round numbers at
+    /// least 90 pixels apart.
     fn ticks(&self) -> Vec<(usize, usize)> {
         let order = self.grid.order;
         let max_ticks = (self.side() / 90).max(1);
@@ -99,7 +102,7 @@ impl<'a> SparsityPlot<'a> {
         })
     }
 
-    /// The squares alone.
+    /// Draws the cells, without labels.
     fn pattern(&self) -> Canvas {
         let max_count = self.grid.max_count();
         let mut canvas = Canvas::new(self.side(), self.side(), BACKGROUND);
@@ -118,7 +121,7 @@ impl<'a> SparsityPlot<'a> {
         self.pattern().to_png()
     }
 
-    /// The whole picture as SVG.
+    /// Renders the pattern with its labels as SVG.
     pub fn to_svg(&self) -> String {
         let (width, height, side) = (self.width(), self.height(), self.side());
         let mut svg = String::new();
@@ -174,7 +177,7 @@ impl<'a> SparsityPlot<'a> {
     }
 }
 
-/// Pixels along the bar of shades.
+/// Width of the color bar in pixels.
 const LEGEND_WIDTH: usize = 120;
 
 fn hex([red, green, blue]: Color) -> String {
@@ -207,7 +210,7 @@ mod tests {
         let grid = DensityGrid::new(&system, 400);
         let plot = SparsityPlot::new(&grid, "a<b");
         let svg = plot.to_svg();
-        assert!(svg.contains("a&lt;b") && svg.contains("n = 9   33 entries   40.74 %"));
+        assert!(svg.contains("a&lt;b") && svg.contains("n = 9   33 nonzeros   40.74 %"));
         let pattern = plot.pattern();
         let dark = pattern.count(plot.color(1.0));
         assert_eq!(dark, 33 * plot.scale * plot.scale);

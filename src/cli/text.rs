@@ -1,10 +1,10 @@
-//! Numbers and tables as people read them.
+//! Human-readable formatting of counts, durations and tables.
 
 use std::time::Duration;
 
 use comfy_table::{CellAlignment, Table, presets};
 
-/// `1234567` as `1,234,567`.
+/// Formats a count with thousands separators: `1,234,567`.
 pub fn format_count(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -17,7 +17,8 @@ pub fn format_count(number: usize) -> String {
     text
 }
 
-/// Three significant digits with the unit that suits: `412 µs`, `1.25 ms`, `31.0 s`.
+/// Formats a duration with three significant digits and a suitable unit: `412 µs`, `1.25 ms`,
+/// `31.0 s`.
 pub fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();
     let (value, unit) = match seconds {
@@ -33,7 +34,7 @@ pub fn format_duration(duration: Duration) -> String {
     format!("{value:.decimals$} {unit}")
 }
 
-/// A table without lines; numbers stand to the right.
+/// Creates a borderless table in which all columns but the first are right-aligned.
 pub fn table<'t>(header: impl IntoIterator<Item = &'t str>) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_header(header.into_iter().collect::<Vec<_>>());

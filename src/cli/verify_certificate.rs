@@ -1,4 +1,4 @@
-//! `weir verify-certificate`: checks a certificate against files alone.
+//! `weir verify-certificate`: verifies a quorum certificate offline.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,46 +21,50 @@ use crate::runtime::system_files::read_matrix_file;
 
 const EXAMPLES: &str = "\
 Exit codes:
-  0  the certificate holds, and all that was named fits it
-  1  something does not fit, and it is said what
+  0  the certificate is valid and matches all given files and requirements
+  1  verification failed; the output says why
   2  a file cannot be read
 
 Examples:
   weir verify-certificate certificate.json --validators validators.json
   weir verify-certificate certificate.json --validators validators.json \\
-       --solution x.json --matrix A.mtx --vector b.mtx --tolerance 1e-8";
+      --solution x.json --matrix A.mtx --vector b.mtx --tolerance 1e-8";
 
-/// Check that a quorum of validators has found a solution right
+/// Verify a quorum certificate offline
 ///
-/// Needs no network. A certificate names A, b and x by their digests: name your files to see that it is about them.
+/// Checks that a quorum of validators signed a solution. A certificate identifies A, b and x by
+/// their digests; pass your own files to check that it refers to them.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct VerifyArguments {
-    /// What GET /api/v1/sessions/ID/certificate or POST /api/v1/verify has answered
+    /// Certificate file: the response of GET /api/v1/sessions/ID/certificate or POST /api/v1/verify
     #[arg(value_name = "FILE")]
     certificate: PathBuf,
-    /// The list of validators, from somebody whom you trust
+    /// Validator list, obtained from a trusted source
     #[arg(long, value_name = "FILE", env = "WEIR_VALIDATORS")]
     validators: PathBuf,
-    /// x: what GET …/solution has answered (JSON or binary), an array in JSON, or a file of Matrix Market or NumPy
+    /// Solution x: the response of GET …/solution (JSON or binary), a JSON array, or a Matrix
+    /// Market or NumPy file
     #[arg(long, value_name = "FILE")]
     solution: Option<PathBuf>,
-    /// A, with all changes up to the certified version, in a file as `weir solve` reads it. A file named *.json holds
-    /// the rows, or the request that has opened the session
+    /// Matrix A with all updates up to the certified version, in any matrix format that
+    /// `weir solve` reads. A .json file contains either the rows or the request that opened the
+    /// session
     #[arg(long, value_name = "FILE")]
     matrix: Option<PathBuf>,
-    /// b, with all changes up to the certified version: an array in JSON, that request, or a file of Matrix Market or NumPy
+    /// Right-hand side b with all updates up to the certified version: a JSON array, the request
+    /// that opened the session, or a Matrix Market or NumPy file
     #[arg(long, value_name = "FILE")]
     vector: Option<PathBuf>,
-    /// The certified relative residual has to be at most this
+    /// Largest acceptable certified relative residual
     #[arg(long, value_name = "NUMBER")]
     tolerance: Option<f64>,
-    /// The certificate has to carry this nonce
+    /// Nonce that the certificate must contain
     #[arg(long, value_name = "TEXT")]
     nonce: Option<String>,
 }
 
-/// What the files hold.
+/// The parsed input files.
 struct Inputs {
     certificate: Certificate,
     validators: ValidatorSet,
@@ -69,11 +73,16 @@ struct Inputs {
     vector: Option<Vec<f64>>,
 }
 
+/// Runs `weir verify-certificate`. Exits with code 0 if the certificate is valid, 1 if it is not,
+/// and 2 if a file cannot be read.
 pub fn run(arguments: &VerifyArguments) -> ExitCode {
     let inputs = match arguments.read() {
         Ok(Some(inputs)) => inputs,
         Ok(None) => {
-            outln!("not certified: too few validators have signed");
+            outln!(
+                "not certified: too few validators signed; request the certificate again when a \
+                 quorum is available"
+            );
             return ExitCode::FAILURE;
         }
         Err(error) => return fail(OutputFormat::Text, &error),
@@ -101,16 +110,16 @@ impl VerifyArguments {
         }))
     }
 
-    /// What the flags ask of a statement in vain.
+    /// Returns a message for each of `--tolerance` and `--nonce` that `statement` does not satisfy.
     fn unmet_requirements(&self, statement: &Statement) -> impl Iterator<Item = String> {
         let Statement { relative_residual_bound: bound, nonce, .. } = statement;
         let too_loose = self.tolerance.filter(|tolerance| !(..=*tolerance).contains(bound));
         let too_loose = too_loose.map(|tolerance| {
-            format!("the relative residual may be {bound:.2e}, which is above {tolerance:e}")
+            format!("the certified relative residual {bound:.2e} exceeds --tolerance {tolerance:e}")
         });
         let wrong_nonce = self.nonce.as_ref().filter(|expected| *expected != nonce);
         too_loose.into_iter().chain(
-            wrong_nonce.map(|expected| format!("expected the nonce {expected:?}, found {nonce:?}")),
+            wrong_nonce.map(|expected| format!("expected nonce {expected:?}, found {nonce:?}")),
         )
     }
 }
@@ -124,7 +133,7 @@ impl Inputs {
         let fingerprint = |numbers: &Vec<f64>| (numbers.len(), vector_digest(numbers));
         for (label, found, expected) in [
             (
-                "the x in the certificate",
+                "the solution embedded in the certificate",
                 certificate.x.as_deref().map(fingerprint),
                 statement.solution_digest,
             ),
@@ -140,11 +149,14 @@ impl Inputs {
             match found {
                 Some((rows, _)) if rows as u64 != unknowns => {
                     mismatches.push(format!(
-                        "{label} has {rows} rows, and the certified system has {unknowns}"
+                        "{label} has the wrong number of rows: expected {unknowns}, found {rows}"
                     ));
                 }
                 Some((_, found)) if found != expected => {
-                    mismatches.push(format!("{label} is not that of version {version}: expected the digest {expected}, found {found}"));
+                    mismatches.push(format!(
+                        "{label} does not match version {version}: expected digest {expected}, \
+                         found {found}"
+                    ));
                 }
                 Some(_) | None => {}
             }
@@ -156,13 +168,14 @@ impl Inputs {
         }
     }
 
-    /// Whoever has all three need not believe the validators.
+    /// Recomputes the residual if `A`, `b` and `x` are all available, so that the validators need
+    /// not be trusted. Returns a message if the signed bound is false.
     fn check_residual_bound(&self) -> Option<String> {
         let system = LinearSystem::new(self.matrix.clone()?, self.vector.clone()?).ok()?;
         let found = Replica::from(system).residual_bounds(self.x()?);
         (!self.certificate.statement.covers(found)).then(|| {
             format!(
-                "the validators have signed a false bound: the residual norm is {:.2e}",
+                "the validators signed a false bound: the actual residual norm is {:.2e}",
                 found.norm
             )
         })
@@ -188,7 +201,7 @@ impl Inputs {
             statement.system_version.0,
             statement.unknowns
         );
-        // Three digits, and still upper bounds.
+        // Scale up so that the values remain upper bounds after rounding to three digits.
         let [norm, relative] =
             [statement.residual_norm_bound, statement.relative_residual_bound].map(|it| it * 1.006);
         outln!("residual    at most {norm:.2e}, relative {relative:.2e}");
@@ -201,16 +214,16 @@ impl Inputs {
             ("vector", self.vector.is_some()),
         ] {
             match is_given {
-                true => outln!("{label:<12}fits"),
-                false => outln!("{label:<12}not compared: name it with --{label}"),
+                true => outln!("{label:<12}matches"),
+                false => outln!("{label:<12}not checked; pass it with --{label}"),
             }
         }
     }
 }
 
-/// None if the file is an answer that says that there is none.
+/// Reads a certificate, or returns `None` if the file is a response with `"certified": false`.
 fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
-    /// Other answers of a server.
+    /// The fields that tell the possible server responses apart.
     #[derive(Deserialize)]
     struct Response {
         certificate: Option<Certificate>,
@@ -225,13 +238,13 @@ fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
             serde_json::from_slice(&text).map_err(with_path(path))
         }
         Response { certificate: Some(certificate), x: None, .. } => Ok(Some(certificate)),
-        Response { detail: Some(detail), .. } => {
-            Err(with_path(path)(format!("expected a certificate, found the problem {detail:?}")))
-        }
+        Response { detail: Some(detail), .. } => Err(with_path(path)(format!(
+            "expected a certificate, found the error response {detail:?}"
+        ))),
         Response { certified: Some(false), .. } => Ok(None),
-        Response { .. } => {
-            Err(with_path(path)("expected a certificate, with `statement` and `signatures`"))
-        }
+        Response { .. } => Err(with_path(path)(
+            "expected a certificate with the fields `statement` and `signatures`",
+        )),
     }
 }
 
@@ -250,7 +263,8 @@ fn read_matrix(path: &Path) -> Result<CsrMatrix, String> {
     matrix.map_err(|problem| with_path(path)(problem.detail))
 }
 
-/// Binary numbers have no header, and may begin with any byte. So they are tried last.
+/// Reads a vector in any supported format. Raw little-endian `f64` is tried last, because it has no
+/// header and can start with any byte.
 fn read_vector(path: &Path, unknowns: usize) -> Result<Vec<f64>, String> {
     let bytes = fs::read(path).map_err(with_path(path))?;
     parse_vector(path, &bytes, unknowns).or_else(|error| match bytes.as_chunks() {
@@ -271,7 +285,7 @@ fn parse_vector(path: &Path, text: &[u8], unknowns: usize) -> Result<Vec<f64>, S
         Some(b'[') => serde_json::from_slice(text).map_err(with_path(path)),
         Some(b'{') => serde_json::from_slice(text).map(|Solution { x }| x).map_err(with_path(path)),
         _ => match read_rhs(text, unknowns) {
-            // It can be read, and does not fit.
+            // A vector of the wrong length is a verification failure, not a read error.
             Err(MatrixFileError::Text(MatrixMarketError::RhsShape { rows, cols: 1, .. })) => {
                 read_rhs(text, rows).map_err(with_path(path))
             }

@@ -1,5 +1,7 @@
-//! A resistor network as a table of its edges (CSV), and the system for the potentials of its nodes: the currents that
-//! leave a node through its resistors are what is fed into it.
+//! Reads a resistor network from a CSV table of edges and builds its nodal system.
+//!
+//! The unknowns are the node potentials. Each equation is Kirchhoff's current law: the current that
+//! leaves a node through its resistors equals the current injected into it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -9,28 +11,31 @@ use std::path::Path;
 use csv::{ReaderBuilder, StringRecord, Trim};
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError};
 
-/// The columns of a table, each by any of its names.
+/// Accepted header names for each column of the table, matched case-insensitively.
 const FROM_COLUMNS: [&str; 2] = ["from", "from_bus"];
 const TO_COLUMNS: [&str; 2] = ["to", "to_bus"];
 const RESISTANCE_COLUMNS: [&str; 5] = ["ohm", "ohms", "resistance", "x", "reactance"];
 const CONDUCTANCE_COLUMNS: [&str; 3] = ["siemens", "conductance", "weight"];
 
-/// Why a table makes no network. Lines count from 1.
+/// An error from reading an edge table or building its system. Line numbers are 1-based.
 #[derive(Debug, thiserror::Error)]
 pub enum EdgeTableError {
     #[error("{0}")]
     Csv(#[from] csv::Error),
     #[error(
-        "the first line must name the columns `from`, `to` and `ohm` (or `siemens`), found `{found}`"
+        "line 1: expected a header with the columns `from`, `to` and `ohm` (or `siemens`), found \
+         `{found}`"
     )]
     MissingColumns { found: String },
     #[error("line {line}: expected {expected}, found `{found}`")]
     InvalidValue { line: u64, expected: &'static str, found: String },
-    #[error("there is no node `{name}`{}", format_suggestion(.suggestion.as_deref()))]
+    #[error("unknown node `{name}`: expected a name from the `from` or `to` column{}", format_suggestion(.suggestion.as_deref()))]
     UnknownNode { name: String, suggestion: Option<String> },
-    #[error("node `{name}` is grounded: what is fed into it goes straight to ground")]
+    #[error(
+        "cannot inject current into node `{name}` because it is grounded; choose an ungrounded node"
+    )]
     InjectionAtGround { name: String },
-    #[error("every node is grounded, so nothing is left to solve")]
+    #[error("every node is grounded, so there are no unknowns; leave at least one node ungrounded")]
     AllGrounded,
     #[error("{}", .0.first().map(ToString::to_string).unwrap_or_default())]
     InvalidSystem(Vec<SystemError>),
@@ -40,43 +45,44 @@ fn format_suggestion(suggestion: Option<&str>) -> String {
     suggestion.map(|suggestion| format!("; did you mean `{suggestion}`?")).unwrap_or_default()
 }
 
-/// The nodes of a network in the order in which the table names them.
+/// A resistor network. `nodes` lists the node names in order of first appearance in the table.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct EdgeTable {
     pub nodes: Vec<String>,
-    /// Two nodes and the conductance between them, in siemens.
+    /// The two node indices and the conductance of each edge, in siemens.
     edges: Vec<(u32, u32, f64)>,
 }
 
-/// What a current of so many amperes is fed into.
+/// A node name and the current injected into that node, in amperes.
 pub type Injection = (String, f64);
 
-/// The system of a network, whose unknowns are the nodes that are not grounded.
+/// The nodal system of a network. Its unknowns are the potentials of the ungrounded nodes.
 #[derive(Debug)]
 pub struct NodalSystem {
     pub system: LinearSystem,
-    /// The unknown of each node; none for a grounded one.
+    /// The index of each node's unknown, or `None` if the node is grounded.
     pub unknowns: Vec<Option<u32>>,
 }
 
 impl EdgeTable {
-    /// Reads a file whose first line names its columns. O(edges · log nodes).
+    /// Reads a CSV file with a header line. O(edges · log nodes).
     ///
     /// # Errors
-    /// The first thing wrong, with its line.
+    /// Fails if the file cannot be read, a required column is missing or a value is invalid. Only
+    /// the first error is reported.
     pub fn open(path: &Path) -> Result<Self, EdgeTableError> {
         Self::read(File::open(path).map_err(csv::Error::from)?)
     }
 
-    /// As [`open`](Self::open), from any reader.
+    /// Reads a CSV table with a header line from `input`.
     ///
     /// # Errors
-    /// As there.
+    /// Fails like [`open`](Self::open).
     pub fn read(input: impl Read) -> Result<Self, EdgeTableError> {
         let mut input = BufReader::new(input);
         let start = input.fill_buf().map_err(csv::Error::from)?;
         let first_line = start.split(|&byte| byte == b'\n').next().unwrap_or_default();
-        // Where numbers are written with a comma, columns are parted by semicolons.
+        // Locales with a decimal comma separate columns with semicolons.
         let delimiter = if first_line.contains(&b';') { b';' } else { b',' };
         let mut reader = ReaderBuilder::new();
         let mut reader = reader.trim(Trim::All).delimiter(delimiter).from_reader(input);
@@ -110,11 +116,13 @@ impl EdgeTable {
         Ok(table)
     }
 
-    /// Holds the nodes `grounds` at 0 and feeds currents into others. Without a ground any constant may be added to all
-    /// potentials. O(edges).
+    /// Builds the nodal system, with the potentials of `grounds` fixed at 0 and `injections` as the
+    /// right-hand side. Without a ground, the potentials are determined only up to a constant.
+    /// O(edges).
     ///
     /// # Errors
-    /// A name that no edge has, or a system that cannot be solved by anybody.
+    /// Fails if a node name is unknown, current is injected into a grounded node, every node is
+    /// grounded, or the assembled system is invalid.
     pub fn to_system(
         &self,
         grounds: &[String],
@@ -163,8 +171,11 @@ impl EdgeTable {
         Ok(NodalSystem { system, unknowns })
     }
 
-    /// What is fed into each unknown node beyond what leaves it along its edges, at these potentials. From differences of
-    /// potentials, so that a small conductance counts beside a large one, which it does not in the matrix.
+    /// Returns the current imbalance at each ungrounded node for the potentials `x`: injected
+    /// current minus outflow.
+    ///
+    /// Currents are computed from potential differences. This preserves a small conductance next to
+    /// a large one, which the diagonal of the matrix loses to rounding.
     pub fn residual(&self, unknowns: &[Option<u32>], injections: &[f64], x: &[f64]) -> Vec<f64> {
         let mut residual = injections.to_vec();
         let potential = |unknown: Option<u32>| unknown.map_or(0.0, |unknown| x[unknown as usize]);
@@ -178,7 +189,8 @@ impl EdgeTable {
         residual
     }
 
-    /// Whether conductances differ so much that sums of them lose digits that count.
+    /// Returns whether the conductances differ by a factor of more than 1e5, so that their sums
+    /// lose significant digits.
     pub fn is_badly_scaled(&self) -> bool {
         let conductances = self.edges.iter().map(|edge| edge.2).filter(|&value| value > 0.0);
         let (smallest, largest) = conductances
@@ -196,7 +208,7 @@ impl EdgeTable {
     }
 }
 
-/// Where the columns of a table stand.
+/// The indices of the required columns in a table.
 struct Columns {
     ends: [usize; 2],
     value: usize,
@@ -226,7 +238,7 @@ impl Columns {
     fn conductance(&self, record: &StringRecord, line: u64) -> Result<f64, EdgeTableError> {
         let text = record.get(self.value).unwrap_or_default();
         let expected = match self.is_resistance {
-            true => "a resistance above 0; nodes without one between them are one node",
+            true => "a resistance above 0 (for a short circuit, give both nodes the same name)",
             false => "a conductance of 0 or more",
         };
         let invalid = || EdgeTableError::InvalidValue { line, expected, found: text.to_owned() };
@@ -254,7 +266,7 @@ mod tests {
     #[test]
     fn errors_describe_the_problem() {
         for (table, grounds, injections, expected) in [
-            ("a,b,3\n", &[][..], &[][..], "must name the columns"),
+            ("a,b,3\n", &[][..], &[][..], "expected a header with the columns"),
             ("from,to,ohm\na,b,0\n", &[], &[], "line 2: expected a resistance above 0"),
             ("from,to,ohm\na,b,1\nb,c,x\n", &[], &[], "line 3"),
             ("from,to,ohm\nbattery,b,1\n", &["batery"], &[], "did you mean `battery`"),

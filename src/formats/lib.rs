@@ -1,4 +1,5 @@
-//! Readers and writers for sparse systems: Matrix Market, Harwell-Boeing, NumPy, and CSV tables of edges.
+//! Readers and writers for sparse systems: Matrix Market, Harwell-Boeing, NumPy, and CSV tables of
+//! edges.
 //!
 //! [`matrix_file`] detects the format of a matrix or vector from its first bytes.
 

@@ -1,12 +1,12 @@
-//! Matrices and vectors from files of any kind that is read, told by how they begin: Matrix Market,
-//! Harwell-Boeing, NumPy's. Knows no files, only what is in them.
+//! Reads matrices and vectors in any supported format (Matrix Market, Harwell-Boeing or NumPy),
+//! detected from the first bytes. Works on readers and byte slices, and never opens files.
 
 use std::io::{BufRead, Cursor, Read};
 
 use crate::matrix_market::{self, MatrixMarketError, RawMatrix, ReadLimits};
 use crate::numpy::{self, NumpyError};
 
-/// Why a file is not taken.
+/// An error from reading a matrix or vector in any supported format.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum MatrixFileError {
     #[error(transparent)]
@@ -15,10 +15,10 @@ pub enum MatrixFileError {
     Numpy(#[from] Box<NumpyError>),
 }
 
-/// Reads one matrix. Text is read as it comes; NumPy's files are held in memory while they are read.
+/// Reads a matrix. Text formats are streamed, whereas NumPy files are first loaded into memory.
 ///
 /// # Errors
-/// The first thing wrong.
+/// Fails if the input is unreadable, malformed or unsupported, or exceeds `limits`.
 pub fn read_matrix(input: impl BufRead, limits: ReadLimits) -> Result<RawMatrix, MatrixFileError> {
     match DetectedFormat::detect(input)? {
         DetectedFormat::Numpy(file) => Ok(numpy::read_matrix(&file, limits).map_err(Box::new)?),
@@ -26,10 +26,11 @@ pub fn read_matrix(input: impl BufRead, limits: ReadLimits) -> Result<RawMatrix,
     }
 }
 
-/// Reads the right-hand side of a system of `order` unknowns.
+/// Reads the right-hand side of a system with `order` unknowns.
 ///
 /// # Errors
-/// The first thing wrong.
+/// Fails if the input is unreadable, malformed or unsupported, or is not a vector of length
+/// `order`.
 pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixFileError> {
     match DetectedFormat::detect(input)? {
         DetectedFormat::Numpy(file) => Ok(numpy::read_rhs(&file, order).map_err(Box::new)?),
@@ -37,7 +38,8 @@ pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixFil
     }
 }
 
-/// How many entries the matrix of a file announces, where it does so other than by its lines.
+/// Returns the number of entries that a NumPy or Harwell-Boeing file declares, or `None` for other
+/// formats, whose line count bounds the number of entries.
 pub fn declared_entries(file: &[u8]) -> Option<u64> {
     numpy::declared_entries(file)
         .or_else(|| Some(matrix_market::declared_entries(file)?.min(file.len()) as u64))
@@ -49,7 +51,7 @@ enum DetectedFormat<R> {
 }
 
 impl<R: BufRead> DetectedFormat<R> {
-    /// Looks at the first bytes.
+    /// Detects the format from the first bytes of `input`.
     fn detect(mut input: R) -> Result<DetectedFormat<impl BufRead>, MatrixMarketError> {
         let io_error =
             |error: std::io::Error| MatrixMarketError::Io { line: 1, message: error.to_string() };

@@ -1,10 +1,13 @@
-//! Matrix Market text (Boisvert, Pozo, Remington 1996): matrices and right-hand sides, from any reader,
-//! to any writer. Knows no files. What is read is in range and finite; whether it makes a system is for
-//! `assembly` to say. Matrices in Harwell-Boeing form are read, too (`harwell_boeing`).
+//! Reads and writes matrices and right-hand sides in the Matrix Market format (Boisvert, Pozo,
+//! Remington 1996). Also reads Harwell-Boeing matrices (`harwell_boeing`).
 //!
-//! Read: `coordinate` and `array`; `real`, `integer`, `pattern` (ones); `general`, `symmetric`,
-//! `skew-symmetric`. The header in any case, comments and blank lines anywhere after it, LF or CRLF.
-//! Duplicates stay in the arrays and are summed by assembly.
+//! The readers guarantee that indices are in range and values are finite. Assembly checks whether
+//! they form a valid system, and sums duplicate entries.
+//!
+//! Supported layouts are `coordinate` and `array`; fields are `real`, `integer` and `pattern` (all
+//! ones); symmetries are `general`, `symmetric` and `skew-symmetric`. The header is
+//! case-insensitive, comments and blank lines may appear anywhere after it, and lines may end in LF
+//! or CRLF.
 
 mod blocks;
 mod harwell_boeing;
@@ -24,12 +27,14 @@ use weir_solver::advanced::MatrixArrays;
 use blocks::read_records;
 use lines::LineReader;
 
-/// What a file may claim and hold. Memory follows what was read, never what was claimed.
+/// Size limits for a matrix file. Allocations grow with the data actually read, never with the
+/// declared size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// Largest number of rows, and of columns.
+    /// Maximum number of rows, and of columns.
     pub max_order: usize,
-    /// Largest number of entries after mirroring; dense ones count all.
+    /// Maximum number of entries after a symmetric matrix is expanded. The zeros of a dense matrix
+    /// count.
     pub max_entries: usize,
 }
 
@@ -39,46 +44,56 @@ impl Default for ReadLimits {
     }
 }
 
-/// Why a text is not taken. Lines and columns count from 1, columns in bytes.
+/// An error from reading a Matrix Market or Harwell-Boeing file. Lines and columns are 1-based, and
+/// columns count bytes.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum MatrixMarketError {
     #[error("line {line}, column {column}: expected {expected}, found {found}")]
     Syntax { line: usize, column: usize, expected: String, found: String },
-    /// Legal Matrix Market that no real system can be made of.
-    #[error("line {line}: `{feature}` is not supported; {hint}")]
+    /// The file is valid but uses an unsupported feature.
+    #[error("line {line}: {feature} is not supported; {hint}")]
     Unsupported { line: usize, feature: &'static str, hint: &'static str },
-    #[error("line {line}: {found} {quantity}, the limit is {limit}")]
+    #[error("line {line}: found {found} {quantity}, expected at most {limit}")]
     TooLarge { line: usize, quantity: &'static str, found: u64, limit: usize },
-    #[error("the text ends after line {line} with {found} {quantity}, expected {expected}")]
+    #[error(
+        "too few {quantity}: expected {expected}, found {found}; check whether the file was \
+         truncated after line {line}"
+    )]
     Truncated { line: usize, quantity: &'static str, expected: usize, found: usize },
-    #[error("line {line}: expected {expected} {quantity}, found more")]
+    #[error(
+        "line {line}: too many {quantity}: expected {expected}; remove the extra lines or correct \
+         the matrix size"
+    )]
     TrailingData { line: usize, quantity: &'static str, expected: usize },
-    /// The right-hand side does not fit the matrix.
+    /// The shape of the right-hand side does not match the matrix.
     #[error("line {line}: expected a right-hand side of {expected} by 1, found {rows} by {cols}")]
     RhsShape { line: usize, expected: usize, rows: usize, cols: usize },
-    /// The lines are not what the header says.
-    #[error("line {line}: the header promises {declared}, found {found}; {hint}")]
+    /// A line does not match the format declared in the header.
+    #[error("line {line}: expected {declared}, found {found}; {hint}")]
     HeaderMismatch { line: usize, declared: &'static str, found: String, hint: &'static str },
-    /// A symmetric matrix of which both triangles are stored, and not the same.
+    /// A symmetric or skew-symmetric matrix stores both triangles, and they disagree.
     #[error(
-        "({row}, {col}) is {below} and ({col}, {row}) is {above}, but the matrix is declared {declared}; \
-         declare it general if both count"
+        "entry ({row}, {col}) is {below} and entry ({col}, {row}) is {above}, but the matrix is \
+         declared {declared}; correct one of them or declare the matrix `general`"
     )]
     AsymmetricEntries { row: usize, col: usize, below: f64, above: f64, declared: &'static str },
-    /// Another kind of file.
-    #[error("this is {found}; {hint}")]
+    /// The input is in a different, recognized file format.
+    #[error("unsupported file format: {found}; {hint}")]
     WrongFormat { found: &'static str, hint: &'static str },
-    #[error("line {line}: {message}")]
+    #[error(
+        "cannot read line {line}: {message}; check that the file is readable and not corrupted"
+    )]
     Io { line: usize, message: String },
 }
 
-/// A matrix as it was written: mirrored, but neither sorted nor summed.
+/// A matrix as read from a file. Symmetric storage is expanded, but entries are not sorted and
+/// duplicates are not summed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RawMatrix {
     pub rows: usize,
     pub cols: usize,
     pub arrays: MatrixArrays,
-    /// Harwell-Boeing files may hold one.
+    /// The right-hand side, if a Harwell-Boeing file includes one.
     pub rhs: Option<Vec<f64>>,
 }
 
@@ -103,14 +118,14 @@ enum Symmetry {
 }
 
 impl Symmetry {
-    /// Entries that one line may become.
+    /// Returns the maximum number of matrix entries that one stored entry expands to.
     fn entries_per_line(self) -> usize {
         if self == Self::General { 1 } else { 2 }
     }
 }
 
 const COMPLEX_HINT: &str =
-    "write it as the real system [Re A, -Im A; Im A, Re A] of twice the size";
+    "use the equivalent real system [Re A, -Im A; Im A, Re A] of twice the size";
 
 #[derive(Debug, Clone, Copy)]
 struct Header {
@@ -119,10 +134,11 @@ struct Header {
     symmetry: Symmetry,
 }
 
-/// Reads one matrix. O(text); 16 bytes an entry, growing with what is read.
+/// Reads a Matrix Market or Harwell-Boeing matrix, in time linear in the input. Allocates 16 bytes
+/// per entry read.
 ///
 /// # Errors
-/// The first thing wrong, with its line.
+/// Returns the first error in the input, with its line number.
 pub fn read_matrix(
     input: impl BufRead,
     limits: ReadLimits,
@@ -138,12 +154,15 @@ pub fn read_matrix(
     }
 }
 
-/// Reads the right-hand side of a system of `order` unknowns: Matrix Market, `order` by 1, or one number
-/// a line with comments after `%` or `#`. `order` may be a mere claim: what is allocated follows what is
-/// read.
+/// Reads the right-hand side of a system with `order` unknowns.
+///
+/// The input is either an `order` by 1 Matrix Market matrix, or plain text with one number per line
+/// and comments that start with `%` or `#`. `order` may be untrusted, because allocations grow with
+/// the data actually read.
 ///
 /// # Errors
-/// The first thing wrong, with its line; [`MatrixMarketError::RhsShape`] when the sizes differ.
+/// Returns the first error in the input, with its line number. Returns
+/// [`MatrixMarketError::RhsShape`] if the declared size is not `order` by 1.
 pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMarketError> {
     let mut lines = LineReader::new(input);
     if !lines.starts_with_banner()? {
@@ -153,10 +172,10 @@ pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMar
     if header.symmetry != Symmetry::General {
         return Err(lines.unsupported(
             "a symmetric right-hand side",
-            "write it as `array real general`, n by 1",
+            "write it as an n by 1 `array real general` matrix",
         ));
     }
-    // Compared with `order` before anything is made of it.
+    // No entry limit is needed: the size is compared with `order` before anything is allocated.
     let limits = ReadLimits { max_entries: usize::MAX, ..ReadLimits::default() };
     let size_line = read_size_line(&mut lines, header, limits)?;
     if (size_line.rows, size_line.cols) != (order, 1) {
@@ -177,11 +196,11 @@ pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMar
     }
 }
 
-/// Rows of a sparse right-hand side that may have no entry: nothing but the claim bounds their number,
-/// and each takes 8 bytes.
+/// Maximum number of implicit zeros in a sparse right-hand side. Each takes 8 bytes, and only the
+/// untrusted size would otherwise limit them.
 const MAX_SPARSE_RHS_ZEROS: usize = 1 << 24;
 
-/// Adds up a sparse vector; what is not stored is 0.
+/// Converts a sparse vector to a dense one, summing duplicate entries.
 fn sum_entries<R: BufRead>(
     lines: &LineReader<R>,
     entries: Triplets,
@@ -189,24 +208,24 @@ fn sum_entries<R: BufRead>(
 ) -> Result<Vec<f64>, MatrixMarketError> {
     if order > entries.values.len().saturating_add(MAX_SPARSE_RHS_ZEROS) {
         return Err(lines.unsupported(
-            "a sparse right-hand side of so many rows with so few entries",
-            "write it as `array real general`, n by 1",
+            "a sparse right-hand side with this many empty rows",
+            "write it as an n by 1 `array real general` matrix",
         ));
     }
     let mut rhs = vec![0.0; order];
     for (&row, value) in entries.rows.iter().zip(entries.values) {
         rhs[row as usize] += value;
         if !rhs[row as usize].is_finite() {
-            let expected = format!("a finite sum of the entries of row {}", row + 1);
+            let expected = format!("a finite sum of the entries in row {}", row + 1);
             return Err(lines.eof_error(expected, "infinity"));
         }
     }
     Ok(rhs)
 }
 
-/// Reads the line with the banner, which was looked at.
+/// Parses the `%%MatrixMarket` header line, which must have been peeked.
 fn read_header<R: BufRead>(lines: &mut LineReader<R>) -> Result<Header, MatrixMarketError> {
-    let mut line = lines.next_raw()?.expect("the line with the banner is held back");
+    let mut line = lines.next_raw()?.expect("the header line has been peeked");
     line.next_token();
     line.keyword(&["matrix"])?;
     let layout = match line.keyword(&["coordinate", "array"])? {
@@ -218,7 +237,7 @@ fn read_header<R: BufRead>(lines: &mut LineReader<R>) -> Result<Header, MatrixMa
         0 | 3 => Field::Real,
         1 | 4 => Field::Integer,
         2 => Field::Pattern,
-        _ => return Err(line.unsupported("complex", COMPLEX_HINT)),
+        _ => return Err(line.unsupported("a complex matrix", COMPLEX_HINT)),
     };
     let symmetry = match line.keyword(&["general", "symmetric", "skew-symmetric", "hermitian"])? {
         0 => Symmetry::General,
@@ -228,17 +247,17 @@ fn read_header<R: BufRead>(lines: &mut LineReader<R>) -> Result<Header, MatrixMa
     };
     line.expect_end()?;
     if (layout, field) == (Layout::Array, Field::Pattern) {
-        return Err(line.unsupported("array pattern", "an array has values: write `array real`"));
+        return Err(line.unsupported("`array pattern`", "change the header to `array real`"));
     }
     Ok(Header { layout, field, symmetry })
 }
 
-/// The line of sizes.
+/// The contents of the size line.
 #[derive(Debug, Clone, Copy)]
 struct SizeLine {
     rows: usize,
     cols: usize,
-    /// Lines that follow.
+    /// Number of data lines that follow.
     lines: usize,
 }
 
@@ -248,23 +267,26 @@ fn read_size_line<R: BufRead>(
     limits: ReadLimits,
 ) -> Result<SizeLine, MatrixMarketError> {
     let expected = match header.layout {
-        Layout::Coordinate => "the line of sizes: rows, columns, entries",
-        Layout::Array => "the line of sizes: rows, columns",
+        Layout::Coordinate => "a size line (rows, columns, entries)",
+        Layout::Array => "a size line (rows, columns)",
     };
     let Some(mut line) = lines.next_line()? else {
-        return Err(lines.eof_error(expected.to_owned(), "the end of the text"));
+        return Err(lines.eof_error(expected.to_owned(), "the end of the file"));
     };
     let (sizes, declared, hint) = match header.layout {
-        Layout::Coordinate => {
-            (3, "`coordinate`, three sizes (rows, columns, entries)", "add the number of entries")
-        }
+        Layout::Coordinate => (
+            3,
+            "three sizes (rows, columns, entries) in a `coordinate` file",
+            "add the number of entries",
+        ),
         Layout::Array => {
-            let hint = "write `coordinate` if the lines hold a row, a column and a value";
-            (2, "`array`, two sizes (rows, columns)", hint)
+            let hint =
+                "change the header to `coordinate` if each line has a row, a column and a value";
+            (2, "two sizes (rows, columns) in an `array` file", hint)
         }
     };
     if line.tokens().any(|word| word.contains(&b',')) {
-        let expected = "sizes with blanks between them, not commas";
+        let expected = "sizes separated by spaces instead of commas";
         return Err(line.whole_line().syntax_error(expected.to_owned()));
     }
     if line.tokens().count() != sizes {
@@ -296,13 +318,13 @@ fn read_size_line<R: BufRead>(
     Ok(SizeLine { rows, cols, lines: count })
 }
 
-/// Entries as written, indices from 0.
+/// Matrix entries in file order, with 0-based indices.
 #[derive(Default)]
 struct Triplets {
     rows: Vec<u32>,
     cols: Vec<u32>,
     values: Vec<f64>,
-    /// Of a symmetric matrix, what stands above the diagonal, until `joined`.
+    /// The upper-triangle entries of a symmetric matrix, set aside until `merge_triangles`.
     above: Vec<(u32, u32, f64)>,
 }
 
@@ -315,7 +337,7 @@ impl Triplets {
 
     fn into_arrays(self) -> MatrixArrays {
         let Self { rows, cols, values, above } = self;
-        assert!(above.is_empty(), "triangles were joined");
+        assert!(above.is_empty(), "`merge_triangles` must be called first");
         MatrixArrays::Coordinates { row_indices: rows, col_indices: cols, values }
     }
 }
@@ -346,14 +368,17 @@ fn read_coordinate_lines<R: BufRead>(
             Field::Pattern => Ok(1.0),
         };
         let value = value.map_err(|error| match line.is_token_missing() {
-            true => line.header_mismatch("a value on each line", "write `pattern` if all are 1"),
+            true => line.header_mismatch(
+                "a value after the indices",
+                "change the header to `pattern` if all values are 1",
+            ),
             false => error,
         })?;
         entries.add_entry(header.symmetry, (row, col, value), line)?;
         line.expect_end().map_err(|error| match header.field {
             Field::Pattern => {
-                let hint = "write `real` if the values count";
-                line.header_mismatch("`pattern`, no values", hint)
+                let hint = "change the header to `real` to use the values";
+                line.header_mismatch("no value in a `pattern` file", hint)
             }
             Field::Real | Field::Integer => error,
         })
@@ -405,13 +430,13 @@ fn read_values<R: BufRead>(
             Field::Real | Field::Pattern => line.real()?,
         });
         line.expect_end().map_err(|_| {
-            let hint = "write the values one below the other, column by column";
-            line.header_mismatch("`array`, one value a line", hint)
+            let hint = "put each value on its own line, in column-major order";
+            line.header_mismatch("one value per line in an `array` file", hint)
         })
     })
 }
 
-/// Reserved in advance at most; a longer text grows as it is read.
+/// Maximum number of values to preallocate. Longer vectors grow as they are read.
 const MAX_RESERVED_ENTRIES: usize = 1 << 16;
 
 fn read_plain<R: BufRead>(

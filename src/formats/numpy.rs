@@ -1,11 +1,12 @@
-//! NumPy's files: arrays as `numpy.save` writes them (`.npy`), and sparse matrices as
-//! `scipy.sparse.save_npz` does (`.npz`, a zip archive of such arrays). What is read is in range; whether it
-//! makes a system is for `assembly` to say.
+//! Reads NumPy files: arrays written by `numpy.save` (`.npy`), and sparse matrices written by
+//! `scipy.sparse.save_npz` (`.npz`, a zip archive of such arrays). Assembly checks whether the
+//! result forms a valid system.
 //!
-//! Sizes in a file are claims: memory follows what was read, and an archive never inflates to more than it
-//! claims.
+//! Sizes in a file are untrusted. Allocations grow with the data actually read, and an archive is
+//! never decompressed beyond its declared size.
 //!
-//! Source: NEP 1 (*A simple file format for NumPy arrays*); the members of a matrix are those of SciPy 1.17.
+//! Source: NEP 1 (*A simple file format for NumPy arrays*). The array names in a sparse matrix
+//! follow SciPy 1.17.
 
 mod archive;
 mod array;
@@ -20,75 +21,82 @@ pub use archive::Archive;
 pub use array::{Array, to_indices, to_values};
 pub use write::write_vector;
 
-/// How a file begins that this module reads.
+/// The magic bytes of an `.npy` file.
 pub const ARRAY_MAGIC: &[u8] = b"\x93NUMPY";
+/// The magic bytes of an `.npz` (zip) archive.
 pub const ARCHIVE_MAGIC: &[u8] = b"PK\x03\x04";
 
-/// Why a file is not taken. `array` is the member of an archive, or empty.
+/// An error from reading a NumPy file. `array` is the name of the archive member, or empty for an
+/// `.npy` file.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum NumpyError {
-    #[error("the archive cannot be read: {message}")]
+    #[error(
+        "cannot read the `.npz` archive: {message}; save it again with `scipy.sparse.save_npz` or \
+         `numpy.savez`"
+    )]
     Archive { message: String },
-    #[error("{}: {message}", describe_array(array))]
+    #[error("{}: {message}; save the file again with NumPy or SciPy", describe_array(array))]
     Malformed { array: String, message: String },
-    /// Legal, and nothing that a system can be made of.
-    #[error("{}: {found} cannot be used; {hint}", describe_array(array))]
+    /// The file is valid but uses an unsupported feature.
+    #[error("{}: {found} is not supported; {hint}", describe_array(array))]
     Unsupported { array: String, found: String, hint: &'static str },
     #[error("{}: expected {expected}, found {found}", describe_array(array))]
     Shape { array: String, expected: String, found: String },
     #[error("the archive has no array `{array}`; {hint}")]
     Missing { array: &'static str, hint: String },
-    #[error("{found} {quantity}, the limit is {limit}")]
+    #[error("found {found} {quantity}, expected at most {limit}")]
     TooLarge { quantity: &'static str, found: u64, limit: u64 },
 }
 
 fn describe_array(array: &str) -> String {
-    if array.is_empty() { "the array".to_owned() } else { format!("array `{array}`") }
+    if array.is_empty() { "NumPy file".to_owned() } else { format!("array `{array}`") }
 }
 
-/// Whether a file is one of NumPy's, told by its first bytes.
+/// Returns whether `file` starts with the magic bytes of an `.npy` or `.npz` file.
 pub fn is_numpy(file: &[u8]) -> bool {
     file.starts_with(ARRAY_MAGIC) || file.starts_with(ARCHIVE_MAGIC)
 }
 
-/// Reads a matrix: a sparse one from an archive, a dense one from an array. O(file).
+/// Reads a sparse matrix from an `.npz` archive, or a dense matrix from an `.npy` file, in linear
+/// time.
 ///
 /// # Errors
-/// The first thing wrong.
+/// Fails if the file is malformed or unsupported, does not contain a matrix, or exceeds `limits`.
 pub fn read_matrix(file: &[u8], limits: ReadLimits) -> Result<RawMatrix, NumpyError> {
     if file.starts_with(ARCHIVE_MAGIC) {
         return sparse::read(&Archive::open(file)?, limits);
     }
     let array = Array::read("", file)?;
     let &[rows, cols] = array.shape() else {
-        return Err(array.shape_error("a matrix, rows by columns"));
+        return Err(array.shape_error("a 2-dimensional array"));
     };
     limits.check(rows, cols, array.len())?;
     let values = to_values(array)?;
     Ok(RawMatrix { rows, cols, arrays: MatrixArrays::Dense { values }, rhs: None })
 }
 
-/// Reads a vector of `order` numbers, which may stand in a row or in a column.
+/// Reads a row or column vector of length `order` from an `.npy` file.
 ///
 /// # Errors
-/// The first thing wrong.
+/// Fails if the file is malformed or unsupported, or has a different shape.
 pub fn read_rhs(file: &[u8], order: usize) -> Result<Vec<f64>, NumpyError> {
     if file.starts_with(ARCHIVE_MAGIC) {
         return Err(NumpyError::Unsupported {
             array: String::new(),
-            found: "an archive".to_owned(),
-            hint: "save the vector alone: `numpy.save(\"b.npy\", b)`, of a sparse one `b.toarray()`",
+            found: "an `.npz` archive as the right-hand side".to_owned(),
+            hint: "save the vector with `numpy.save(\"b.npy\", b)`, using `b.toarray()` if it is \
+                 sparse",
         });
     }
     let array = Array::read("", file)?;
     let is_vector = array.shape().iter().filter(|&&length| length != 1).count() <= 1;
     if !is_vector || array.len() != order {
-        return Err(array.shape_error(&format!("{order} numbers")));
+        return Err(array.shape_error(&format!("a vector of length {order}")));
     }
     to_values(array)
 }
 
-/// How many entries the matrix of a file claims to have; `None` for what is no such file.
+/// Returns the number of matrix entries that `file` declares, or `None` if it is not a NumPy file.
 pub fn declared_entries(file: &[u8]) -> Option<u64> {
     let declared = match file.starts_with(ARCHIVE_MAGIC) {
         true => Archive::open(file).and_then(|archive| archive.array_len("data")),
@@ -97,15 +105,17 @@ pub fn declared_entries(file: &[u8]) -> Option<u64> {
         }
         false => return None,
     };
-    // What cannot be read takes nothing.
+    // An unreadable file needs no memory.
     Some(declared.unwrap_or(0))
 }
 
-/// To how many bytes a file claims to inflate, as it stands or as numbers of 64 bits, whichever is more: small types
-/// grow when they are read. `None` for what is no such file.
+/// Returns the declared size of `file` once loaded, or `None` if it is not a NumPy file.
+///
+/// This is the larger of its decompressed size and 8 bytes per entry, because narrow types are
+/// widened to `f64`.
 pub fn inflated_bytes(file: &[u8]) -> Option<u64> {
     let value_bytes = declared_entries(file)?.saturating_mul(8);
-    // What cannot be read inflates to nothing; reading it says why.
+    // An unreadable archive counts as empty here; the error is reported when it is read.
     let declared = Archive::open(file).map_or(0, |archive| archive.declared_bytes());
     Some(value_bytes.max(declared))
 }

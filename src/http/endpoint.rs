@@ -9,12 +9,14 @@ use crate::http::openapi::Operation;
 /// One method on one path. Define it as a constant beside its handler, and list it in `router.rs`.
 pub struct Endpoint {
     pub method: Method,
-    /// In the syntax that actix and OpenAPI share: `/api/v1/sessions/{id}`.
+    /// The path template, in the syntax that actix and OpenAPI share: `/api/v1/sessions/{id}`.
     pub path: &'static str,
-    /// Enforced by [`Access`](crate::http::access::Access), and published as the operation's `security`.
+    /// Enforced by [`Access`](crate::http::access::Access), and published as the operation's
+    /// `security`.
     pub access: AccessRule,
     /// Attaches the handler: `|route| route.to(handler)`.
     pub handler: fn(Route) -> Route,
-    /// Describes the endpoint. Path parameters, security and the problems of every request are already there.
+    /// Builds the OpenAPI operation. Path parameters, security and the problems common to all
+    /// requests are already set.
     pub operation: fn(Operation<'_>) -> Operation<'_>,
 }

@@ -1,4 +1,4 @@
-//! Problems as responses.
+//! Conversion of internal errors to problem documents, and of problem documents to HTTP responses.
 
 use std::fmt;
 
@@ -16,10 +16,11 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::FeedError;
 use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
 
-/// When a client that met a limit should try again.
+/// `Retry-After` for requests that are rejected because the server is overloaded or temporarily
+/// unavailable.
 const OVERLOAD_RETRY_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// A problem on its way out.
+/// A [`Problem`] that handlers can return as an HTTP error response.
 #[derive(Debug)]
 pub struct HttpProblem(pub Box<Problem>);
 
@@ -37,7 +38,8 @@ impl fmt::Display for HttpProblem {
 
 impl ResponseError for HttpProblem {
     fn status_code(&self) -> StatusCode {
-        StatusCode::from_u16(self.0.kind.status()).expect("the statuses of problems are valid")
+        StatusCode::from_u16(self.0.kind.status())
+            .expect("every problem kind has a valid status code")
     }
 
     fn error_response(&self) -> HttpResponse {
@@ -58,7 +60,8 @@ impl ResponseError for HttpProblem {
     }
 }
 
-/// What a caller has to show (RFC 6750 §3).
+/// Returns the `WWW-Authenticate` challenge for an authentication or permission error (RFC 6750
+/// §3).
 fn auth_challenge(problem: &Problem) -> Option<String> {
     match problem.kind {
         ProblemKind::AuthenticationRequired => Some("Bearer realm=\"weir\"".to_owned()),
@@ -93,28 +96,34 @@ impl From<NodeError> for HttpProblem {
                     .with_hint("start the server with a larger `--max-memory`")
             }
             NodeError::Rejected(OpenError::Overloaded(Overload::Memory { .. })) => {
-                Problem::new(ProblemKind::InsufficientMemory, detail).with_retry_after(OVERLOAD_RETRY_AFTER)
+                Problem::new(ProblemKind::InsufficientMemory, detail)
+                    .with_retry_after(OVERLOAD_RETRY_AFTER)
             }
             NodeError::Rejected(OpenError::Draining) | NodeError::Stopped => {
                 Problem::new(ProblemKind::Draining, detail).with_retry_after(OVERLOAD_RETRY_AFTER)
             }
             NodeError::Feed(FeedError::TooMany(_)) => {
-                Problem::new(ProblemKind::TooManyFeeds, detail).with_hint("use a feed that is there")
+                Problem::new(ProblemKind::TooManyFeeds, detail).with_hint("use an existing feed")
             }
             NodeError::Store(_) => Problem::new(ProblemKind::StoreUnavailable, detail)
                 .with_retry_after(OVERLOAD_RETRY_AFTER),
-            NodeError::Feed(FeedError::Store(_)) => Problem::new(ProblemKind::StoreUnavailable, detail)
-                .with_retry_after(OVERLOAD_RETRY_AFTER)
-                .with_hint("ask again; a solution can be read meanwhile without `settled`"),
+            NodeError::Feed(FeedError::Store(_)) => {
+                Problem::new(ProblemKind::StoreUnavailable, detail)
+                    .with_retry_after(OVERLOAD_RETRY_AFTER)
+                    .with_hint("retry later; meanwhile, you can read solutions without `settled`")
+            }
             NodeError::DeleteFailed { .. } => Problem::new(ProblemKind::StoreUnavailable, detail)
                 .with_retry_after(OVERLOAD_RETRY_AFTER)
                 .with_hint(
-                    "delete it again until the answer is 204 or 404; a server that is killed before would bring it back",
+                    "retry until the response is 204 or 404; until then, the session could \
+                     reappear after a server crash",
                 ),
             NodeError::OwnedElsewhere { owner, .. } => {
                 Problem::not_owner(detail, &owner.to_string())
             }
-            NodeError::Unreachable { owner } => Problem::owner_unreachable(detail, &owner.to_string()),
+            NodeError::Unreachable { owner } => {
+                Problem::owner_unreachable(detail, &owner.to_string())
+            }
             NodeError::Unavailable(unavailable) => unavailable.into(),
             NodeError::RelayFailed => Problem::new(ProblemKind::Internal, detail),
             NodeError::RestoreFailed { .. } => Problem::new(ProblemKind::UnknownSession, detail),
@@ -138,7 +147,7 @@ impl From<SessionError> for Problem {
             SessionError::Forbidden(permission) => Self::forbidden(permission),
             SessionError::UnknownSession(_) => Self::new(ProblemKind::UnknownSession, detail),
             SessionError::NotLive => Self::new(ProblemKind::NotLive, detail)
-                .with_hint("open a session with `\"options\": {\"live\": true}`"),
+                .with_hint("create a session with `\"options\": {\"live\": true}`"),
             SessionError::Ended => Self::new(ProblemKind::SessionEnded, detail),
             SessionError::Evicted | SessionError::StoreUnavailable => {
                 Self::new(ProblemKind::StoreUnavailable, detail)
@@ -147,7 +156,8 @@ impl From<SessionError> for Problem {
             SessionError::InDoubt => Self::new(ProblemKind::OutcomeUnknown, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))
                 .with_hint(
-                    "send it again if it has a `sequence` or `update_id`; else it may count twice",
+                    "retry if the update has a `sequence` or `update_id`; without one, a retry \
+                     may apply it twice",
                 ),
             SessionError::OwnedElsewhere(_, owner) => Self::not_owner(detail, &owner.to_string()),
             SessionError::Unreachable(owner) => Self::owner_unreachable(detail, &owner.to_string()),
@@ -155,21 +165,23 @@ impl From<SessionError> for Problem {
             SessionError::Unreadable(_) => Self::new(ProblemKind::UnknownSession, detail),
             SessionError::Version(VersionError::Lost { .. } | VersionError::Forgotten { .. }) => {
                 Self::new(ProblemKind::UpdateLost, detail).with_hint(
-                    "send the lost updates again, in order; those with a `sequence` or `update_id` are applied only once",
+                    "resend the lost updates in order; those with a `sequence` or `update_id` are \
+                     applied only once",
                 )
             }
-            SessionError::Version(VersionError::NotReached { .. }) => {
-                Self::new(ProblemKind::VersionNotReached, detail)
-                    .with_retry_after(std::time::Duration::from_secs(1))
-                    .with_hint("set `at_least` to the `system_version` of an acknowledged update of this session")
-            }
+            SessionError::Version(VersionError::NotReached { .. }) => Self::new(
+                ProblemKind::VersionNotReached,
+                detail,
+            )
+            .with_retry_after(std::time::Duration::from_secs(1))
+            .with_hint(
+                "set `at_least` to the `system_version` of an acknowledged update of this session",
+            ),
             SessionError::LeaseExpired => Self::new(ProblemKind::LeaseExpired, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))
-                .with_hint("retry on another server, or when Redis is reachable again"),
-            SessionError::TooManyPending { .. } => {
-                Self::new(ProblemKind::TooManyUpdates, detail)
-                    .with_retry_after(std::time::Duration::from_secs(1))
-            }
+                .with_hint("retry on another node, or when Redis is reachable again"),
+            SessionError::TooManyPending { .. } => Self::new(ProblemKind::TooManyUpdates, detail)
+                .with_retry_after(std::time::Duration::from_secs(1)),
             SessionError::Stopped | SessionError::Draining => {
                 Self::new(ProblemKind::Draining, detail).with_retry_after(OVERLOAD_RETRY_AFTER)
             }
@@ -186,13 +198,13 @@ impl From<QueryError> for Problem {
             }
             QueryError::NotCertified => Self::new(ProblemKind::NotCertified, error.to_string())
                 .with_hint(
-                    "open it with `swarm_enabled`, and start all servers with `--validators`: \
-                     also the `owner` that its status names",
+                    "create the session with `swarm_enabled`, and start every node with \
+                     `--validators`, including the `owner` shown in the session's status",
                 ),
             QueryError::NotCertifiedYet => {
                 Self::new(ProblemKind::SolutionNotReady, error.to_string())
                     .with_retry_after(OVERLOAD_RETRY_AFTER)
-                    .with_hint("allow more with `wait_ms`")
+                    .with_hint("retry, or increase `wait_ms`")
             }
             QueryError::InSetup => Self::new(ProblemKind::SolutionNotReady, error.to_string())
                 .with_retry_after(OVERLOAD_RETRY_AFTER),
@@ -202,12 +214,12 @@ impl From<QueryError> for Problem {
     }
 }
 
-/// 405 with the methods that the resource takes.
+/// Returns a 405 response whose `Allow` header is `allowed`.
 pub fn method_not_allowed(allowed: &str) -> HttpResponse {
-    let detail = format!("this resource takes {allowed}");
+    let detail = format!("unsupported HTTP method for this endpoint; use one of: {allowed}");
     let problem = HttpProblem::from(Problem::new(ProblemKind::MethodNotAllowed, detail));
     let mut response = problem.error_response();
-    let value = HeaderValue::from_str(allowed).expect("methods are plain words");
+    let value = HeaderValue::from_str(allowed).expect("method names are valid in a header");
     response.headers_mut().insert(ALLOW, value);
     response
 }

@@ -1,5 +1,5 @@
-//! HTTP: thin adapters between requests and a [`Node`](crate::node::Node). A request becomes
-//! a message, frames become bytes; what happens is decided elsewhere.
+//! The HTTP layer: thin adapters that turn requests into messages for a
+//! [`Node`](crate::node::Node), and frames into bytes. The logic lives in the layers below.
 
 pub mod access;
 mod api;

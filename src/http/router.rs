@@ -1,5 +1,5 @@
-//! The list of all endpoints, from which both the routes and the OpenAPI document are built. Any other path gets 404,
-//! and any other method 405 with `Allow`.
+//! The list of all endpoints, from which both the routes and the OpenAPI document are built. Any
+//! other path gets 404, and any other method 405 with `Allow`.
 
 use std::sync::LazyLock;
 
@@ -65,7 +65,7 @@ pub(super) fn register(config: &mut ServiceConfig) {
         }
     }
     config.default_service(web::to(not_found));
-    // Without this, actix itself would respond to an invalid path segment.
+    // Otherwise actix responds to an invalid path segment with its own error format.
     config.app_data(web::PathConfig::default().error_handler(|error, _| {
         HttpProblem::from(Problem::new(ProblemKind::NotFound, error.to_string())).into()
     }));
@@ -83,8 +83,8 @@ fn resource(path: &str) -> actix_web::Resource {
 
 async fn not_found(request: HttpRequest) -> HttpResponse {
     let path: String = request.path().chars().take(100).collect();
-    let problem = Problem::new(ProblemKind::NotFound, format!("there is nothing at `{path}`"));
-    HttpProblem::from(problem.with_hint("`GET /` lists what there is")).error_response()
+    let problem = Problem::new(ProblemKind::NotFound, format!("no endpoint at `{path}`"));
+    HttpProblem::from(problem.with_hint("see the API reference at `/api/v1/docs`")).error_response()
 }
 
 /// The OpenAPI document of a server that requires authentication.
@@ -104,9 +104,9 @@ const GET_OPENAPI: Endpoint = Endpoint {
     handler: |route| route.to(openapi_json),
     operation: |operation| {
         operation
-            .named("getOpenApi", Tag::Server, "This description")
-            .description("OpenAPI 3.1, for programs.")
-            .response(200, "The description")
+            .named("getOpenApi", Tag::Server, "Get the OpenAPI document")
+            .description("Returns this API description in OpenAPI 3.1 format.")
+            .response(200, "The OpenAPI document")
             .content(200, "application/json", json!({ "type": "object" }))
     },
 };

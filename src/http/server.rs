@@ -1,4 +1,4 @@
-//! The HTTP server: its settings, how it is started beside a node, how it drains and stops.
+//! The HTTP server: configuration, startup and graceful shutdown.
 
 use socket2::{Domain, Socket, Type};
 use std::io;
@@ -36,55 +36,56 @@ use crate::node::Node;
 use crate::runtime::clock::Clock;
 use crate::runtime::links::tls::TlsLinks;
 
-/// Connections that may wait to be accepted.
+/// Length of the listen backlog.
 const BACKLOG: i32 = 1_024;
 
-/// Connections that one thread serves at the same time, where as many files may be open.
+/// Maximum number of concurrent connections per thread, if the file descriptor limit allows it.
 const MAX_CONNECTIONS_PER_THREAD: u64 = 25_600;
-/// Open files that are left to the store and everything else.
+/// Number of file descriptors reserved for the store and other uses.
 const RESERVED_FILE_DESCRIPTORS: u64 = 128;
 
-/// How the server listens and what it takes, with the plan's figures as defaults.
+/// Configuration of the HTTP server.
 #[derive(Clone)]
 pub struct HttpConfig {
-    /// Port 0 takes any free one.
+    /// Address to listen on. Port 0 selects a free port.
     pub bind: SocketAddr,
-    /// Threads that serve connections.
+    /// Number of threads that serve connections.
     pub threads: usize,
-    /// Of one body, as it arrives and as it inflates (plan 4.1).
+    /// Maximum size of one request body, both as received and after decompression.
     pub max_body_bytes: usize,
-    /// Of all bodies being read together; and as much again of what they are decoded into.
+    /// Memory budget for all bodies being read. The data decoded from them has a second budget of
+    /// the same size.
     pub max_total_body_bytes: usize,
-    /// Bodies decoded at the same time; further ones wait.
+    /// Maximum number of bodies that are decoded concurrently.
     pub max_concurrent_decodes: usize,
-    /// Bodies that may wait to be decoded.
+    /// Maximum number of bodies that wait to be decoded.
     pub max_queued_decodes: usize,
-    /// A body from which nothing arrives for this long is given up.
+    /// Time without data after which a request body is rejected.
     pub body_idle_timeout: Duration,
-    /// An idle connection is closed after this long (plan 1.4), and so is a WebSocket whose client sends
-    /// nothing, not even the answer to a ping.
+    /// Idle timeout for connections. Also closes a WebSocket whose client sends nothing, not even a
+    /// pong.
     pub keep_alive: Duration,
-    /// Sessions that one WebSocket may follow.
+    /// Maximum number of subscriptions per WebSocket.
     pub max_subscriptions: usize,
-    /// How often the client of a WebSocket is asked for a sign of life.
+    /// Interval between WebSocket pings.
     pub ping_interval: Duration,
-    /// Origins whose pages may use the server, beside those of this machine; `*` allows all.
+    /// Origins allowed by CORS, in addition to loopback origins. `*` allows all.
     pub cors_origins: Vec<String>,
-    /// Names under which the server answers, beside those of this machine; `*` allows all. With none, a
-    /// server that is not on loopback does not check.
+    /// Allowed host names, in addition to loopback names. `*` allows all, as does an empty list if
+    /// the server is not bound to loopback.
     pub allowed_hosts: Vec<String>,
-    /// Lets callers in; without one everybody may do everything.
+    /// The authenticator, or `None` to disable authentication.
     pub authenticator: Option<Arc<Authenticator>>,
-    /// Who may say for whom he asks.
+    /// Proxies whose `X-Forwarded-For` header is trusted.
     pub proxies: Vec<TrustedProxy>,
-    /// Plain HTTP without.
+    /// TLS for clients, or `None` for plain HTTP.
     pub tls: Option<Arc<TlsAcceptor>>,
-    /// Lets other nodes in at the same port.
+    /// TLS for links from other nodes, which use the same port.
     pub links: Option<Arc<TlsLinks>>,
 }
 
 impl HttpConfig {
-    /// The defaults on a machine with this many cores.
+    /// Returns the default configuration for a machine with `cores` CPU cores.
     pub fn new(bind: SocketAddr, cores: usize) -> Self {
         Self {
             bind,
@@ -107,10 +108,10 @@ impl HttpConfig {
     }
 }
 
-/// A server that listens.
+/// A handle to a running HTTP server.
 #[derive(Debug)]
 pub struct RunningServer {
-    /// Where it listens; the port is the one it got.
+    /// The bound address, with the actual port if port 0 was requested.
     pub address: SocketAddr,
     node: Node,
     draining: watch::Sender<bool>,
@@ -118,39 +119,39 @@ pub struct RunningServer {
     task: JoinHandle<io::Result<()>>,
 }
 
-/// Starts to serve `node`. To be called inside a running actix system; returns as soon as the socket
-/// listens.
+/// Starts serving `node`, and returns as soon as the socket is listening. Must be called inside a
+/// running actix system.
 ///
 /// # Errors
-/// When the address cannot be bound.
+/// Fails if the address cannot be bound.
 pub fn serve(config: &HttpConfig, node: Node) -> io::Result<RunningServer> {
     serve_on_socket(bind(config.bind)?, config, node)
 }
 
-/// Takes an address without listening there yet, so that clients are refused until there is somebody to serve them.
+/// Binds `address` without listening, so that connections are refused until the server is ready.
 ///
 /// # Errors
-/// When it cannot be had.
+/// Fails if the address cannot be bound.
 pub fn bind(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    // After a restart connections of the server before may still be closing.
+    // After a restart, connections of the previous process may still be in `TIME_WAIT`.
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
     Ok(socket)
 }
 
-/// Has connections wait until they are served, and no longer refused. A thousand may come at once.
+/// Starts listening, so that connections queue in the backlog instead of being refused.
 ///
 /// # Errors
-/// When another server listens there by now.
+/// Fails if another process has started listening on the address since [`bind`].
 pub fn listen(socket: &Socket) -> io::Result<()> {
     socket.listen(BACKLOG)
 }
 
-/// As [`serve`], at an address that was taken before.
+/// Like [`serve`], but uses a socket from [`bind`].
 ///
 /// # Errors
-/// When another server listens there by now.
+/// Fails if another process has started listening on the address since [`bind`].
 pub fn serve_on_socket(
     socket: Socket,
     config: &HttpConfig,
@@ -214,7 +215,8 @@ pub fn serve_on_socket(
         let shutdown_signal = shutdown_signal.clone();
         let http = HttpService::build()
             .keep_alive(keep_alive)
-            // With the default a client that has gone is noticed only when something is written to it.
+            // With half-close allowed (the default), a disconnect is noticed only at the next
+            // write.
             .h1_allow_half_closed(false)
             .graceful_shutdown_signal(move || {
                 let shutdown_signal = shutdown_signal.clone();
@@ -243,8 +245,8 @@ pub fn serve_on_socket(
     Ok(RunningServer { address, node, draining, handle, task: actix_web::rt::spawn(server) })
 }
 
-/// Connections of each thread. Files may be open as many as the system allows to any program that asks, but connections
-/// leave some for others.
+/// Raises the soft limit on open files to the hard limit, and returns the connection limit per
+/// thread that fits within it.
 fn max_connections_per_thread(threads: usize) -> usize {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
@@ -253,14 +255,15 @@ fn max_connections_per_thread(threads: usize) -> usize {
     connections.clamp(1, MAX_CONNECTIONS_PER_THREAD) as usize
 }
 
-/// Ends the connection with answers after which it cannot go on: to HTTP/1.0, which knows no chunks (RFC 9112 §6.1), one
-/// without a length; and one to a request whose body nobody reads to its end.
+/// Middleware that counts open HTTP/2 requests, drains their unread bodies, and closes HTTP/1
+/// connections that cannot be reused. That is the case if the request body was not read to the end,
+/// or after a streamed HTTP/1.0 response, which has no chunked encoding (RFC 9112 §6.1).
 async fn manage_connection<B: MessageBody + 'static>(
     mut request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<EitherBody<B, CountedBody>>, Error> {
     let version = request.version();
-    // Over HTTP/1.1 there is one at a time.
+    // HTTP/1.1 has only one open request at a time.
     let multiplexed = request.conn_data::<Connection>().filter(|_| version >= Version::HTTP_2);
     let request_guard = multiplexed.map(Connection::track_request);
     let may_stream_body = request.method() == Method::POST;
@@ -270,7 +273,7 @@ async fn manage_connection<B: MessageBody + 'static>(
         version < Version::HTTP_11 && response.response().body().size() == BodySize::Stream;
     let status = response.status();
     let is_error = status.is_client_error() || status.is_server_error();
-    // Costs are streamed while they are answered.
+    // An update stream is still reading its request body when the response starts.
     let is_body_abandoned = version < Version::HTTP_2
         && body.is_unread()
         && (is_error || !may_stream_body && !status.is_informational());
@@ -279,7 +282,8 @@ async fn manage_connection<B: MessageBody + 'static>(
         http_request.conn_data::<Connection>().zip(http_request.app_data::<Data<AppState>>());
     if let Some((connection, state)) = connection.filter(|_| is_body_abandoned) {
         let (connection, clock) = (connection.clone(), state.clock.clone());
-        // The client is to see the answer, which is lost to it when its data meets a closed connection.
+        // Delay the close: data arriving at a closed socket causes a reset, and the client would
+        // lose the response.
         actix_web::rt::spawn(async move {
             clock.sleep(LINGER).await;
             connection.shut_down();
@@ -306,14 +310,15 @@ async fn manage_connection<B: MessageBody + 'static>(
 }
 
 impl RunningServer {
-    /// Takes no more sessions, gives every stream its end frame, then stops listening. Meanwhile
-    /// `/api/v1/health` answers 503. Tells of how many sessions something could not be kept.
+    /// Shuts down gracefully: rejects new sessions, sends every stream its `end` frame, then stops
+    /// listening. Meanwhile `/api/v1/health` returns 503. Returns the number of sessions that could
+    /// not be fully persisted.
     ///
     /// # Errors
-    /// When the server had failed before.
+    /// Returns the server's error if it had already failed.
     pub async fn drain(self) -> io::Result<usize> {
         let not_durable = self.node.drain().await;
-        // Nobody may be left to be told.
+        // Sending fails only if no receiver is left.
         let _ = self.draining.send(true);
         self.handle.stop(true).await;
         self.task.await.unwrap_or_else(|error| Err(io::Error::other(error)))?;

@@ -1,4 +1,4 @@
-//! What all handlers share. The node is not in it: `access` leads there.
+//! State shared by all handlers. It excludes the node, which handlers reach only through `access`.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use crate::http::request::decoder::RequestDecoder;
 use crate::runtime::clock::Clock;
 
+/// The request decoder, clock and settings that all handlers share.
 #[derive(Debug, Clone)]
 pub struct AppState {
     pub(super) decoder: RequestDecoder,
@@ -14,6 +15,6 @@ pub struct AppState {
     pub(super) max_subscriptions: usize,
     pub(super) ping_interval: Duration,
     pub(super) idle_timeout: Duration,
-    /// Turns true when every session has ended because the server shuts down.
+    /// Becomes `true` during shutdown, once all sessions have ended.
     pub(super) draining: watch::Receiver<bool>,
 }

@@ -1,4 +1,4 @@
-//! Geometry for pictures of a system: positions for its unknowns, and its sparsity pattern.
+//! Geometry for visualizing a system: node positions for its unknowns, and its sparsity pattern.
 
 pub mod picture;
 pub mod sparsity;

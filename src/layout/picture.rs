@@ -1,5 +1,7 @@
-//! What a picture of `x` shows: the unknowns as points of a grid, as nodes of a graph with places in the plane, or, where
-//! neither says anything, nothing. Owns what is worth a picture and how large it may be; where nodes go is `layout`'s.
+//! Chooses how to draw `x`: on a grid, on a graph laid out in the plane, or not at all if neither
+//! would be informative.
+//!
+//! This module defines the size and legibility limits. `multilevel` computes the node positions.
 
 mod coarsening;
 mod forces;
@@ -16,36 +18,40 @@ use graph::Graph;
 use grid::Grid;
 use multilevel::Layout;
 
-/// No picture is made of matrices with more entries. One takes about 25 bytes for each entry while it is made.
+/// Maximum number of matrix entries for which a picture is computed. The computation takes about 25
+/// bytes per entry.
 pub const MAX_ENTRIES: usize = 8_000_000;
-/// A picture of more unknowns shows some of them, each for those around it.
+/// Maximum number of nodes in a picture. Larger systems are downsampled, so that each node
+/// represents its neighborhood.
 pub const MAX_NODES: usize = 10_000;
 const MAX_EDGES: usize = 4 * MAX_NODES;
 
-/// With so many neighbours on average, nodes lie in a knot.
+/// Maximum mean degree. Denser graphs are drawn as an unreadable tangle.
 const MAX_MEAN_DEGREE: usize = 32;
-/// A graph with more nodes is worth a picture only where most edges come out short: at most this part of the distance
-/// between any two nodes. Grids and power networks have 0.02 to 0.15, random graphs 0.3 and more.
+/// Graphs with at most this many nodes are exempt from [`MAX_EDGE_LENGTH`].
 const SMALL_GRAPH_NODES: usize = 200;
+/// Maximum mean edge length of a legible layout, relative to the mean distance between nodes. Grids
+/// and power networks score 0.02 to 0.15; random graphs score 0.3 or more.
 const MAX_EDGE_LENGTH: f64 = 0.25;
 
-/// Nodes and edges to be drawn.
+/// The nodes and edges with which a system is drawn.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Picture {
-    /// Columns, lines and layers, where the unknowns are the points of a grid one after the other. Of several layers the
-    /// middle one is shown.
+    /// Width, height and depth, if the unknowns form a grid in row-major order. Only the middle
+    /// layer of a 3D grid is shown.
     pub grid_shape: Option<[usize; 3]>,
-    /// The unknown that each node shows. All of them in their order, or some.
+    /// The unknown that each node represents: either all unknowns in order, or a sample.
     pub unknowns: Vec<u32>,
-    /// Where each node is, to the right and down from 0; edges are about 1 long.
+    /// Position of each node, measured rightward and downward from the origin. Edges have a length
+    /// of about 1.
     pub positions: Vec<[f64; 2]>,
-    /// Pairs of nodes.
+    /// Edges, as pairs of node indices.
     pub edges: Vec<[u32; 2]>,
-    /// What the matrix holds, where every unknown is shown.
+    /// The matrix entries, if every unknown is shown.
     pub entries: Option<PictureEntries>,
 }
 
-/// Entries of the matrix that a picture shows.
+/// The matrix entries for the nodes and edges of a picture.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PictureEntries {
     /// `aᵢᵢ` of each node.
@@ -55,8 +61,10 @@ pub struct PictureEntries {
 }
 
 impl Picture {
-    /// The picture of a matrix; none where its structure is not worth one, and `x` is better shown by index. The same
-    /// matrix has the same picture everywhere. Up to two seconds for [`MAX_ENTRIES`] entries.
+    /// Computes the picture of `matrix`, or returns `None` if it has no legible layout and `x` is
+    /// better plotted by index.
+    ///
+    /// The result is deterministic. Takes up to two seconds for [`MAX_ENTRIES`] entries.
     pub fn from_matrix(matrix: &CsrMatrix) -> Option<Self> {
         let rows = Rows::from_matrix(matrix);
         let picture = match Grid::detect(rows) {
@@ -83,7 +91,8 @@ impl Picture {
                 break;
             }
             let coarse = CoarseGraph::new(&graph, &sizes);
-            // Many islands remain, and make no picture either.
+            // Coarsening stalls if the graph has many components, which would not be legible
+            // anyway.
             if 10 * coarse.graph.node_count() > 9 * nodes {
                 return None;
             }
@@ -114,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    /// A graph with these edges as a matrix.
+    /// Builds a matrix whose graph has the given edges.
     fn graph_matrix(nodes: usize, edges: impl IntoIterator<Item = (usize, usize)>) -> CsrMatrix {
         let mut entries: Vec<(usize, usize)> = (0..nodes).map(|node| (node, node)).collect();
         entries.extend(edges.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]));
@@ -128,7 +137,7 @@ mod tests {
     }
 
     fn picture_for(system: &LinearSystem) -> Picture {
-        Picture::from_matrix(system.matrix()).expect("it is worth a picture")
+        Picture::from_matrix(system.matrix()).expect("the system should have a picture")
     }
 
     fn distance(one: [f64; 2], other: [f64; 2]) -> f64 {
@@ -147,11 +156,11 @@ mod tests {
             let radii = positions.iter().map(|position| distance(*position, center));
             let (min, max) = radii
                 .fold((f64::MAX, 0.0_f64), |(min, max), radius| (min.min(radius), max.max(radius)));
-            assert!(max < 1.05 * min, "{nodes} nodes: from {min} to {max}");
+            assert!(max < 1.05 * min, "{nodes} nodes: radii from {min} to {max}");
         }
     }
 
-    /// Twice the area of the square that the diagonals of four corners span, negative where it is turned over.
+    /// Returns twice the signed area of a quadrilateral. The sign flips if it is mirrored.
     fn signed_area([a, b, c, d]: [[f64; 2]; 4]) -> f64 {
         (c[0] - a[0]) * (d[1] - b[1]) - (c[1] - a[1]) * (d[0] - b[0])
     }
@@ -159,7 +168,8 @@ mod tests {
     #[test]
     fn grid_layout_has_no_folds() {
         for side in [10, 40, 90] {
-            // Its first corner is missing, so that nothing but its edges tells the places.
+            // The first corner is missing, so the grid is not detected and the layout depends only
+            // on the edges.
             let picture = picture_for(&gallery::resistor_grid(side, 1).unwrap());
             assert_eq!(picture.grid_shape, None);
             let cells = (0..side * (side - 1)).filter(|cell| cell % side + 1 < side).skip(1);
@@ -219,7 +229,11 @@ mod tests {
 
         let cube = picture_for(&gallery::poisson_3d(9, 1).unwrap());
         assert_eq!(cube.grid_shape, Some([9, 9, 9]));
-        assert_eq!((cube.unknowns[0], cube.unknowns.len()), (4 * 81, 81), "its middle layer");
+        assert_eq!(
+            (cube.unknowns[0], cube.unknowns.len()),
+            (4 * 81, 81),
+            "the middle layer should be shown"
+        );
     }
 
     #[test]
@@ -228,7 +242,7 @@ mod tests {
         let picture = picture_for(&system);
         let nodes = picture.unknowns.len();
         assert!((MAX_NODES / 4..=MAX_NODES).contains(&nodes), "{nodes}");
-        // What lies far apart in the grid does so in the picture.
+        // Corners that are far apart in the grid must be far apart in the picture.
         let corner_positions = [299 - 1, 300 * 299 - 1, 300 * 300 - 2].map(|corner| {
             let grid_distance = |unknown: u32| {
                 let (one, other) = (unknown as usize + 1, corner + 1);

@@ -1,21 +1,23 @@
-//! Where the entries of a matrix are, counted into a grid small enough to draw.
+//! The sparsity pattern of a matrix, binned into a grid that is small enough to draw.
 
 use weir_solver::advanced::{LinearSystem, Rows};
 
-/// Entries of an n by n matrix counted into `cells` by `cells` squares, row by row.
+/// A 2D histogram of the entries of an n by n matrix, with `cells` by `cells` counts in row-major
+/// order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DensityGrid {
-    /// n.
+    /// Number of rows and columns of the matrix.
     pub order: usize,
-    /// Stored entries, the sum of `counts`.
+    /// Number of stored entries, which is the sum of `counts`.
     pub entries: usize,
-    /// Squares along each side.
+    /// Number of cells along each side.
     pub cells: usize,
     pub counts: Vec<u32>,
 }
 
 impl DensityGrid {
-    /// Counts in O(nnz). A matrix of at most `max_cells` rows gets one square for each place.
+    /// Bins the entries in O(nnz). A matrix with at most `max_cells` rows gets one cell per
+    /// position.
     pub fn new(system: &LinearSystem, max_cells: usize) -> Self {
         let order = system.order();
         let cells = order.min(max_cells.max(1));
@@ -31,13 +33,13 @@ impl DensityGrid {
         Self { order, entries: system.nonzeros(), cells, counts }
     }
 
-    /// The fullest square's count.
+    /// Returns the largest count in any cell.
     pub fn max_count(&self) -> u32 {
         self.counts.iter().copied().max().unwrap_or(0)
     }
 
-    /// How dark a square is, from 0 for one entry to 1 for the fullest, by the logarithm of its count;
-    /// `None` where there is nothing.
+    /// Returns the shade of a cell on a logarithmic scale, from 0 for one entry to 1 for
+    /// `max_count`, or `None` for an empty cell.
     pub fn shade(&self, count: u32, max_count: u32) -> Option<f64> {
         match count {
             0 => None,
@@ -65,7 +67,11 @@ mod tests {
         let grid = DensityGrid::new(&system, 100);
         assert_eq!((grid.order, grid.cells), (1369, 100));
         assert_eq!(grid.counts.iter().sum::<u32>() as usize, system.nonzeros());
-        assert_eq!(grid.counts[0], 14 + 13 + 13, "rows 0 to 13 of the diagonal and beside it");
+        assert_eq!(
+            grid.counts[0],
+            14 + 13 + 13,
+            "the first cell should cover the tridiagonal part of rows 0 to 13"
+        );
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! Which agents a node knows, and who has sent a report.
+//! Agent registration and the authentication of agents' reports.
 //!
-//! With a list, the agents are those of the list, for all tenants; the store has no say. Without one, each tenant has a
-//! roster in the store, or in memory where there is no store.
+//! If the node has a static roster, it applies to all tenants and the store is not consulted.
+//! Otherwise each tenant has its own roster in the store, or in memory if there is no store.
 //!
-//! The owner of a session checks its reports, so it need not believe a node that relays one.
+//! The session's owner authenticates reports itself, so it does not have to trust a node that
+//! relays them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,21 +22,23 @@ use crate::protocol::timestamp::Timestamp;
 use crate::runtime::moment::Moment;
 use crate::session::solve::SourcedUpdate;
 
-/// A copy of a roster is read again after this time. For so long an agent can report that another node has removed.
+/// Time to live of a cached roster. An agent removed on another node can keep reporting for this
+/// long.
 const ROSTER_CACHE_TTL: Duration = Duration::from_secs(1);
-/// How long a report waits for the roster.
+/// Timeout for reading the roster while authenticating a report.
 const ROSTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Agents {
     static_roster: Option<Arc<Roster>>,
-    /// With the moment at which each is to be read again.
+    /// Each tenant's cached roster and its expiry time.
     cache: Mutex<BTreeMap<Tenant, (Arc<Roster>, Moment)>>,
-    /// The store is asked for one roster at a time, so strangers cannot crowd out its commits.
+    /// Serializes roster requests to the store, so that reports from unknown agents cannot starve
+    /// its commits.
     store_lock: tokio::sync::Mutex<()>,
 }
 
-/// Why an agent has not joined or left.
+/// The reason why an agent could not be registered or removed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum AgentError {
     #[error(transparent)]
@@ -53,7 +56,7 @@ impl Agents {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The roster as it was seen last, and whether the caller is to read it again.
+    /// Returns the cached roster and whether the caller should refresh it.
     fn cached_roster(&self, tenant: &Tenant, now: Moment) -> (Arc<Roster>, bool) {
         let mut cache = self.cache();
         let (roster, expires_at) = cache.entry(tenant.clone()).or_default();
@@ -66,12 +69,12 @@ impl Agents {
 }
 
 impl Node {
-    /// Whether the node has a list of agents, which must sign their reports.
+    /// Returns whether the node has a static roster, in which case agents must sign their reports.
     pub fn has_static_roster(&self) -> bool {
         self.inner.agents.static_roster.is_some()
     }
 
-    /// The agents of the caller's tenant. Reads the store once.
+    /// Returns the roster of the caller's tenant. Reads the store once.
     ///
     /// # Errors
     /// [`NodeError::Forbidden`], [`NodeError::Store`].
@@ -80,34 +83,35 @@ impl Node {
         self.read_roster(&self.caller.tenant).await
     }
 
-    /// Lets an agent report to the sessions of the caller's tenant, at every node. It may join again. Reads the store, and
-    /// writes to it for a new agent.
+    /// Registers an agent, allowing it to report to the sessions of the caller's tenant on every
+    /// node. Idempotent. Reads the store, and writes to it if the agent is new.
     ///
     /// # Errors
-    /// A [`RosterError`], or those of [`agents`](Self::agents).
+    /// A [`RosterError`], or any error of [`agents`](Self::agents).
     pub async fn register_agent(&self, name: &str, key: PublicKey) -> Result<(), AgentError> {
         self.require(Permission::Change)?;
         let _guard = self.inner.agents.store_lock.lock().await;
         let roster = self.sync_roster(&self.caller.tenant, None).await?;
         roster.admit(name, key)?;
         if !roster.0.contains_key(name) {
-            // Another node may have given the name away meanwhile.
+            // Check again, because another node may have registered the name concurrently.
             self.change_roster(RosterChange::Add(name.to_owned(), key)).await?.admit(name, key)?;
         }
         Ok(())
     }
 
-    /// Frees the name and the key of an agent, if there is one. Its values stay in their sessions. Writes to the store.
+    /// Removes an agent if it exists, freeing its name and key. The values it reported remain in
+    /// their sessions. Writes to the store.
     ///
     /// # Errors
-    /// [`RosterError::ReadOnly`], or those of [`agents`](Self::agents).
+    /// [`RosterError::ReadOnly`], or any error of [`agents`](Self::agents).
     pub async fn remove_agent(&self, name: &str) -> Result<(), AgentError> {
         self.require(Permission::Change)?;
         let _guard = self.inner.agents.store_lock.lock().await;
         self.change_roster(RosterChange::Remove(name.to_owned())).await.map(drop)
     }
 
-    /// Says of each report among these changes who has sent it.
+    /// Sets the `author` of each report in `updates` by checking it against the roster.
     pub(super) async fn authenticate_reports(
         &self,
         session: SessionId,
@@ -144,8 +148,9 @@ impl Node {
         }
     }
 
-    /// The roster against which these changes are checked, and who the authors are that it lacks. While the store does
-    /// not answer, agents that this node knows go on.
+    /// Returns the roster for authenticating `updates`, and the `Author` to assign to agents that
+    /// are not in it. Falls back to the cached roster while the store is unavailable, so that known
+    /// agents can keep reporting.
     async fn roster_for(
         &self,
         tenant: &Tenant,
@@ -173,7 +178,7 @@ impl Node {
         }
     }
 
-    /// The roster after a change. The caller has the turn.
+    /// Applies `change`, if any, and returns the current roster. The caller must hold `store_lock`.
     async fn sync_roster(
         &self,
         tenant: &Tenant,

@@ -1,7 +1,9 @@
-//! Read-your-writes: the checks that a request passes on the session's owner before it reaches the session.
+//! Read-your-writes: the checks that a request passes on the session's owner before it reaches the
+//! session.
 //!
-//! A node whose lease has expired cannot tell whether it alone is cut off from the store or all nodes are. It therefore
-//! stops serving its persisted sessions until the store has confirmed that it still owns them.
+//! A node whose lease has expired cannot tell whether it alone is cut off from the store or all
+//! nodes are. It therefore stops serving its persisted sessions until the store has confirmed that
+//! it still owns them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +17,16 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::session::messages::{GetSessionStatus, Outdated, SessionError, SessionHandle};
 
 impl Node {
-    /// Returns a view of the node whose reads and updates fail unless their session contains `version`.
+    /// Returns a view of the node whose reads and updates fail unless their session contains
+    /// `version`.
     #[must_use]
     pub fn at_least(&self, version: Option<SystemVersion>) -> Self {
         Self { at_least: version, ..self.clone() }
     }
 
-    /// Finds a session that this node still owns and that has not lost the required version. A handle belongs to one
-    /// epoch, so the version check holds for every response that comes through it.
+    /// Finds a session that this node still owns and that has not lost the required version. A
+    /// handle belongs to one epoch, so the version check holds for every response that comes
+    /// through it.
     pub(super) async fn find_consistent(
         &self,
         permission: Permission,
@@ -34,7 +38,8 @@ impl Node {
         Ok(handle)
     }
 
-    /// Finds a session for a read that does not wait: the required version must also have been reached.
+    /// Finds a session for a read that does not wait: the required version must also have been
+    /// reached.
     pub(super) async fn find_at_version(
         &self,
         session: SessionId,
@@ -48,7 +53,8 @@ impl Node {
         Ok(handle)
     }
 
-    /// Fails if another node may have taken the session over. Reads check again after they have waited.
+    /// Fails if another node may have taken over the session. Reads repeat this check after
+    /// waiting.
     pub(super) fn check_lease(&self, handle: &SessionHandle) -> Result<(), NodeError> {
         let is_outdated = handle.is_persisted && self.outdated_ms().is_some();
         match is_outdated
@@ -59,7 +65,8 @@ impl Node {
         }
     }
 
-    /// Marks open streams while the lease is expired. The store's thread cannot do that: it may be blocked on the store.
+    /// Spawns a task that marks open streams as outdated while the lease is expired. The store's
+    /// thread cannot do this, because it may be blocked on I/O.
     pub(super) fn watch_lease(&self, lease: Option<Duration>) {
         let (Some(relay), Some(lease)) = (&self.inner.relay, lease) else { return };
         let node = self.clone();

@@ -1,6 +1,6 @@
-//! The actor that watches where residuals go. It keeps what sessions have announced and tells a session
-//! when its residual drifts; what is done about that is decided by
-//! [`policy::correction`](crate::policy::correction) and done by the session.
+//! Residual drift detection. The detector records the residuals that sessions publish and notifies
+//! a session when its residual drifts. [`policy::correction`](crate::policy::correction) chooses
+//! the correction, and the session applies it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::policy::correction::{Drift, DriftKind};
 use crate::policy::residuals::{DriftMonitor, ResidualHistory};
 use crate::session::messages::{ClearResiduals, DriftDetected, GetResiduals, Observe};
 
-/// See the module. At most 24 KB for each session that it knows.
+/// The actor that monitors sessions' residuals for drift. It uses at most 24 KB per session.
 #[derive(Default)]
 pub struct DriftDetector {
     sessions: BTreeMap<SessionId, ObservedSession>,
@@ -24,7 +24,8 @@ struct ObservedSession {
 }
 
 impl ObservedSession {
-    /// The worst drift that there is, if any.
+    /// Records an observation and returns any significant drift. A residual gap takes precedence
+    /// over a trend.
     fn observe(&mut self, observation: &Observe) -> Option<Drift> {
         if observation.is_new_run || !observation.growth_means_divergence {
             self.monitor = DriftMonitor::default();
@@ -53,7 +54,7 @@ impl Handler<Observe> for DriftDetector {
         let observed = self.sessions.entry(observation.session).or_default();
         if let Some(drift) = observed.observe(&observation) {
             observed.monitor = DriftMonitor::default();
-            // A session that is gone by now no longer drifts.
+            // If the session has ended, the notification is dropped.
             observation.reply_to.do_send(DriftDetected(drift));
         }
     }

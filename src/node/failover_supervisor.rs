@@ -1,6 +1,9 @@
-//! Has the sessions of nodes that are gone taken up where nobody asks for them, so that they are solved and kept. Nodes
-//! that have room do that, a few sessions at a time, and the store lets one of them have each. One that somebody asks for
-//! is taken up at once, as one that was parked.
+//! Background failover: takes over orphaned sessions that no client is requesting, so that they
+//! continue to be solved and persisted.
+//!
+//! Each node with spare capacity takes over a few sessions at a time, and the store grants each
+//! session to exactly one node. An orphan that a client requests is taken over immediately, in the
+//! same way as an evicted session is restored.
 
 use std::time::Duration;
 
@@ -13,16 +16,16 @@ use crate::protocol::status::NodeStatus;
 use crate::runtime::clock::Clock;
 use crate::session::timer::run_later;
 
-/// Sessions that are taken up at a time.
+/// Maximum number of sessions taken over per scan.
 const MAX_CONCURRENT_TAKEOVERS: usize = 8;
 
-/// Has a session taken up.
+/// A callback that takes over a session.
 pub type TakeOverFn = Box<dyn Fn(SessionId) -> LocalBoxFuture<'static, ()> + Send>;
 
-/// The actor that looks for sessions whose node is gone.
+/// The actor that periodically scans for sessions whose owner has failed.
 pub struct FailoverSupervisor {
     pub clock: Clock,
-    /// Between two looks.
+    /// Delay between scans.
     pub interval: Duration,
     pub status: Recipient<GetNodeStatus>,
     pub orphans: Recipient<ListOrphans>,
@@ -43,7 +46,7 @@ impl FailoverSupervisor {
     fn take_over_orphans(&mut self, slots: usize, ctx: &mut Context<Self>) {
         let orphans = self.orphans.send(ListOrphans(slots)).into_actor(self);
         ctx.spawn(orphans.then(|orphans, supervisor, _| {
-            // A store that does not answer is asked again.
+            // If the store is unavailable, the next scan retries.
             let orphans = orphans.ok().and_then(Result::ok).unwrap_or_default();
             let takeovers = join_all(orphans.into_iter().map(&supervisor.take_over));
             takeovers.into_actor(supervisor).map(|_, supervisor, ctx| supervisor.schedule_scan(ctx))
@@ -63,7 +66,8 @@ impl Actor for FailoverSupervisor {
     }
 }
 
-/// How many sessions it has room for. A quarter of it is left to those who ask.
+/// Returns how many sessions to take over in this scan. A quarter of the node's capacity is
+/// reserved for client requests.
 fn free_slots(status: &NodeStatus) -> usize {
     let limit = status.max_running_sessions * 3 / 4;
     match status.memory_usage_mb < 0.75 * status.memory_limit_mb {

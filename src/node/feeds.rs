@@ -1,7 +1,8 @@
-//! Feeds as clients use them: an update that names a feed reaches every session that follows it.
+//! The node's feed API. An update published to a feed reaches every session that follows the feed.
 //!
-//! Any node appends to the feed's log (`hub`). A session's owner reads on from the session's position (`follower`).
-//! The session keeps that position with the updates that it made (`session/state/feeds.rs`).
+//! Any node can append to the feed's log (`hub`). A session's owner reads the log from the
+//! session's cursor (`follower`). The session persists the cursor together with the updates that it
+//! applied (`session/state/feeds.rs`).
 
 pub(super) mod follower;
 pub(super) mod hub;
@@ -16,16 +17,16 @@ use crate::runtime::feed_log::{AppendOutcome, FeedId};
 use crate::session::messages::{FeedProgress, GetSessionStatus, SessionError, SessionHandle};
 use crate::session::solve::SourcedUpdate;
 
-/// What became of updates of a feed, in their order.
+/// The outcome of each update published to a feed, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeedReceipt {
     pub verdicts: Vec<AppendOutcome>,
-    /// Whether they outlast the process; none where nothing is kept.
+    /// Whether the updates are durable; `None` if there is no store.
     pub persistence: Option<Persistence>,
 }
 
 impl Node {
-    /// Appends updates to a feed of the caller's tenant. O(edits), and one write to the store.
+    /// Appends updates to a feed of the caller's tenant. Costs O(edits) and one write to the store.
     ///
     /// # Errors
     /// [`NodeError::Forbidden`], [`NodeError::Feed`].
@@ -40,17 +41,19 @@ impl Node {
         Ok(FeedReceipt { verdicts, persistence: self.inner.feeds.persistence() })
     }
 
-    /// Sets the cursors of a new session behind all that its feeds hold.
+    /// Moves a new session's cursors to the current head of each feed.
     pub(super) async fn init_cursors(&self, cursors: &mut [FeedCursor]) -> Result<(), NodeError> {
         for cursor in cursors {
             let feed = FeedId { tenant: self.caller.tenant.clone(), name: cursor.feed.clone() };
-            // A write, so that the feed lasts as long as the session may.
+            // An empty append extends the feed's time to live, so that the feed outlives the
+            // session.
             cursor.position = self.inner.feeds.append(&feed, vec![]).await?.head;
         }
         Ok(())
     }
 
-    /// The status of a session when it has decided on all that its feeds hold now, or has ended.
+    /// Waits until a local session has processed everything currently in its feeds, or has ended,
+    /// and returns its status.
     pub(super) async fn catch_up_local(
         &self,
         session: SessionId,
@@ -67,7 +70,8 @@ impl Node {
         }
     }
 
-    /// Tells why the follower has stopped, if it has.
+    /// Waits until the session's follower reaches the current head of each feed. Returns the reason
+    /// if the follower has stopped.
     async fn await_follower(
         &self,
         handle: &SessionHandle,

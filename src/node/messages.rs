@@ -1,4 +1,7 @@
-//! Messages between the actors of a node, each headed by its route. Those of sessions are in `session/messages.rs`.
+//! Messages between a node's actors. Each message's comment starts with its route (sender →
+//! receiver).
+//!
+//! Messages to and from sessions are in `session/messages.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,57 +24,59 @@ use crate::runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError
 use crate::session::messages::{OpenError, RestoredState, RunQuantum, RunSetup, SessionHandle};
 use crate::stream::frame_channel::FrameSender;
 
-/// Node → SessionDirectory: start a session.
+/// Node → SessionDirectory: opens a session.
 #[derive(Message)]
 #[rtype(result = "Result<SessionId, OpenFailure>")]
 pub struct OpenSession {
-    /// Whose session it is.
+    /// The tenant that owns the session.
     pub tenant: Tenant,
     pub solver: Box<Solver>,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
-    /// Who listens from the first frame. A session opened without a listener runs to its end; one
-    /// opened with a listener stops when the last one leaves.
+    /// The initial subscriber, which receives every frame. A session opened with one stops when its
+    /// last subscriber leaves; a session opened without one runs to completion.
     pub subscriber: Option<FrameSender>,
-    /// What it was before, where it goes on with a session that was kept.
+    /// The previous state, if the session is being restored from the store.
     pub restored: Option<Box<RestoredState>>,
-    /// The system as the engine has it, where it is to be kept.
+    /// A snapshot of the solver's system, if the session is to be persisted.
     pub checkpoint: Option<Box<Checkpoint>>,
 }
 
-/// Why a session was not started.
+/// A rejected request to open a session.
 pub struct OpenFailure {
     pub error: OpenError,
-    /// Given back, so that another node may start it; none if the directory has stopped.
+    /// The original request, returned so that it can be tried on another node; `None` if the
+    /// directory has stopped.
     pub request: Option<Box<OpenSession>>,
 }
 
-/// Node → SessionDirectory: what it could give to newcomers.
+/// Node → SessionDirectory: requests the capacity available to new sessions.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "FreeCapacity")]
 pub struct GetCapacity;
 
-/// Node → SessionDirectory: how to reach a session, if there is one of this id.
+/// Node → SessionDirectory: looks up a session by ID.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "SessionLookup")]
 pub struct FindSession(pub SessionId);
 
-/// Where a session is.
+/// The result of [`FindSession`].
 pub enum SessionLookup {
     Local(Arc<SessionHandle>),
-    /// On its way to the store or back: ask again when this resolves, unless it came to a fault. Who is the
-    /// first to want it while it is there is to fetch it.
+    /// The session is evicted, or is being evicted or restored. Repeat the lookup when `done`
+    /// resolves without an error. The first caller to request an evicted session receives the
+    /// `claim` and must restore it.
     InTransit {
         done: TransitReceiver,
         claim: Option<RestoreClaim>,
     },
     NotFound,
-    /// The node is shutting down and does not look for it any more. Another one may have it.
+    /// The node is shutting down and no longer restores sessions. Another node may have this one.
     Draining,
 }
 
-/// That of fetching a session from the store. Who was given it may be gone before he hears of it: then it falls
-/// to the next who asks.
+/// The obligation to restore a session from the store. If it is dropped without being accepted, for
+/// example because the request was cancelled, it passes to the next caller.
 #[derive(Debug)]
 pub struct RestoreClaim {
     session: SessionId,
@@ -88,7 +93,8 @@ impl RestoreClaim {
         Self { session, shortfall, on_abandon: Some(directory) }
     }
 
-    /// The session is being fetched. Tells if the last try has found no room.
+    /// Commits the caller to restoring the session. Returns the shortfall if the previous attempt
+    /// failed for lack of capacity.
     pub fn accept(mut self) -> Option<CapacityShortfall> {
         self.on_abandon = None;
         self.shortfall.take()
@@ -103,15 +109,15 @@ impl Drop for RestoreClaim {
     }
 }
 
-/// Whoever was to fetch a session → SessionDirectory: nobody does.
+/// RestoreClaim → SessionDirectory: the claim was dropped, so the session is not being restored.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct RestoreAbandoned(pub SessionId);
 
-/// Resolves when a session has come to where it went.
+/// Resolves when a session's eviction or restore has finished.
 pub type TransitReceiver = oneshot::Receiver<Result<(), RestoreError>>;
 
-/// What is known of a session that was read from the store and has found no room.
+/// The requirements of a stored session that did not fit on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CapacityShortfall {
     pub tenant: Tenant,
@@ -119,29 +125,29 @@ pub struct CapacityShortfall {
     pub overload: Overload,
 }
 
-/// Why a session that was kept does not go on.
+/// The reason why a session could not be restored from the store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// It stays where it is.
+    /// The directory rejected the session, which remains in the store.
     #[error(transparent)]
     Rejected(OpenError),
-    /// It stays where it is, too.
+    /// The node lacks capacity for the session, which remains in the store.
     #[error("{}", .0.overload)]
     NoCapacity(CapacityShortfall),
-    /// For now; it stays where it is.
-    #[error("the store cannot be read: {0}")]
+    /// The store is temporarily unavailable. The restore can be retried.
+    #[error("cannot read from the store ({0}); retry later")]
     Store(StorageError),
     #[error("{0}")]
     Unreadable(String),
-    #[error("its time is over")]
+    #[error("the session has exceeded its maximum duration; open a new session")]
     Expired,
-    #[error("nothing is kept of it")]
+    #[error("the session is not in the store; open a new session")]
     Missing,
-    #[error("it is at the node {0}")]
+    #[error("the session is owned by node {0}; send the request to that node")]
     OwnedElsewhere(NodeAddress),
 }
 
-/// Node → SessionDirectory: a session that was to be fetched from the store is not coming.
+/// Node → SessionDirectory: restoring a session failed.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct RestoreFailed {
@@ -149,80 +155,86 @@ pub struct RestoreFailed {
     pub error: RestoreError,
 }
 
-/// Node → SessionDirectory: a session that is kept, for which there is no room by now.
+/// Node → SessionDirectory: registers a stored session that could not be restored at startup as
+/// evicted.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct RegisterEvicted {
     pub session: SessionId,
-    /// How long it may still be asked for.
+    /// Time until the session expires.
     pub expires_after: Duration,
 }
 
-/// Node → SessionDirectory: what a session that is in the store alone was when it left, if it is.
+/// Node → SessionDirectory: requests an evicted session's status as of its eviction. The reply is
+/// `None` if no such status is known.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Option<Box<SessionStatus>>")]
 pub struct GetEvictedStatus(pub SessionId);
 
-/// Node → SessionDirectory: how to reach all sessions, oldest first, and what those that are in the store
-/// alone were when they left.
+/// Node → SessionDirectory: requests the handles of all resident sessions, oldest first, and the
+/// last statuses of evicted sessions.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "(Vec<Arc<SessionHandle>>, Vec<SessionStatus>)")]
 pub struct ListSessions;
 
-/// Node → SessionDirectory: stop a session if it runs, and forget it.
+/// Node → SessionDirectory: stops a session if it is running, and removes it.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "DeleteOutcome")]
 pub struct DeleteSession(pub SessionId);
 
-/// What came of a deletion.
+/// The result of [`DeleteSession`].
 #[derive(Debug)]
 pub enum DeleteOutcome {
     Deleted,
     NotFound,
-    /// Ask again then.
+    /// The session is being evicted or restored. Retry when the receiver resolves.
     InTransit(TransitReceiver),
 }
 
-/// Node → SessionDirectory: what the node holds.
+/// Node → SessionDirectory: requests the node's session counts and memory usage.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "NodeStatus")]
 pub struct GetNodeStatus;
 
-/// Node → SessionDirectory: take no more sessions, end those that run, answer when every stream has
-/// got its end frame or the drain limit has passed.
+/// Node → SessionDirectory: stops admitting sessions and ends the running ones. The reply is sent
+/// when every stream has received its end frame or the drain timeout has expired.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct Drain;
 
-/// Node → SessionStore: keep or forget now what waits for it. Answers whether that went well for this session.
+/// Node → SessionStore: commits all pending writes and deletions now. The reply is the result for
+/// the given session.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<(), StorageError>")]
 pub struct FlushStore(pub SessionId);
 
-/// SessionDirectory → SessionStore, while the node drains: all sessions have ended, and other nodes may go on with them.
+/// SessionDirectory → SessionStore, during a drain: all sessions have ended, so release them for
+/// other nodes to take over.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct ReleaseAll;
 
-/// Node → SessionStore, at its end: write what is pending and close. Answers with the sessions of which something could
-/// not be kept or forgotten.
+/// Node → SessionStore, at shutdown: commits pending writes and closes the store. The reply is the
+/// number of sessions that could not be persisted or deleted.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "usize")]
 pub struct CloseStore;
 
-/// Node → SessionStore: read the leases of the others, unless that was done after this moment.
+/// Node → SessionStore: renews this node's lease and rereads its peers' leases, unless that has
+/// been attempted after `since`.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct RefreshPeers {
     pub since: Moment,
 }
 
-/// Node → SessionStore: nobody listens at the port of this node, so its sessions need not wait until its lease ends.
+/// Node → SessionStore: revokes the lease of a peer whose port refuses connections, so that
+/// failover need not wait for the lease to expire.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct RevokeLease(pub Contact);
 
-/// Node → SessionStore: the agents of a tenant, after this change.
+/// Node → SessionStore: applies `change`, if any, and returns the tenant's roster.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<Roster, StorageError>")]
 pub struct SyncRoster {
@@ -230,32 +242,33 @@ pub struct SyncRoster {
     pub change: Option<RosterChange>,
 }
 
-/// Node → SessionStore: the sessions of which something is kept.
+/// Node → SessionStore: lists the IDs of the stored sessions.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
 pub struct ListStored;
 
-/// FailoverSupervisor → SessionStore: at most so many sessions whose owners are gone.
+/// FailoverSupervisor → SessionStore: lists sessions without a live owner, up to the given limit.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
 pub struct ListOrphans(pub usize);
 
-/// Node → SessionStore: a session that was taken up cannot go on here, and others may try.
+/// Node → SessionStore: releases an acquired session that cannot run here, so that other nodes can
+/// take it over.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct ReleaseSession(pub SessionId);
 
-/// SessionStore → SessionDirectory: another node has taken up a session that was in the store alone.
+/// SessionStore → SessionDirectory: another node has taken over an evicted session.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct SessionTakenOver(pub SessionId);
 
-/// Node → SessionStore: what is kept of a session, to go on with.
+/// Node → SessionStore: acquires ownership of a stored session and reads its records.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<AcquireOutcome, StorageError>")]
 pub struct AcquireSession(pub SessionId);
 
-/// SolverWorker → the queue that it serves: ready for one unit of work of this lane.
+/// SolverWorker → WorkQueue: the worker is ready for one job from this lane.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct WorkerReady {

@@ -1,9 +1,10 @@
-//! A node: who is connected to whom, on which thread. The only place that knows all actors. A server
-//! and a simulated world start the same node with a different environment and placement.
+//! The [`Node`]: starts the actors, assigns them to threads and connects them. This is the only
+//! module that knows every actor. The server and the simulator start the same node, with a
+//! different environment and placement.
 //!
-//! actix stops an actor whose last address is dropped, perhaps before that actor has seen the message sent with it.
-//! So each worker keeps an address of its own. The directory keeps a session's handle until nothing of that session
-//! is out.
+//! actix stops an actor when its last address is dropped, possibly before the actor has handled a
+//! message sent through that address. Each worker therefore holds its own address, and the
+//! directory retains a session's handle until the session has no work in flight.
 
 mod agents;
 mod consistency;
@@ -84,12 +85,12 @@ use crate::swarm::consensus_coordinator::{ConsensusCoordinator, CoordinatorConte
 use crate::swarm::message::Subscription;
 pub use crate::swarm::node_error::NodeError;
 
-/// Where actors run.
+/// How a node's actors are assigned to threads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Placement {
-    /// Sessions and workers on threads of their own.
+    /// Sessions and workers run on dedicated threads.
     Threads,
-    /// Everything on the thread that starts the node, as virtual time needs it.
+    /// All actors run on the thread that starts the node, as virtual time requires.
     OneThread,
 }
 
@@ -102,11 +103,11 @@ impl Placement {
     }
 }
 
-/// Where one actor runs.
+/// The thread on which an actor is started.
 #[derive(Debug, Clone)]
 enum Executor {
     Thread(ArbiterHandle),
-    /// Among the tasks of whoever starts it.
+    /// The calling thread.
     Current,
 }
 
@@ -122,38 +123,39 @@ impl Executor {
     }
 }
 
-/// A session to be opened.
+/// The parameters for opening a session.
 pub struct NewSession {
     pub solver: Box<Solver>,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
-    /// Over what the caller listens from the first frame, if it does.
+    /// The caller's socket, if it subscribes from the first frame.
     pub subscriber: Option<ClientSocket>,
 }
 
-/// A session that was opened.
+/// The ID of a newly opened session, with its frame stream if the caller subscribed.
 #[derive(Debug)]
 pub struct OpenedSession {
     pub session: SessionId,
     pub frames: Option<FrameReceiver>,
 }
 
-/// Between two looks at something that is waited for: the lease of a node that has run out, or the last records.
+/// Polling interval while waiting for another node's lease to expire or for the recorder to drain.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long somebody waits until a session may be taken up from a node that is gone: longer than any lease.
+/// Maximum time to wait to take over a session from a failed node. It exceeds the longest lease.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// A running node, as one caller may use it; cheap to clone. Whoever starts it may do everything.
+/// A handle to a running node, scoped to one caller's tenant and permissions. It is cheap to clone.
+/// The handle returned at startup has every permission.
 #[derive(Debug, Clone)]
 pub struct Node {
     inner: Arc<NodeInner>,
     caller: Arc<Caller>,
-    /// How often the request was relayed for which the node is used.
+    /// Number of times the current request has been relayed.
     hops: u8,
-    /// The version that the session of the request must contain.
+    /// The version that the requested session must contain.
     at_least: Option<SystemVersion>,
-    /// What it has done, where that is counted.
+    /// Event counters, if the node was started with a recorder that maintains them.
     totals: Option<Arc<Totals>>,
 }
 
@@ -164,19 +166,19 @@ struct NodeInner {
     feeds: Arc<FeedHub>,
     verifier: Addr<Verifier>,
     store: Option<StoreHandle>,
-    /// Where other nodes share the store.
+    /// Present if the node is part of a cluster.
     relay: Option<Arc<Relay>>,
     environment: Environment,
     max_session_duration: Duration,
-    /// Places for streams that are followed.
+    /// One permit per subscriber stream.
     stream_permits: Arc<Semaphore>,
     max_streams: usize,
-    /// The one place for making a picture.
+    /// Limits the node to computing one picture at a time.
     picture_permit: Semaphore,
     agents: Agents,
 }
 
-/// Where a node keeps its sessions.
+/// The address, settings and shared state of the node's session store.
 #[derive(Debug, Clone)]
 struct StoreHandle {
     address: Addr<SessionStore>,
@@ -185,40 +187,42 @@ struct StoreHandle {
     health: Arc<StoreHealth>,
     restored: Arc<AtomicUsize>,
     unreadable: Arc<AtomicUsize>,
-    /// Other nodes keep their sessions there, too.
+    /// Whether other nodes use the same store.
     is_shared: bool,
     warnings: Arc<Vec<String>>,
 }
 
 impl StoreHandle {
-    /// Whether whatever is answered is on the disk before.
+    /// Returns whether writes must be durable before they are acknowledged.
     fn is_sync(&self) -> bool {
         self.durability == Durability::Sync
     }
 
-    /// Whether a session counts as deleted when the store says so: one that others may have, or that a restart would
-    /// bring back.
+    /// Returns whether a deletion must be committed before it is acknowledged. This holds for
+    /// synchronous durability, so that a restart cannot bring the session back, and for a shared
+    /// store, where another node may own it.
     fn flushes_deletes(&self) -> bool {
         self.is_sync() || self.is_shared
     }
 }
 
-/// What came of the sessions that were kept.
+/// The outcome of restoring the stored sessions at startup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RestoreSummary {
     pub restored: usize,
-    /// There was no room for these, or the store did not answer; they go on when they are wanted.
+    /// Sessions left in the store because the node lacked capacity or the store was unavailable.
+    /// They are restored on demand.
     pub evicted: usize,
-    /// Their longest duration was over.
+    /// Sessions deleted because they had exceeded the maximum session duration.
     pub expired: usize,
-    /// What is kept of these is left as it is.
+    /// Unreadable sessions, each with its error. Their records are left untouched.
     pub failed: Vec<(SessionId, String)>,
-    /// These go on without what was written of them last, which is not whole.
+    /// Sessions restored without their last write, which was incomplete.
     pub truncated: Vec<SessionId>,
 }
 
 impl Node {
-    /// Starts the actors of a node, with a storage if its live sessions are to outlast it. To be called
+    /// Starts a node's actors. With a `storage`, live sessions survive a restart. Must be called
     /// inside a running actix system.
     pub fn start(
         config: &NodeConfig,
@@ -228,7 +232,8 @@ impl Node {
     ) -> Self {
         let executors: Vec<Executor> =
             (0..config.session_threads.max(1)).map(|_| placement.executor()).collect();
-        // Beside few sessions' threads it needs none of its own: those that live there wake nobody to ask it.
+        // With one or two session threads, the work queue shares the first, so that sessions on it
+        // can enqueue work without waking another thread.
         let thread = match executors.as_slice() {
             [first] | [first, _] => first.clone(),
             _ => placement.executor(),
@@ -355,7 +360,7 @@ impl Node {
         node
     }
 
-    /// Has the sessions of nodes that are gone taken up, where others share the store.
+    /// Starts the failover supervisor if the store is shared with other nodes.
     fn supervise_failover(&self, lease: Option<Duration>) {
         let (Some(store), Some(interval)) = (&self.inner.store, lease) else { return };
         let node = self.clone();
@@ -374,14 +379,15 @@ impl Node {
         supervisor.start();
     }
 
-    /// Starts a node on the real clock, with chance from the operating system and a recorder that
-    /// counts and logs. To be called inside a running actix system.
+    /// Starts a node with the system clock, operating system randomness, and a recorder that counts
+    /// and logs events. Must be called inside a running actix system.
     pub fn launch(config: &NodeConfig, node: NodeId) -> Self {
         Self::launch_with(config, node, None, None, None, None)
     }
 
-    /// The same, with a storage if its live sessions are to outlast it, links if other nodes share that, keys if
-    /// some of them are validators, and a recording if what it does is to be written down.
+    /// Starts a node like [`launch`](Self::launch), with optional components: `storage` to persist
+    /// live sessions, `links` to reach the nodes that share it, `keys` if the cluster has
+    /// validators, and a `recording` to write events to.
     pub fn launch_with(
         config: &NodeConfig,
         node: NodeId,
@@ -407,13 +413,13 @@ impl Node {
         Self { totals: Some(totals), ..started }
     }
 
-    /// The same node as somebody else may use it: sessions of other tenants are not there.
+    /// Returns a handle scoped to `caller`. Other tenants' sessions are invisible through it.
     #[must_use]
     pub fn for_caller(&self, caller: Arc<Caller>) -> Self {
         Self { caller, ..self.clone() }
     }
 
-    /// To be asked before work is done for a request that its sender may not make.
+    /// Checks that the caller has `permission`. Call this before doing any work for a request.
     ///
     /// # Errors
     /// [`NodeError::Forbidden`].
@@ -424,10 +430,12 @@ impl Node {
         }
     }
 
-    /// Starts a session; the caller holds the first listener if it asked to listen.
+    /// Opens a session, on another node if this one is full. Returns its frame stream too if the
+    /// request has a subscriber.
     ///
     /// # Errors
-    /// [`NodeError::Rejected`] when the node drains, or no node has room; [`NodeError::Feed`].
+    /// [`NodeError::Rejected`] if this node is draining or no node has capacity;
+    /// [`NodeError::Feed`].
     pub async fn open(&self, request: NewSession) -> Result<OpenedSession, NodeError> {
         let include_solution = request.stream.include_solution;
         let OpenedSession { session, frames } = self.admit(request).await?;
@@ -446,7 +454,7 @@ impl Node {
         self.init_cursors(&mut stream.feeds).await?;
         let (solver, checkpoint) = match self.inner.store.is_some() && stream.live {
             true => {
-                // A copy of all of it, beside whatever else this thread serves.
+                // The checkpoint copies the whole system, so build it on the blocking pool.
                 let mut solver = solver;
                 let copied = self.inner.environment.spawn_blocking(move || {
                     let checkpoint = Box::new(Checkpoint::from_solver(&mut solver));
@@ -473,18 +481,19 @@ impl Node {
         };
         if let Some(store) = self.inner.store.as_ref().filter(|store| is_durable && store.is_sync())
         {
-            // It has sent its opening state when it answers. What becomes of it then is for others to say.
+            // Once the session replies, it has sent its first checkpoint to the store. Write
+            // failures are reported elsewhere.
             let _ = self.status_local(session).await;
             let _ = store.address.send(FlushStore(session)).await;
         }
         Ok(OpenedSession { session, frames })
     }
 
-    /// Goes on with the sessions that were kept, one after the other. One that cannot be gone on with is
-    /// reported, and what is kept of it stays as it is.
+    /// Restores the stored sessions one at a time. A session that cannot be restored is reported in
+    /// the summary, and its records are left untouched.
     ///
     /// # Errors
-    /// [`NodeError::Store`] when it cannot be read at all.
+    /// [`NodeError::Store`] if the stored sessions cannot be listed.
     pub async fn restore(&self) -> Result<RestoreSummary, NodeError> {
         let mut summary = RestoreSummary::default();
         let Some(store) = &self.inner.store else { return Ok(summary) };
@@ -503,12 +512,12 @@ impl Node {
                     | RestoreError::NoCapacity(_)
                     | RestoreError::Store(_),
                 ) => {
-                    // Its own times are looked at when it is fetched.
+                    // An upper bound. The session's actual age is checked when it is restored.
                     let expires_after = self.inner.max_session_duration;
                     self.inner.directory.send(RegisterEvicted { session, expires_after }).await?;
                     summary.evicted += 1;
                 }
-                // It has vanished, or another node was quicker.
+                // The session was deleted, or another node took it over first.
                 Err(RestoreError::Missing | RestoreError::OwnedElsewhere(_)) => {}
                 Err(RestoreError::Unreadable(error)) => {
                     self.record_unreadable(store, session, &error);
@@ -526,7 +535,7 @@ impl Node {
         store.address.do_send(ReleaseSession(session));
     }
 
-    /// Opens a session again with what is kept of it; tells whether what was written last was not whole.
+    /// Acquires a stored session and reopens it. Returns whether its last write was incomplete.
     async fn restore_session(
         &self,
         store: &StoreHandle,
@@ -541,7 +550,7 @@ impl Node {
             let waited = self.inner.environment.clock.now().since(started);
             match acquired.map_err(RestoreError::Store)? {
                 AcquireOutcome::RetryLater if waited > TAKEOVER_TIMEOUT => {
-                    let error = "nobody can take the session up: the store takes no leases";
+                    let error = "timed out waiting for the lease needed to take over the session";
                     return Err(RestoreError::Store(StorageError::new(error)));
                 }
                 AcquireOutcome::Acquired(stored) => break stored,
@@ -557,7 +566,7 @@ impl Node {
             self.inner.environment.spawn_blocking(move || restore::restore(session, &stored, now));
         let ready = ready
             .await
-            .map_err(|error| unreadable(format!("its restoration panicked: {error}")))?
+            .map_err(|error| unreadable(format!("panic while restoring the session: {error}")))?
             .map_err(unreadable)?;
         if ready.restored.age >= self.inner.max_session_duration {
             return Err(RestoreError::Expired);
@@ -588,7 +597,7 @@ impl Node {
         Ok(is_truncated)
     }
 
-    /// Has a session that is in the store alone come back, whether or not who wanted it still waits.
+    /// Restores an evicted session in the background, even if the caller disconnects.
     fn spawn_restore(&self, session: SessionId, shortfall: Option<CapacityShortfall>) {
         let node = self.clone();
         actix_rt::spawn(async move {
@@ -600,12 +609,13 @@ impl Node {
                     .is_ok_and(|capacity| capacity.fits(bytes))
             };
             let result = match (&node.inner.store, shortfall) {
-                // To read it again would cost as much as before, and a life.
+                // The session still does not fit. Acquiring it again would waste a full read and an
+                // epoch.
                 (_, Some(it)) if !has_capacity(it.needed_bytes).await => {
                     Err(node.hand_off(session, it).await)
                 }
                 (Some(store), _) => node.restore_session(store, session).await.map(drop),
-                (None, _) => Err(RestoreError::Unreadable("there is no store".to_owned())),
+                (None, _) => Err(RestoreError::Unreadable("no store is configured".to_owned())),
             };
             if let Err(error) = result {
                 if let (Some(store), RestoreError::Unreadable(error)) = (&node.inner.store, &error)
@@ -617,8 +627,8 @@ impl Node {
         });
     }
 
-    /// A channel to a listener, if there is a place for one more. A listener has its place at its own node, so that its
-    /// stream can go on at any owner.
+    /// Creates a frame channel for a subscriber, subject to the stream limit. A subscriber counts
+    /// against the node that it is connected to, so that its stream can resume at any owner.
     fn subscriber_channel(
         &self,
         socket: &ClientSocket,
@@ -633,10 +643,10 @@ impl Node {
         Ok((sender, receiver.with_permit(permit)))
     }
 
-    /// What the node holds.
+    /// Returns the node's session counts, memory usage, event counters and store status.
     ///
     /// # Errors
-    /// [`NodeError::Stopped`].
+    /// [`NodeError::Forbidden`], [`NodeError::Stopped`].
     pub async fn health(&self) -> Result<NodeStatus, NodeError> {
         self.require(Permission::Metrics)?;
         let status = self.inner.directory.send(GetNodeStatus).await?;
@@ -650,14 +660,17 @@ impl Node {
         Ok(NodeStatus { totals: self.totals.as_deref().map(Totals::snapshot), store, ..status })
     }
 
-    /// Takes no more sessions and ends those that run; resolves when every stream has got its end
-    /// frame or the drain limit has passed, and what is to be kept is kept. Tells of how many sessions something could
-    /// not be.
+    /// Shuts down gracefully: stops admitting sessions and ends the running ones. Resolves when
+    /// every stream has received its end frame or the drain timeout has expired, and pending writes
+    /// have been committed.
+    ///
+    /// Returns the number of sessions that could not be fully persisted.
     pub async fn drain(&self) -> usize {
         let relay = self.inner.relay.as_deref();
-        // A renewal shows what the store has just lost, while the sessions can still write it again.
+        // Renewing the lease detects recent data loss in the store while the sessions can still
+        // rewrite their state.
         OptionFuture::from(relay.map(Relay::refresh_peers)).await;
-        // The relay comes first, so that no other node is told that a session has ended.
+        // Drain the relay first, so that other nodes are not told that a session has ended.
         let sessions = async { self.inner.directory.send(Drain).await };
         // A node that has stopped has nothing left to drain.
         let _ = join(OptionFuture::from(relay.map(Relay::drain)), sessions).await;
@@ -666,26 +679,27 @@ impl Node {
             None => 0,
         };
         OptionFuture::from(relay.map(Relay::close_links)).await;
-        // What nobody has written down by the end of the process is lost.
+        // Events still queued when the process exits would be lost.
         while !self.inner.environment.recorder.is_drained() {
             self.inner.environment.clock.sleep(POLL_INTERVAL).await;
         }
         not_durable
     }
 
-    /// The nodes that keep their sessions in the same store, as this one has seen them last; none where it is alone.
+    /// Returns this node's latest view of the cluster, or `None` if it has no shared store.
     pub fn membership(&self) -> Option<Membership> {
         self.inner.store.as_ref()?.health.membership()
     }
 
-    /// Returns the milliseconds since the lease expired, while another node may have taken over this node's sessions.
+    /// Returns the milliseconds since the lease expired, while another node may have taken over
+    /// this node's sessions.
     pub fn outdated_ms(&self) -> Option<u32> {
         let now = self.inner.environment.clock.now().since(Moment::default());
         let outdated = self.inner.store.as_ref()?.health.outdated_for(now)?;
         Some(u32::try_from(outdated.as_millis()).unwrap_or(u32::MAX))
     }
 
-    /// What may cost sessions, as the store and the swarm are set up.
+    /// Returns warnings about store and cluster settings that put sessions at risk.
     pub fn store_warnings(&self) -> Vec<String> {
         let mut warnings =
             self.inner.store.as_ref().map_or(vec![], |store| store.warnings.to_vec());
@@ -695,15 +709,15 @@ impl Node {
                 others.iter().find(|other| !other.address.socket.ip().is_loopback())
         {
             warnings.push(format!(
-                "the server at {} cannot reach this one, which says that it is at {}: name an address that \
-                 others reach with --advertise",
+                "the node at {} cannot reach this node, which advertises the loopback address {}; \
+                 set `--advertise` to an address that other nodes can reach",
                 other.address.socket, own.address.socket
             ));
         }
         warnings
     }
 
-    /// Whether a session of this tenant is there for the caller.
+    /// Fails with `UnknownSession` if the caller cannot access this session of `tenant`.
     fn check_visible(&self, session: SessionId, tenant: &Tenant) -> Result<(), NodeError> {
         match self.caller.can_access(session, tenant) {
             true => Ok(()),
@@ -711,7 +725,8 @@ impl Node {
         }
     }
 
-    /// How to reach a session for something that needs this right; it comes back from the store for it.
+    /// Checks `permission` and returns a session's handle, restoring the session from the store if
+    /// necessary.
     async fn find(
         &self,
         permission: Permission,
@@ -721,7 +736,7 @@ impl Node {
         let handle = match self.inner.index.get(session) {
             Some(handle) => handle,
             None => {
-                // One that is not there for the caller is not fetched for him, as far as it is known whose it is.
+                // Do not restore a session for a caller that is known to have no access to it.
                 let evicted = self.inner.directory.send(GetEvictedStatus(session)).await?;
                 evicted.map_or(Ok(()), |status| self.check_visible(session, &status.tenant))?;
                 self.find_or_restore(session).await?
@@ -731,7 +746,8 @@ impl Node {
         Ok(handle)
     }
 
-    /// A session that is on its way to the store or back, or in the store alone.
+    /// Looks up a session in the directory, waiting for an eviction to finish and restoring the
+    /// session if necessary.
     async fn find_or_restore(&self, session: SessionId) -> Result<Arc<SessionHandle>, NodeError> {
         loop {
             match self.inner.directory.send(FindSession(session)).await? {
@@ -743,7 +759,7 @@ impl Node {
                         self.spawn_restore(session, claim.accept());
                     }
                     match done.await {
-                        // Nobody tells where it is when it has come back: it is found there.
+                        // The notification carries no handle, so repeat the lookup.
                         Ok(Ok(())) | Err(_) => {}
                         Ok(Err(RestoreError::Expired | RestoreError::Missing)) => {
                             return Err(NodeError::UnknownSession(session));
@@ -771,14 +787,15 @@ impl Node {
     }
 }
 
-/// Where sessions live, and whom they ask at every state: on the same thread, so that none is woken for it.
+/// A thread that hosts sessions. The actors that sessions call most often run on it too, to avoid
+/// cross-thread wakeups.
 struct SessionThread {
     executor: Executor,
     inline: InlineDispatcher,
     detector: Addr<DriftDetector>,
 }
 
-/// Whom a session has to do with, and where it may run.
+/// The actors and threads that the session factory assigns to new sessions.
 struct SessionDependencies {
     threads: Vec<SessionThread>,
     feeds: Arc<FeedHub>,
@@ -786,7 +803,7 @@ struct SessionDependencies {
     directory: Addr<SessionDirectory>,
     verifier: Addr<Verifier>,
     store: Option<StoreHandle>,
-    /// Where the node has a list of validators.
+    /// Present if the node has a validator list.
     coordinators: Option<(Executor, CoordinatorContext)>,
 }
 

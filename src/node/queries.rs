@@ -1,5 +1,6 @@
-//! What a client may ask of a session. Each question goes to the node that has the session (`relay`), and is answered
-//! there by `here`. Beside the errors that are named, each may meet [`NodeError::Unreachable`].
+//! The node's API for querying and updating sessions. Each query is routed to the session's owner
+//! (`relay`) and executed there (`local`). Besides the errors listed, any method can fail with
+//! [`NodeError::Unreachable`].
 
 mod local;
 
@@ -19,7 +20,8 @@ use crate::session::solve::SourcedUpdate;
 use crate::swarm::message::{Query, Response};
 use crate::swarm::node_error::NodeError;
 
-/// What the answer of this kind holds. Returns from the function with any error.
+/// Runs a query and extracts the payload of the expected `Response` variant. Returns from the
+/// enclosing function on an error.
 macro_rules! response {
     ($node:expr, $session:expr, $query:expr => $kind:ident) => {
         match $node.query($session, $query).await? {
@@ -30,7 +32,8 @@ macro_rules! response {
 }
 
 impl Node {
-    /// One that is in the store alone is told as it was when it left, and stays there.
+    /// Returns a session's status. For an evicted session, returns the status as of its eviction
+    /// without restoring it.
     ///
     /// # Errors
     /// [`NodeError::UnknownSession`].
@@ -38,8 +41,8 @@ impl Node {
         Ok(*response!(self, session, Query::Status => Status))
     }
 
-    /// The status of a session when it has decided on every update that its feeds hold now. One read of the store for
-    /// each feed.
+    /// Waits until a session has processed every update currently in its feeds, and returns its
+    /// status. Reads the store once per feed.
     ///
     /// # Errors
     /// [`NodeError::UnknownSession`], [`NodeError::Feed`].
@@ -47,7 +50,8 @@ impl Node {
         Ok(*response!(self, session, Query::CatchUp => Status))
     }
 
-    /// The norms of the states that a session has announced last, oldest first, at most 1,000.
+    /// Returns up to 1,000 of the residual norms that a session published most recently, oldest
+    /// first.
     ///
     /// # Errors
     /// [`NodeError::UnknownSession`].
@@ -55,20 +59,22 @@ impl Node {
         Ok(response!(self, session, Query::Residuals => Residuals))
     }
 
-    /// The present `x` of a session, with the residual measured for it.
+    /// Returns a session's current `x` with its measured residual.
     ///
     /// # Errors
-    /// [`NodeError::UnknownSession`], [`NodeError::SolutionError`].
+    /// [`NodeError::UnknownSession`], [`NodeError::SolutionUnavailable`].
     pub async fn solution(&self, session: SessionId) -> Result<SolutionState, NodeError> {
         let result = self.read(session, None, None).await?;
         Ok(result.state.ok_or(SolutionError::NoState)?)
     }
 
-    /// What a session has come to: now, or when it `solves` a version. With `indices`, its `x` has the entries
-    /// at those of them that there are.
+    /// Returns a session's status and solution, waiting until `min_version` is solved if it is
+    /// given. With `indices`, `x` contains only those entries; indices that are out of range are
+    /// skipped.
     ///
     /// # Errors
-    /// [`NodeError::UnknownSession`], and [`NodeError::SolutionError`] where too many wait for it.
+    /// [`NodeError::UnknownSession`], or [`NodeError::SolutionUnavailable`] if too many readers are
+    /// waiting.
     pub async fn read(
         &self,
         session: SessionId,
@@ -79,10 +85,12 @@ impl Node {
         Ok(*response!(self, session, Query::Read { min_version, indices } => ReadResult))
     }
 
-    /// What a session has come to when it solves this version, or when the `patience` is over.
+    /// Waits until a session has solved `version` and returns its status and solution. Returns the
+    /// current state if `timeout` expires first.
     ///
     /// # Errors
-    /// As [`read`](Self::read), and a [`VersionError`](crate::policy::epochs::VersionError) if the version was lost.
+    /// Any error of [`read`](Self::read), or a
+    /// [`VersionError`](crate::policy::epochs::VersionError) if the version was lost.
     pub async fn read_solved(
         &self,
         session: SessionId,
@@ -98,11 +106,12 @@ impl Node {
         }
     }
 
-    /// Works changes into a live session, in order, each as a whole or not at all; one verdict for each.
-    /// Resolves when all have been applied.
+    /// Applies updates to a live session in order, each one atomically. Resolves with one verdict
+    /// per update when all have been processed.
     ///
     /// # Errors
-    /// The session takes no changes, or not that many at a time; none was applied then.
+    /// Fails without applying any update if the session does not accept updates or has too many
+    /// pending.
     pub async fn apply_updates(
         &self,
         session: SessionId,
@@ -111,11 +120,11 @@ impl Node {
         Ok(response!(self, session, Query::Update(updates) => Verdicts))
     }
 
-    /// Some entries of the solution of a live session, each as close as is asked or as the session's x,
-    /// proof and factor allow.
+    /// Computes selected entries of a live session's solution, to the requested accuracy or the
+    /// best that the session's `x`, proof and factor allow.
     ///
     /// # Errors
-    /// The session is not live, or has no such entries.
+    /// Fails if the session is not live or an index is out of range.
     pub async fn entries(
         &self,
         session: SessionId,
@@ -124,10 +133,11 @@ impl Node {
         Ok(response!(self, session, Query::Entries(query) => Entries))
     }
 
-    /// Checks the present state of a live session by rows of it.
+    /// Verifies a live session's current solution by recomputing the residual in the rows selected
+    /// by `challenge`.
     ///
     /// # Errors
-    /// The session is not live, or has no such rows.
+    /// Fails if the session is not live or a row is out of range.
     pub async fn verify(
         &self,
         session: SessionId,
@@ -136,10 +146,12 @@ impl Node {
         Ok(*response!(self, session, Query::Verify(challenge) => Verification))
     }
 
-    /// What the validators have made of a solved state. Where too few have signed in time, it has no certificate.
+    /// Returns the validators' votes on a session's solution. The result has no certificate if a
+    /// quorum did not sign in time.
     ///
     /// # Errors
-    /// Nobody certifies the session, or it was not solved in time.
+    /// Fails if certification is not enabled for the session, or if the system was not solved in
+    /// time.
     pub async fn certify(
         &self,
         session: SessionId,
@@ -148,19 +160,20 @@ impl Node {
         Ok(*response!(self, session, Query::Certificate(request) => Certification))
     }
 
-    /// How `x` of a session may be drawn, by the matrix as it is now. One is made at a time, so that at most one copy of
-    /// a matrix is held for it.
+    /// Computes a layout for drawing a session's `x`, based on its current matrix. A node computes
+    /// one picture at a time, so that it holds at most one matrix copy for this purpose.
     ///
     /// # Errors
-    /// There is no such session, it has kept no matrix, or it is in a long set-up.
+    /// Fails if the session does not exist, no longer has its matrix, or is in a long setup.
     pub async fn picture(&self, session: SessionId) -> Result<SessionPicture, QueryError> {
         Ok(*response!(self, session, Query::Picture => Picture))
     }
 
-    /// Stops a session if it runs, and forgets it.
+    /// Stops a session if it is running, and deletes it.
     ///
     /// # Errors
-    /// [`NodeError::UnknownSession`], or [`NodeError::DeleteFailed`] until the store has forgotten it too.
+    /// [`NodeError::UnknownSession`], or [`NodeError::DeleteFailed`] until the deletion from the
+    /// store succeeds.
     pub async fn delete(&self, session: SessionId) -> Result<(), NodeError> {
         self.query(session, Query::Delete).await.map(drop)
     }

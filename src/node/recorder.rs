@@ -1,5 +1,5 @@
-//! The recorder of a running server: takes every event off the actors' hands through a bounded
-//! channel, counts it and hands it to the log.
+//! The server's event recorder. Actors send events through a bounded channel to a background task,
+//! which counts and logs them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,16 +13,18 @@ use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::recorder::{EventSink, Record};
 use crate::runtime::recording::Recording;
 
-/// Records between the actors and the recorder; beyond it records are dropped and counted.
+/// Capacity of the event queue. Further records are dropped and counted.
 const QUEUE_CAPACITY: usize = 8_192;
 
-/// Between two looks at the queue, which holds what two million events a second leave in that time.
+/// Polling interval of the event queue. At this interval, the queue can absorb two million events
+/// per second.
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
-/// After so many looks at an empty queue the next record wakes its reader.
+/// Number of empty polls after which the reader stops polling and waits to be woken by the next
+/// record.
 const MAX_IDLE_POLLS: usize = 25;
 
-/// What was counted since the node started. Written by the recorder, read by anyone.
+/// Event counters since the node started. The recorder writes them, and any thread can read them.
 #[derive(Debug, Default)]
 pub struct Totals {
     quanta: AtomicU64,
@@ -105,7 +107,7 @@ impl Totals {
     }
 }
 
-/// The sending side, given to every actor.
+/// The sending end of the event queue, shared by all actors.
 struct ChannelSink {
     records: mpsc::Sender<Record>,
     totals: Arc<Totals>,
@@ -123,20 +125,21 @@ impl EventSink for ChannelSink {
     }
 }
 
-/// The queue behind a sink, to be read by [`RecorderQueue::start`].
+/// The receiving end of the event queue. Call [`RecorderQueue::start`] to consume it.
 pub struct RecorderQueue {
     records: mpsc::Receiver<Record>,
     totals: Arc<Totals>,
 }
 
-/// Reads the queue. What is left of it when the system stops is read then.
+/// The consumer of the event queue. It processes the remaining records when dropped at shutdown.
 struct Reader {
     records: mpsc::Receiver<Record>,
     totals: Arc<Totals>,
     recording: Option<Recording>,
 }
 
-/// A sink for actors, the queue behind it, and the totals it will keep.
+/// Creates an event sink for actors, the queue that it feeds, and the counters that the queue's
+/// reader updates.
 pub fn recorder() -> (Arc<dyn EventSink>, RecorderQueue, Arc<Totals>) {
     let (sender, records) = mpsc::channel(QUEUE_CAPACITY);
     let totals = Arc::new(Totals::default());
@@ -145,9 +148,9 @@ pub fn recorder() -> (Arc<dyn EventSink>, RecorderQueue, Arc<Totals>) {
 }
 
 impl RecorderQueue {
-    /// Has the current arbiter read the queue: now and then while there is something to read, so that no event
-    /// wakes another thread when its own has better things to do. A `recording` is written, where there is to be
-    /// one.
+    /// Spawns the queue's reader on the current arbiter. While events keep arriving, the reader
+    /// polls, so that senders do not pay for waking another thread. Events are also written to
+    /// `recording`, if given.
     pub fn start(self, clock: Clock, recording: Option<Recording>) {
         let Self { records, totals } = self;
         actix_rt::spawn(Reader { records, totals, recording }.run(clock));
@@ -155,7 +158,7 @@ impl RecorderQueue {
 }
 
 impl Reader {
-    /// Resolves when nobody can record anything any more.
+    /// Processes records until all senders have been dropped.
     async fn run(mut self, clock: Clock) {
         let mut batch = Vec::new();
         while self.records.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
@@ -175,7 +178,8 @@ impl Reader {
         self.write_recording(records);
     }
 
-    /// A recording that is full or can no longer be written ends; the server goes on.
+    /// Appends records to the recording. If it is full or a write fails, recording stops and the
+    /// server keeps running.
     fn write_recording(&mut self, records: &[Record]) {
         let Some(recording) = &mut self.recording else { return };
         let mut has_space = true;
@@ -188,11 +192,17 @@ impl Reader {
         match written.and_then(|()| recording.flush()) {
             Ok(()) if has_space => {}
             Ok(()) => {
-                tracing::warn!("the recording is full");
+                tracing::warn!(
+                    "recording stopped: the `--record` file reached its size limit; restart the \
+                     server to begin a new recording"
+                );
                 self.recording = None;
             }
             Err(error) => {
-                tracing::error!("the recording ends, for it cannot be written: {error}");
+                tracing::error!(
+                    "recording stopped: cannot write to the `--record` file ({error}); check the \
+                     disk, then restart the server to record again"
+                );
                 self.recording = None;
             }
         }

@@ -1,11 +1,13 @@
-//! Has every node answer for every session: a request goes to the session's owner, and its answer comes back.
+//! Request routing in a cluster. Any node can serve any session by relaying the request to the
+//! session's owner.
 //!
-//! - `search` finds the owner, and decides what is tried after a failure.
-//! - `updates` says which updates may be sent again.
-//! - `streams` brings frames to the listeners of this node, from one owner after the other.
-//! - `room` has other nodes take the sessions for which this one has no room.
-//! - `validators` finds the witnesses of the sessions that are certified.
-//! - `serving` answers other nodes. It never relays: a request for a session that is not here goes back to its asker.
+//! - `owner_lookup` finds the owner and decides whether to retry after a failure.
+//! - `updates` decides which updates are safe to resend.
+//! - `streams` delivers frames to this node's subscribers, across changes of owner.
+//! - `spillover` places sessions on other nodes when this one is full.
+//! - `validators` locates the validators for certified sessions.
+//! - `server` handles requests from other nodes. It never relays: a request for a session that is
+//!   not here is rejected, and the requester retries.
 
 mod owner_lookup;
 mod server;
@@ -41,7 +43,7 @@ use crate::swarm::peers::{Call, Peers};
 use owner_lookup::{Owner, OwnerLookup};
 use spillover::TransitBudget;
 
-/// What a node of a swarm has to reach the others.
+/// A cluster node's connections, route cache and other state for reaching its peers.
 pub struct Relay {
     link_context: Arc<LinkContext>,
     peers: Arc<Peers>,
@@ -50,11 +52,11 @@ pub struct Relay {
     config: NodeConfig,
     transit_budget: TransitBudget,
     validator_registry: Option<validators::ValidatorRegistry>,
-    /// Where sessions were found last.
+    /// The last known owner of each remote session.
     routes: Mutex<BTreeMap<SessionId, Contact>>,
-    /// Begins when the node drains. Each stream to a client holds it up.
+    /// Starts when the node begins to drain. Each client stream holds a guard.
     draining: ShutdownPhase,
-    /// Begins when the node has drained. Each connection from another node holds it up.
+    /// Starts when the node has drained. Each incoming peer connection holds a guard.
     closing: ShutdownPhase,
 }
 
@@ -66,13 +68,13 @@ struct ShutdownPhase {
 }
 
 impl ShutdownPhase {
-    /// Begins it. Resolves when nobody holds it up.
+    /// Starts the phase and waits until all its guards are dropped.
     async fn start_and_wait(&self) {
         self.has_started.replace(true);
         self.guards.closed().await;
     }
 
-    /// Holds it up until the result is dropped.
+    /// Returns a guard that keeps the phase from finishing until it is dropped.
     fn guard(&self) -> watch::Receiver<()> {
         self.guards.subscribe()
     }
@@ -86,23 +88,23 @@ impl ShutdownPhase {
     }
 }
 
-/// The sessions of a swarm.
+/// The sessions of a whole cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SessionList {
     pub sessions: Vec<SessionStatus>,
-    /// The sessions of these are missing.
+    /// Nodes that did not respond, and whose sessions are therefore missing from the list.
     pub unreachable_nodes: Vec<NodeAddress>,
 }
 
-/// Why a request has no answer.
+/// The reason why one attempt at a request failed.
 #[derive(Debug)]
 enum RelayError {
-    /// This node has refused it, or does not know where to send it.
+    /// This node rejected the request or could not determine the owner.
     Local(NodeError),
-    /// Another node has refused it.
+    /// Another node rejected the request.
     Remote(Contact, NodeError),
     NotSent(Contact, LinkError),
-    /// It was sent, and may have been carried out.
+    /// The request was sent but no response arrived, so it may have been carried out.
     NoResponse(Contact),
 }
 
@@ -113,7 +115,7 @@ impl fmt::Debug for Relay {
 }
 
 impl Relay {
-    /// None where the node has no links.
+    /// Starts the relay and peer discovery. Returns `None` if the environment has no links.
     pub(super) fn start(
         config: &NodeConfig,
         environment: &Environment,
@@ -160,7 +162,8 @@ impl Relay {
             .spawn(move || async move { race(relay.draining.started(), operation()).await });
     }
 
-    /// A node that is met reads the leases. So the others know this one at once, and take its links if the store fails.
+    /// Periodically contacts new peers. A contacted peer rereads the leases, so it learns of this
+    /// node immediately and still accepts its connections if the store fails later.
     async fn discover_peers(&self) {
         self.refresh_peers().await;
         loop {
@@ -173,12 +176,14 @@ impl Relay {
         }
     }
 
-    /// Ends the streams of this node's clients. Resolves when they have their ends, or at the drain limit.
+    /// Ends this node's client streams. Resolves when all have received their end frames or the
+    /// drain timeout expires.
     pub async fn drain(&self) {
         self.clock().timeout(self.config.drain_timeout, self.draining.start_and_wait()).await;
     }
 
-    /// Resolves when other nodes have all their answers, so that no outcome is unknown; or after a lease.
+    /// Waits up to one lease period for peers' open calls to finish, so that no outcome is left
+    /// unknown.
     pub async fn close_links(&self) {
         self.clock().timeout(self.link_context.lease, self.closing.start_and_wait()).await;
     }
@@ -191,7 +196,7 @@ impl Relay {
         self.draining.has_started()
     }
 
-    /// What comes of `work`, unless the node drains before.
+    /// Runs `work`, or fails with `Draining` if the node starts to drain first.
     async fn unless_draining<T>(
         &self,
         work: impl Future<Output = Result<T, RelayError>>,
@@ -203,26 +208,27 @@ impl Relay {
         race(draining, work).await
     }
 
-    /// The other nodes, as the store has named them last.
+    /// Returns the peers listed by the store at the last lease renewal.
     fn other_nodes(&self) -> Vec<Peer> {
         self.store.health.membership().map_or_else(Vec::new, |membership| membership.others)
     }
 
-    /// Has this lease renewed and the others read again: a node may have joined a moment ago.
+    /// Renews this node's lease and rereads the peer list, to discover nodes that have just joined.
     pub async fn refresh_peers(&self) {
         let refreshed = self.store.address.send(RefreshPeers { since: self.clock().now() });
-        // While the store does not answer, what it has said last has to do.
+        // If the store does not respond, continue with the last known peers.
         self.clock().timeout(self.link_context.lease / 3, refreshed).await;
     }
 }
 
 impl Node {
-    /// Connections with other nodes that this one has ended; none where it has no links.
+    /// Returns the counts of rejected peer connections, or `None` if the node is not in a cluster.
     pub fn rejected_links(&self) -> Option<RejectedLinks> {
         self.inner.relay.as_ref().map(|relay| relay.link_context.rejected())
     }
 
-    /// At most `limit` sessions: those of this node, oldest first and parked ones last, then those of the others.
+    /// Lists up to `limit` sessions of the cluster: first this node's, oldest first and evicted
+    /// ones last, then those of its peers.
     ///
     /// # Errors
     /// [`NodeError::Forbidden`].
@@ -245,10 +251,10 @@ impl Node {
         Ok(listing)
     }
 
-    /// The answer of a session, wherever it is.
+    /// Executes a query on the session's owner, which may be this node.
     pub(super) async fn query(&self, session: SessionId, query: Query) -> Reply {
         self.require(query.required_permission())?;
-        // Boxed, so that a node alone does not pay for the size of these futures.
+        // The relay futures are boxed, so that a standalone server does not pay for their size.
         match (&self.inner.relay, query) {
             (None, query) => self.query_local(session, query).await,
             (Some(relay), Query::Update(updates)) => {
@@ -258,14 +264,15 @@ impl Node {
         }
     }
 
-    /// Has a question answered that may be asked twice.
+    /// Routes an idempotent query to the session's owner, retrying after failures.
     async fn relay_query(&self, relay: &Relay, session: SessionId, query: Query) -> Reply {
         let (mut lookup, is_delete) =
             (OwnerLookup::new(self, relay, session), query == Query::Delete);
         let error = loop {
             let result = match lookup.owner().await {
                 Ok(owner) => self.query_owner(relay, owner, session, query.clone()).await,
-                // What has ended here may still be in the store, and what has no room here can be deleted.
+                // Delete anyway: an ended session may still be in the store, and deleting needs no
+                // capacity.
                 Err(RelayError::Local(
                     NodeError::UnknownSession(_) | NodeError::Rejected(OpenError::Overloaded(_)),
                 )) if is_delete => {
@@ -302,7 +309,7 @@ impl Node {
         };
         let is_read_only = query.required_permission() == Permission::Read;
         let request = self.request_peer(relay, peer, Operation::Query(session, query));
-        // A reader may wait for minutes.
+        // A read can wait for minutes, so it must not delay a drain.
         if is_read_only { relay.unless_draining(request).await } else { request.await }
     }
 
@@ -315,7 +322,7 @@ impl Node {
         Ok(self.call(relay, peer, operation).await?.0)
     }
 
-    /// The first answer of a peer, and the call over which more may come.
+    /// Calls a peer. Returns the first response, and the call on which further replies may arrive.
     async fn call(
         &self,
         relay: &Relay,

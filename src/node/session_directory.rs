@@ -1,10 +1,13 @@
-//! Knows which sessions this node has: admits new ones, finds them, has idle ones moved to the store where
-//! room is needed, forgets those that ended long ago, and ends them all when the node shuts down.
+//! The registry of a node's sessions. It admits and looks up sessions, evicts idle ones when
+//! capacity is needed, purges ended ones after the retention period, and stops all of them at
+//! shutdown.
 //!
-//! When memory is short, the directory first waits for what ended sessions still have out. Then it forgets ended
-//! sessions, oldest first, and moves idle ones to the store, largest first. If that is not enough, it stops the
-//! session that grew last. One that is kept waits in the store for a node with room; any other ends with the reason
-//! `memory_budget`. While the directory waits, the node may hold more than its limit by as much as it waits for.
+//! Under memory pressure, the directory first waits for ended sessions to release the memory held
+//! by their in-flight work. It then purges ended sessions, oldest first, and evicts idle ones,
+//! largest first. As a last resort it stops the session that grew most recently: a persisted
+//! session waits in the store for a node with capacity, and any other ends with the reason
+//! `memory_budget`. While waiting, the node may exceed its limit by the amount that is about to be
+//! released.
 
 mod admission_queue;
 mod evicted;
@@ -39,31 +42,32 @@ use crate::session::timer::run_later;
 use admission_queue::AdmissionQueue;
 use evicted::{EvictedEntry, Waiters};
 
-/// Starts the actor of a new session and tells how to reach it.
+/// A factory that starts a session actor and returns its handle.
 pub type StartSession = Box<dyn Fn(SessionSeed) -> SessionHandle + Send>;
 
-/// The actor that finds sessions.
+/// The actor that tracks a node's sessions and enforces its session and memory limits.
 pub struct SessionDirectory {
     environment: Environment,
     capacity: Capacity,
     retention: Duration,
     drain_timeout: Duration,
     start_session: StartSession,
-    /// To the store, where there is one.
+    /// Present if the node has a store.
     delete_stored: Option<Recipient<DeleteStored>>,
-    /// To a store that other nodes share.
+    /// Present if the store is shared with other nodes.
     release_all: Option<Recipient<ReleaseAll>>,
     session_ids: ChaCha8Rng,
     sessions: BTreeMap<SessionId, Entry>,
-    /// Those of them that can be reached, for everybody.
+    /// The reachable subset of `sessions`, which other threads can read without messaging this
+    /// actor.
     index: SessionIndex,
     evicted: BTreeMap<SessionId, EvictedEntry>,
-    /// Sessions in a shared store that cannot be gone on with here.
+    /// Sessions in a shared store that this node has failed to restore and will not try again.
     unreadable: BTreeSet<SessionId>,
     admission_queue: AdmissionQueue,
-    /// Grew beyond the limit while memory was about to come back; who grew last is last.
+    /// Sessions that have grown since memory usage was last within the limit, most recent last.
     over_limit: Vec<SessionId>,
-    /// Counts openings, so that sessions can be listed and evicted in order.
+    /// Number of sessions opened so far, which also provides each session's `open_order`.
     opened_total: u64,
     rejected_total: u64,
     running: usize,
@@ -77,20 +81,22 @@ struct Entry {
     open_order: u64,
     memory_bytes: u64,
     ended: Option<Moment>,
-    /// Nothing of it is out at a worker any more.
+    /// Whether the session has ended and no worker holds any of its memory.
     is_released: bool,
-    /// It was told to stop, because it grew to so many bytes.
+    /// The session's memory usage when it was stopped for exceeding the limit.
     stopped_at_bytes: Option<u64>,
-    /// No longer to be found; kept until its memory is free.
+    /// Whether the session has been deleted. Its entry is hidden but remains until its memory is
+    /// released.
     is_deleted: bool,
-    /// It could be parked.
+    /// Whether the session is idle and can be evicted.
     is_idle: bool,
-    /// It was told to, and who asked for it since waits for what comes of that.
+    /// Present while an eviction is in progress: the requests waiting for its outcome.
     eviction_waiters: Option<Waiters>,
 }
 
 impl Entry {
-    /// It has ended or was told to, and gives its memory back as soon as nothing of it is out.
+    /// Returns whether the session is terminating and will free its memory once its in-flight work
+    /// returns.
     fn is_releasing(&self) -> bool {
         self.is_terminating() && !self.is_released
     }
@@ -108,7 +114,7 @@ impl Entry {
     }
 }
 
-/// How often ended sessions are looked through.
+/// Interval between scans for expired sessions.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 impl SessionDirectory {
@@ -171,20 +177,21 @@ impl SessionDirectory {
         load
     }
 
-    /// What does not give way when memory is short.
+    /// Returns the memory that cannot be freed by purging or evicting sessions.
     fn unreclaimable_bytes(&self) -> u64 {
         let Load { purgeable_bytes, idle_bytes, evicting_bytes, .. } = self.load();
         self.memory_bytes - purgeable_bytes - idle_bytes - evicting_bytes
     }
 
-    /// Makes room for those that grew, lets them wait for what is about to come back, or stops who grew
-    /// last; the others are judged again when its memory is free.
+    /// Brings memory usage back within the limit by purging, evicting or stopping the session that
+    /// grew last. Returns early while memory is about to be released, and is called again once it
+    /// has been.
     fn enforce_memory_limit(&mut self) {
         while let Some(&session) = self.over_limit.last() {
             if self.memory_bytes <= self.capacity.max_memory_bytes
                 || self.environment.has_seeded_bug(SeededBug::IgnoresMemoryLimit)
             {
-                // As nearly always; the load is a look at all sessions.
+                // Fast path for the common case, because `load` scans all sessions.
                 self.over_limit.clear();
                 return;
             }
@@ -222,14 +229,15 @@ impl SessionDirectory {
         }
     }
 
-    /// Has others reach a session, or not, as it stands in the books.
+    /// Adds a session to the shared index or removes it, to match its directory entry.
     fn update_index(&self, session: SessionId) {
         let is_reachable = |entry: &&Entry| !entry.is_deleted && entry.eviction_waiters.is_none();
         let entry = self.sessions.get(&session).filter(is_reachable);
         self.index.set(session, entry.map(|entry| Arc::clone(&entry.handle)));
     }
 
-    /// Drops our handle; the actor stops when its last handle is gone.
+    /// Removes a session's entry and returns whether it existed. The actor stops when its last
+    /// handle is dropped.
     fn remove_entry(&mut self, session: SessionId) -> bool {
         let Some(entry) = self.sessions.remove(&session) else { return false };
         self.index.set(session, None);
@@ -323,7 +331,7 @@ impl Handler<DeleteSession> for SessionDirectory {
 }
 
 impl SessionDirectory {
-    /// A deleted session leaves the books when nothing of it is out any more.
+    /// Removes a deleted session's entry once its memory has been released.
     fn remove_if_deleted(&mut self, session: SessionId) {
         let is_gone = |entry: &Entry| entry.is_deleted && entry.is_released;
         if self.sessions.get(&session).is_some_and(is_gone) {
@@ -339,7 +347,7 @@ impl Handler<SessionMemoryChanged> for SessionDirectory {
         let SessionMemoryChanged { session, memory_bytes } = message;
         let before = self.memory_bytes;
         if let Some(entry) = self.set_memory_bytes(session, memory_bytes) {
-            // What an ended session still reports is the return of what was out.
+            // An ended session reports its memory only once, when its in-flight work has returned.
             entry.is_released |= entry.ended.is_some();
         }
         if self.memory_bytes > before {
@@ -378,7 +386,8 @@ impl Handler<SessionEnded> for SessionDirectory {
 }
 
 impl SessionDirectory {
-    /// Who listens still may take his time: others need not wait for that.
+    /// Releases the sessions to other nodes once all have ended during a drain, without waiting for
+    /// slow subscribers.
     fn release_if_drained(&self) {
         if let Some(store) =
             self.release_all.as_ref().filter(|_| self.is_draining && self.running == 0)
@@ -438,7 +447,8 @@ impl Handler<Drain> for SessionDirectory {
             .collect();
         let timeout = self.environment.clock.sleep(self.drain_timeout);
         Box::pin(async move {
-            // Whoever has not taken its end frame by the limit is cut off with the process.
+            // Subscribers that have not read their end frame by the timeout are disconnected when
+            // the process exits.
             futures_util::future::select(Box::pin(join_all(stops)), Box::pin(timeout)).await;
         })
     }

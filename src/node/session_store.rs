@@ -1,8 +1,8 @@
-//! Keeps sessions beyond the life of the process: turns what they send into records, commits them together,
-//! and says when that is done. Has a thread of its own, because storage blocks.
+//! Session persistence. The store actor encodes sessions' writes as records, commits them in groups
+//! and acknowledges them. It runs on a dedicated thread because storage I/O blocks.
 //!
-//! Where other nodes share the storage, it renews this node's lease there, so that a node which cannot write owns
-//! nothing. What the node may do as far as its lease goes is decided in `policy::ownership`.
+//! With shared storage, this actor also renews the node's lease, so that a node that cannot write
+//! loses ownership of its sessions. `policy::ownership` decides what the lease permits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,19 +32,20 @@ use crate::runtime::storage::{
 use crate::session::messages::{DeleteStored, Persist, PersistDone, StoreWrite};
 use crate::session::timer::run_later;
 
-/// More than can have anything on its way.
+/// Number of deleted or fenced sessions to remember, more than can have writes in flight.
 const MAX_TOMBSTONES: usize = 1_000;
-/// More than a swarm has nodes.
+/// Number of revoked leases to remember, more than the number of nodes in any cluster.
 const MAX_REVOKED: usize = 1_000;
 
-/// How the keeping goes, and who shares the storage. Written by the store, read by anyone.
+/// The store's failure state and the cluster membership. The store actor writes them, and any
+/// thread can read them.
 #[derive(Debug, Default)]
 pub struct StoreHealth {
     is_failing: AtomicBool,
     membership: Mutex<Option<Membership>>,
 }
 
-/// The nodes that share a storage, as this one has seen them last.
+/// This node's latest view of the nodes that share its storage.
 #[derive(Debug, Clone)]
 pub struct Membership {
     pub lease_state: LeaseState,
@@ -58,22 +59,24 @@ impl StoreHealth {
         self.is_failing.load(Ordering::Relaxed)
     }
 
-    /// None where this node alone writes to its storage.
+    /// Returns the cluster membership, or `None` if the storage is not shared.
     pub fn membership(&self) -> Option<Membership> {
         self.lock().clone()
     }
 
-    /// Where clients reach this node.
+    /// Returns this node's advertised address, if it is in a cluster.
     pub fn own_address(&self) -> Option<NodeAddress> {
         self.lock().as_ref().map(|membership| membership.own.address)
     }
 
-    /// The other node that `predicate` picks, if it has a lease and links. O(nodes).
+    /// Returns the first peer that matches `predicate`, if it holds a lease and supports links.
+    /// Costs O(nodes).
     pub fn find_peer(&self, predicate: impl Fn(&Peer) -> bool) -> Option<Contact> {
         self.lock().as_ref()?.others.iter().find(|peer| predicate(peer))?.contact()
     }
 
-    /// For how long others may have gone on with this node's sessions, by its own clock; see [`LeaseState`].
+    /// Returns for how long other nodes may have owned this node's sessions, by the local clock.
+    /// See [`LeaseState`].
     pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
         self.lock().as_ref()?.lease_state.stale_for(now)
     }
@@ -83,45 +86,52 @@ impl StoreHealth {
     }
 }
 
-/// The actor that alone touches a storage.
+/// The actor with exclusive access to a node's storage.
 pub struct SessionStore {
     storage: Box<dyn Storage>,
     durability: Durability,
     environment: Environment,
-    /// Hears of sessions that others have taken up while nothing of them was here.
+    /// Notified when another node takes over a session that is not resident here.
     taken_over: Recipient<SessionTakenOver>,
     health: Arc<StoreHealth>,
-    /// Where others share the storage.
+    /// Present if the storage is shared.
     lease_state: Option<LeaseState>,
-    /// When the last try to renew the lease began; if it failed, when it ended.
+    /// Start time of the last lease renewal, or its end time if it failed.
     last_renewal_attempt: Moment,
-    /// Nodes whose leases this one has ended lately. One that has a lease again lives behind a port that refuses.
+    /// Peers whose leases this node has recently revoked. None is revoked twice: a peer that
+    /// regains its lease is alive, even though its port refuses connections.
     revoked: VecDeque<PublicKey>,
-    /// What the storage has of the sessions is to be looked at before anything is called kept again.
+    /// Whether the owned sessions must be verified against the storage before the next write is
+    /// acknowledged as durable.
     is_verify_due: bool,
-    /// Sessions that were here when the lease ran out: nothing of them is called kept while this node has to be silent.
+    /// Sessions that this node owned when its lease expired. Their writes are not acknowledged
+    /// until the quarantine ends.
     in_doubt: BTreeSet<SessionId>,
     is_quarantine_timer_set: bool,
-    /// Read by sessions, which promise nothing while the storage does not answer.
+    /// Tracks the storage call in progress, so that sessions do not promise durability while the
+    /// storage is unresponsive.
     store_activity: StoreActivity,
     is_closed: bool,
     pending: Vec<StorageWrite>,
-    /// The last of what each session has pending.
+    /// Each session's latest unacknowledged ticket and the recipient of its acknowledgement.
     pending_acks: BTreeMap<SessionId, (u64, Recipient<PersistDone>)>,
-    /// How to reach those that were given to the storage, and their last ticket.
+    /// The last ticket and the mailbox of each session that has written to the storage.
     owned: BTreeMap<SessionId, (u64, WeakRecipient<PersistDone>)>,
-    /// Sessions of which something could not be kept: updates alone would leave a gap.
+    /// Sessions with a failed write. They need a new checkpoint, because appending updates would
+    /// leave a gap.
     failed: BTreeMap<SessionId, StorageError>,
-    /// The latest that were forgotten: what is still on its way of them is not to be kept.
+    /// Tombstones of recently deleted sessions, whose late writes are discarded.
     deleted: VecDeque<SessionId>,
-    /// The latest sessions that others have taken up. What these have sent before they heard of it is not written.
+    /// Sessions recently taken over by other nodes. Writes that they sent before learning of the
+    /// takeover are rejected.
     fenced: VecDeque<SessionId>,
     is_commit_due: bool,
-    /// What could not be written is tried again later. New writes do not wait for that.
+    /// Whether a retry of the pending writes is scheduled. New writes do not wait for it.
     is_retry_due: bool,
 }
 
-/// SessionStore → itself: commit what is pending. Comes after all messages that wait by then.
+/// SessionStore → SessionStore: commits the pending writes, after the messages that are already
+/// queued.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Commit;
@@ -161,7 +171,7 @@ impl SessionStore {
         (store, health)
     }
 
-    /// By the node's own clock, as [`LeaseState`] counts.
+    /// Returns the local clock's time in the form that [`LeaseState`] uses.
     fn now(&self) -> Duration {
         self.environment.clock.now().since(Moment::default())
     }
@@ -169,7 +179,7 @@ impl SessionStore {
     fn commit_soon(&mut self, ctx: &mut Context<Self>) {
         match self.durability {
             Durability::Sync => self.commit_after(Duration::ZERO, ctx),
-            // Half of it is left for the commit itself.
+            // Leave half of the interval for the commit itself.
             Durability::Interval(within) => self.commit_after(within / 2, ctx),
         }
     }
@@ -186,7 +196,8 @@ impl SessionStore {
         }
     }
 
-    /// Writes what is pending and answers who waits. Tells what could not be kept or forgotten.
+    /// Commits the pending writes and acknowledges them. Returns the sessions whose writes or
+    /// deletions failed.
     fn commit(&mut self, ctx: &mut Context<Self>) -> WriteFailures {
         self.is_commit_due = false;
         let quarantine = self.quarantine_remaining();
@@ -194,7 +205,7 @@ impl SessionStore {
             true => std::mem::take(&mut self.in_doubt),
             false => BTreeSet::new(),
         };
-        // What others have made of these meanwhile shows by now.
+        // The quarantine is over, so any takeover of these sessions is now visible in the storage.
         self.is_verify_due |= !was_in_doubt.is_empty();
         if !quarantine.is_zero() && !std::mem::replace(&mut self.is_quarantine_timer_set, true) {
             run_later(ctx, &self.environment.clock, quarantine, |store, ctx| {
@@ -205,7 +216,7 @@ impl SessionStore {
         if self.is_verify_due
             && let Err(error) = self.verify_owned()
         {
-            // Or it does not, and who waits cannot be told that a change is kept.
+            // Ownership is unverified, so the waiting writes cannot be acknowledged as durable.
             let was_in_doubt =
                 was_in_doubt.into_iter().filter(|it| self.pending_acks.contains_key(it));
             self.failed.extend(was_in_doubt.map(|session| (session, error.clone())));
@@ -217,7 +228,7 @@ impl SessionStore {
         self.pending = deferred;
         writes.retain(|write| !(is_update(write) && self.failed.contains_key(&write.session())));
         let errors = self.write(writes);
-        // That somebody else has a session is beyond doubt.
+        // A fenced session is no longer in doubt: another node definitely owns it.
         let is_unresolved = |session: &SessionId| {
             self.in_doubt.contains(session)
                 && self.failed.get(session) != Some(&StorageError::Fenced)
@@ -235,8 +246,8 @@ impl SessionStore {
         self.fence_taken_over();
         let is_failing = !self.failed.is_empty() || self.pending.iter().any(|it| !is_update(it));
         self.health.is_failing.store(is_failing, Ordering::Relaxed);
-        // One for each session and commit. A session that is gone needs none.
-        let send_acks = move || acks.into_iter().for_each(|(to, send_acks)| to.do_send(send_acks));
+        // One acknowledgement per session and commit. It is dropped if the session has stopped.
+        let send_acks = move || acks.into_iter().for_each(|(to, ack)| to.do_send(ack));
         match self.storage.commit_latency() {
             Duration::ZERO => send_acks(),
             after => {
@@ -246,8 +257,9 @@ impl SessionStore {
         errors
     }
 
-    /// Writes nothing more of sessions that others have taken up. The storage would refuse it, and count as failing for
-    /// good. Or it would add it to a later life, once the session is back here.
+    /// Stops writing sessions that other nodes have taken over. The storage would reject their
+    /// writes and appear to fail permanently or, if the session returned to this node, append them
+    /// to a later epoch.
     fn fence_taken_over(&mut self) {
         let taken_over = self.failed.extract_if(.., |_, error| *error == StorageError::Fenced);
         for (session, _) in taken_over {
@@ -270,12 +282,12 @@ impl SessionStore {
             errors.into_iter().map(|(session, error)| (session, self.classify_error(error)));
         let errors: WriteFailures = errors.collect();
         let mut failed = errors.clone();
-        // A session that has ended must not come back because its store was down at the time.
+        // Retry failed deletions, so that a storage outage cannot bring back an ended session.
         for write in writes {
             let StorageWrite::Delete(session) = write else { continue };
             match failed.remove(&session) {
                 None => {}
-                // It is not gone: another node has it.
+                // The session was not deleted, because another node owns it.
                 Some(StorageError::Fenced) => self.deleted.retain(|it| *it != session),
                 Some(_) => self.pending.push(write),
             }
@@ -284,7 +296,7 @@ impl SessionStore {
         errors
     }
 
-    /// How long nothing may be called kept.
+    /// Returns the time remaining until writes may be acknowledged as durable again.
     fn quarantine_remaining(&self) -> Duration {
         match &self.lease_state {
             Some(lease_state)
@@ -296,11 +308,11 @@ impl SessionStore {
         }
     }
 
-    /// Looks at what the storage has of all sessions, and tells those of which it has not what it should. Who waits for
-    /// an answer is told with that.
+    /// Verifies the owned sessions against the storage, and notifies those that were taken over or
+    /// have lost data. A session with a pending write is notified through its acknowledgement.
     ///
     /// # Errors
-    /// The storage does not answer. It is asked again.
+    /// Fails if the storage is unavailable. Verification is then retried at the next commit.
     fn verify_owned(&mut self) -> Result<(), StorageError> {
         let found = self.storage.verify_owned();
         let mut found = found.map_err(|error| self.classify_error(error))?;
@@ -314,12 +326,13 @@ impl SessionStore {
                 self.failed.insert(session, error);
             }
         }
-        // It may have them again.
+        // Repeat recent deletions, because the storage may have rolled them back.
         self.pending.extend(self.deleted.iter().copied().map(StorageWrite::Delete));
         Ok(())
     }
 
-    /// A fault as it is where others may go on with a session.
+    /// Reclassifies a storage failure as a partition if there are peers that could take over the
+    /// session.
     fn classify_error(&self, error: StorageError) -> StorageError {
         match error {
             StorageError::Failed(reason) if self.lease_state.is_some_and(|it| it.has_peers()) => {
@@ -329,7 +342,7 @@ impl SessionStore {
         }
     }
 
-    /// Whether this is not noticed, by mistake.
+    /// Returns whether an enabled seeded bug suppresses this error.
     fn is_ignored_by_seeded_bug(&self, error: &StorageError) -> bool {
         let environment = &self.environment;
         match error {
@@ -342,8 +355,8 @@ impl SessionStore {
         }
     }
 
-    /// Tells a session what has become of it in the storage, if it is here. One that waits for an answer is told with
-    /// that.
+    /// Reports a storage error to a session and returns whether the session is resident. A session
+    /// with a pending write is notified through its acknowledgement instead.
     fn notify_session(&self, session: SessionId, error: &StorageError) -> bool {
         if self.pending_acks.contains_key(&session) {
             return true;
@@ -362,7 +375,7 @@ impl SessionStore {
         }
     }
 
-    /// Renews the lease, again and again.
+    /// Renews the lease and schedules the next renewal after a third of the lease duration.
     fn run_lease_renewal(&mut self, ctx: &mut Context<Self>) {
         let Some(lease) = self.storage.lease().filter(|_| !self.is_closed) else { return };
         self.renew_lease(lease, ctx);
@@ -370,7 +383,7 @@ impl SessionStore {
     }
 
     fn renew_lease(&mut self, lease: Duration, ctx: &mut Context<Self>) {
-        // Others would leave its sessions to a node that has let go of them.
+        // Renewing after the close would keep other nodes from taking over the released sessions.
         if self.is_closed {
             return;
         }
@@ -454,7 +467,8 @@ impl Handler<Persist> for SessionStore {
                 let record = UpdateRecord::to_bytes(session, &updates);
                 let record =
                     if cursors.is_empty() { record } else { with_cursors(&record, &cursors) };
-                // Not by version: a cursor also moves past an update that makes none.
+                // Number the record by ticket, not by version: a cursor also advances past updates
+                // that create no version.
                 StorageWrite::Updates { session, number: ticket, record }
             }
         };
@@ -546,7 +560,7 @@ impl Handler<RevokeLease> for SessionStore {
         if !self.revoked.contains(&key) {
             self.revoked.push_front(key);
             self.revoked.truncate(MAX_REVOKED);
-            // Where that fails, the lease runs out by itself.
+            // If revocation fails, the lease still expires on its own.
             let _ = self.storage.revoke_lease(address.socket, key);
         }
     }
@@ -587,7 +601,7 @@ impl Handler<ReleaseSession> for SessionStore {
 
     fn handle(&mut self, message: ReleaseSession, ctx: &mut Self::Context) {
         self.end_epoch(message.0, ctx);
-        // Where that fails, others take it up when this node is gone.
+        // If the release fails, other nodes can take over the session once this node is gone.
         let _ = self.storage.release(message.0);
         self.owned.remove(&message.0);
     }
@@ -618,8 +632,9 @@ impl Handler<AcquireSession> for SessionStore {
 }
 
 impl SessionStore {
-    /// Writes what is left of a session that has ended here and is about to go on. What cannot be written now, while this
-    /// node has to be silent, must not get into the next life. Its senders learn that their outcome is unknown.
+    /// Commits a session's remaining writes before its next epoch starts. Writes deferred by the
+    /// quarantine are discarded so that they cannot leak into that epoch, and their senders are
+    /// told that the outcome is unknown.
     fn end_epoch(&mut self, session: SessionId, ctx: &mut Context<Self>) {
         if self.pending_acks.contains_key(&session) {
             self.commit(ctx);
@@ -630,8 +645,9 @@ impl SessionStore {
         }
     }
 
-    /// Whether this node may do something as far as its lease goes. It is renewed for that: the storage may have lost the
-    /// leases of others a moment ago, and with them this one.
+    /// Renews the lease and evaluates `check` on it. The renewal detects whether the storage has
+    /// just lost all leases, which would make live owners look dead. Always `true` if the storage
+    /// is not shared.
     fn lease_permits(
         &mut self,
         check: fn(&LeaseState, Duration) -> bool,

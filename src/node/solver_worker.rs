@@ -1,9 +1,9 @@
-//! Runs one quantum, or one set-up of a live session, at a time on the thread that it is given. Owns no state
-//! between them; a panic in numeric code loses that one solve or set-up and is reported, the worker goes
-//! on.
+//! The worker actor, which runs one quantum or one background setup at a time and holds no solver
+//! state between jobs. A panic in numerical code is caught and reported: that solve or setup is
+//! lost, but the worker continues.
 //!
-//! In a simulated world code takes no time. The worker therefore holds a result back for as long as the work would
-//! have taken. So faults can strike in the middle of a solve.
+//! In a simulation, code takes no virtual time. The worker therefore delays each result by the time
+//! that the work would have taken, so that faults can occur in the middle of a solve.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
@@ -21,22 +21,24 @@ use crate::runtime::stopwatch::Stopwatch;
 use crate::session::messages::{QuantumDone, RunQuantum, RunSetup, SetupDone};
 use crate::session::solve::{FinishedSetup, Quantum, QuantumReport, Solve, WorkerFailure};
 
-/// After so many inline runs their sessions get a turn, which are on the same thread, to tell what came of them.
+/// Number of inline runs after which the worker yields, so that the sessions on its thread can
+/// publish their results.
 const INLINE_RUNS_PER_YIELD: u64 = 4;
 
-/// The actor that computes.
+/// The actor that runs quanta and background setups.
 pub struct SolverWorker {
     worker: WorkerId,
     lane: Lane,
-    /// Work that waits in its lane.
+    /// Number of jobs waiting in this worker's lane.
     queue_length: QueueLength,
     environment: Environment,
-    /// Inline runs.
+    /// Number of inline runs so far.
     inline_runs: u64,
-    /// Waits to be told that it is ready for more; who runs what is brief has it in its mailbox.
+    /// The queue to notify when the worker is ready; `None` for an inline worker, which receives
+    /// jobs directly in its mailbox.
     queue: Option<Recipient<WorkerReady>>,
-    /// The queue drops its handle with the quantum that it sends. An actor without a handle anywhere
-    /// stops at its next look, perhaps before it has seen that quantum.
+    /// Keeps the actor alive. The queue drops its address after sending a quantum, and an actor
+    /// with no address can stop before handling that quantum.
     own_address: Option<Addr<Self>>,
 }
 
@@ -73,7 +75,7 @@ impl SolverWorker {
                 Event::QuantumFailed { session, worker, message: message.clone() }
             }
         });
-        // One reply per request. A session that is gone by now no longer wants it.
+        // Exactly one reply per request. It is dropped if the session has stopped.
         reply_to.do_send(QuantumDone { result });
         self.report_ready(ctx);
     }
@@ -98,13 +100,13 @@ impl SolverWorker {
             }
             None => Event::SetupDone { session, worker, strategy, elapsed: Duration::ZERO },
         });
-        // One reply per request. A session that is gone by now no longer wants it.
+        // Exactly one reply per request. It is dropped if the session has stopped.
         reply_to.do_send(SetupDone { finished });
         self.report_ready(ctx);
     }
 
-    /// Goes on when what the work was charged has passed, and does nothing else before; at once where time is
-    /// measured.
+    /// Blocks the actor for the simulated time charged to `stopwatch`, then calls `callback`. With
+    /// a real clock, calls it immediately.
     fn after_simulated_time(
         &mut self,
         stopwatch: &Stopwatch,
@@ -121,7 +123,7 @@ impl SolverWorker {
     }
 }
 
-/// A quantum that was run and waits until its time has passed.
+/// The result of a quantum, held until its simulated time has elapsed.
 struct FinishedQuantum {
     session: SessionId,
     reply_to: Recipient<QuantumDone>,
@@ -172,8 +174,8 @@ impl Handler<RunQuantum> for SolverWorker {
         }
         let inject_panic = solve.solver().is_settled() && self.environment.should_fail_worker();
         let outcome = catch_unwind(AssertUnwindSafe(|| match cancel.is_cancelled() {
-            // Without the hook that tells of a panic: this one is known.
-            _ if inject_panic => resume_unwind(Box::new("it was to fail")),
+            // `resume_unwind` skips the panic hook, so the injected panic is not printed.
+            _ if inject_panic => resume_unwind(Box::new("injected worker failure")),
             true => QuantumReport::default(),
             false => solve.run(input, &budget, &mut stopwatch, &cancel),
         }));
@@ -240,7 +242,7 @@ mod tests {
     use crate::runtime::recorder::{EventSink, Record, Recorder};
     use crate::session::inline_dispatcher::tests::small_quantum;
 
-    /// Stands where the queue stands, and keeps no handle to a worker.
+    /// A fake work queue that holds no strong address of its worker.
     struct WeakQueue(mpsc::UnboundedSender<actix::WeakRecipient<RunQuantum>>);
 
     impl Actor for WeakQueue {
@@ -255,13 +257,13 @@ mod tests {
         }
     }
 
-    /// Writes down when a run begins, and when its session is told.
+    /// Logs the start of each quantum and the delivery of its result.
     struct EventLog(Arc<std::sync::Mutex<Vec<&'static str>>>);
 
     impl EventSink for EventLog {
         fn accept(&self, record: Record) {
             if let Event::QuantumStarted { .. } = record.event {
-                self.0.lock().unwrap().push("begun");
+                self.0.lock().unwrap().push("started");
             }
         }
     }
@@ -274,7 +276,7 @@ mod tests {
         type Result = ();
 
         fn handle(&mut self, _: QuantumDone, _: &mut Self::Context) {
-            self.0.lock().unwrap().push("told");
+            self.0.lock().unwrap().push("delivered");
         }
     }
 
@@ -298,7 +300,7 @@ mod tests {
                 tokio::task::yield_now().await;
             }
             let log = log.lock().unwrap();
-            let first_result = log.iter().position(|entry| *entry == "told");
+            let first_result = log.iter().position(|entry| *entry == "delivered");
             assert_eq!(first_result, Some(INLINE_RUNS_PER_YIELD as usize), "{log:?}");
             assert_eq!(waiting.count(), 0);
         });
@@ -317,8 +319,9 @@ mod tests {
                 Some(queue),
             )
             .start();
-            let worker = receiver.recv().await.expect("a worker reports when it starts");
-            // Long enough for its context to look around once more.
+            let worker =
+                receiver.recv().await.expect("a worker reports that it is ready at startup");
+            // Let the worker's context be polled again, which would stop an actor with no address.
             for _ in 0..10 {
                 tokio::task::yield_now().await;
             }

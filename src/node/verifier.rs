@@ -1,6 +1,6 @@
-//! The actor that checks states. It draws rows by a seeded stream of its own, has them looked at where the
-//! state is, and has all of them looked at where that asks for it. Owns what is drawn and when a check
-//! escalates; what rows say is judged by [`policy::verification`](crate::policy::verification).
+//! Solution verification by row sampling. The verifier samples rows from its own seeded random
+//! stream, asks the session to check them, and escalates to all rows if the sample looks
+//! suspicious. [`policy::verification`](crate::policy::verification) evaluates the rows.
 
 use actix::{Actor, Context, Handler};
 use rand::Rng;
@@ -17,7 +17,7 @@ use crate::session::messages::{
 };
 use crate::session::query::{ProbeResult, RowSample};
 
-/// See the module.
+/// The actor that samples rows to verify a session's solution.
 pub struct Verifier {
     rng: ChaCha8Rng,
 }
@@ -27,7 +27,7 @@ impl Verifier {
         Self { rng: environment.entropy.stream("verifier") }
     }
 
-    /// `probes` sets of distinct rows out of `unknowns`, each in ascending order.
+    /// Samples `probes` sets of distinct rows from `0..unknowns`, each sorted in ascending order.
     fn sample_probes(&mut self, probes: usize, unknowns: usize) -> Vec<Vec<u32>> {
         let amount = PROBE_ROWS.min(unknowns);
         let mut probe = |_| {
@@ -103,10 +103,11 @@ mod tests {
         let mut counts = vec![0u32; 1_000];
         for probe in verifier.sample_probes(2_000, 1_000) {
             assert_eq!(probe.len(), PROBE_ROWS);
-            assert!(probe.is_sorted_by(|a, b| a < b), "distinct and in order");
+            assert!(probe.is_sorted_by(|a, b| a < b), "rows must be distinct and sorted");
             probe.iter().for_each(|row| counts[*row as usize] += 1);
         }
-        // Binomial with mean 200 and standard deviation 13.4: five of them.
+        // Each count is binomial with mean 200 and standard deviation 13.4. Allow five standard
+        // deviations.
         assert!(counts.iter().all(|count| (133..=267).contains(count)), "{counts:?}");
         assert_eq!(verifier.sample_probes(2, 3), [[0, 1, 2], [0, 1, 2]]);
     }

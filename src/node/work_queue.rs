@@ -1,10 +1,13 @@
-//! Hands quanta and set-ups to workers, first come first served within a lane, to whom has rested least: a
-//! session that is alone keeps its worker, and with it what the worker's core has cached of it. Holds at
-//! most one of each per session, because a session asks for the next one only when it has the last one
-//! back. Inline runs go to a worker on the session's own thread, past the queue, while few of them wait.
+//! The queue that dispatches quanta and setups to workers.
 //!
-//! A heavy step waits for a free heavy worker. So as many background set-ups as there are heavy workers can hold up
-//! every other heavy step.
+//! Jobs are FIFO within a lane. Each goes to the most recently idle worker, so that a lone session
+//! stays on one worker and its data stays in that core's cache. The queue holds at most one quantum
+//! and one setup per session, because a session submits the next only after the previous one
+//! returns. Inline runs bypass the queue and go to a worker on the session's own thread, as long as
+//! that worker's backlog is short.
+//!
+//! A heavy step waits for a free heavy worker, so background setups that occupy all heavy workers
+//! block every other heavy step.
 
 use std::collections::VecDeque;
 
@@ -14,7 +17,7 @@ use crate::node::messages::WorkerReady;
 use crate::policy::scheduling::{Lane, QueueLength};
 use crate::session::messages::{RunQuantum, RunSetup};
 
-/// The actor between the sessions of a node and its workers.
+/// The actor that assigns sessions' jobs to a node's workers.
 #[derive(Default)]
 pub struct WorkQueue {
     short: LaneQueue,
@@ -24,13 +27,13 @@ pub struct WorkQueue {
 #[derive(Default)]
 struct LaneQueue {
     waiting: VecDeque<Job>,
-    /// What the workers of the lane see of it.
+    /// The length of `waiting`, shared with the lane's workers.
     length: QueueLength,
-    /// Who has rested least is last.
+    /// Idle workers, most recently idle last.
     ready: Vec<WorkerReady>,
 }
 
-/// What a worker does at a time.
+/// One unit of work for a worker.
 enum Job {
     Quantum(RunQuantum),
     Setup(RunSetup),
@@ -47,7 +50,7 @@ impl LaneQueue {
             let (Some(job), Some(worker)) = (self.waiting.pop_front(), self.ready.pop()) else {
                 return;
             };
-            // A worker that said it is ready has an empty mailbox: one message per `WorkerReady`.
+            // A ready worker's mailbox is empty, because it is sent one job per `WorkerReady`.
             match job {
                 Job::Quantum(quantum) => worker.run.do_send(quantum),
                 Job::Setup(setup) => worker.setup.do_send(setup),
@@ -57,7 +60,7 @@ impl LaneQueue {
 }
 
 impl WorkQueue {
-    /// How much waits for the workers of a lane.
+    /// Returns a shared counter of the jobs waiting in `lane`.
     pub fn length(&self, lane: Lane) -> QueueLength {
         match lane {
             Lane::Inline | Lane::Short => self.short.length.clone(),
@@ -67,7 +70,7 @@ impl WorkQueue {
 
     fn lane(&mut self, lane: Lane) -> &mut LaneQueue {
         match lane {
-            // It found its own thread busy.
+            // An inline run is queued here only if its own thread was busy.
             Lane::Inline | Lane::Short => &mut self.short,
             Lane::Heavy => &mut self.heavy,
         }

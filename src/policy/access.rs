@@ -1,4 +1,7 @@
-//! Who may do what. This is the one place that decides: `node` asks it about every session, `http` about the rest.
+//! Authorization: tenants, permissions and callers.
+//!
+//! All access rules are defined here. `node` applies them to sessions, and `http` to everything
+//! else.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -8,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::SessionId;
 
-/// Whose sessions they are. For one tenant the sessions of others do not exist.
+/// The owner of a set of sessions. A tenant cannot see the sessions of other tenants.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Tenant(Arc<str>);
 
@@ -21,35 +24,34 @@ impl Tenant {
         &self.0
     }
 
-    /// Whether it is that of callers who name none.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
 
 impl Default for Tenant {
-    /// That of servers without access settings, and of keys that name none.
+    /// Returns the tenant used when authentication is disabled or an API key specifies no tenant.
     fn default() -> Self {
         static DEFAULT: LazyLock<Tenant> = LazyLock::new(|| Tenant::new("default"));
         DEFAULT.clone()
     }
 }
 
-/// Something that a caller may be allowed to do.
+/// A permission that can be granted to a caller.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Permission {
-    /// Follow sessions, read them, ask them, have them verified.
+    /// Subscribe to, read, query and verify sessions.
     Read,
-    /// Change the costs of live sessions.
+    /// Send updates to live sessions.
     Change,
-    /// Open and end sessions, and read them.
+    /// Create and delete sessions. Implies `read`.
     Solve,
-    /// Read the figures of the node.
+    /// Read the server's metrics.
     Metrics,
-    /// All of it, for the sessions of all tenants, and without limits.
+    /// All permissions, for all tenants, without rate limits.
     Admin,
 }
 
@@ -81,18 +83,20 @@ impl fmt::Display for Permission {
     }
 }
 
-/// A set of rights.
+/// A set of permissions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permissions(u8);
 
 impl Permissions {
-    /// Whether everything that `others` allow is allowed.
+    /// Returns whether this set grants every permission that `other` grants.
     pub fn contains_all(self, other: Self) -> bool {
         Permission::ALL
             .into_iter()
             .all(|permission| self.contains(permission) || !other.contains(permission))
     }
 
+    /// Returns whether the set grants `permission`. `Admin` implies all permissions, and `Solve`
+    /// implies `Read`.
     pub fn contains(self, permission: Permission) -> bool {
         let implied = match permission {
             Permission::Read => Permission::Solve.bit(),
@@ -112,19 +116,19 @@ impl FromIterator<Permission> for Permissions {
     }
 }
 
-/// Somebody who asks, as far as that decides what he gets.
+/// The identity and permissions of the client behind a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
-    /// Requests are counted by it, within a tenant.
+    /// User name, unique within the tenant. Per-user rate limits are keyed by it.
     pub name: Arc<str>,
     pub tenant: Tenant,
     pub permissions: Permissions,
-    /// The one session that he may read, where it is not all of his tenant's.
+    /// The only session that the caller may access, or `None` for all sessions of the tenant.
     pub session_scope: Option<SessionId>,
 }
 
 impl Caller {
-    /// Whoever asks a server that knows no keys.
+    /// Returns the caller used when authentication is disabled. It has all permissions.
     pub fn anonymous() -> Arc<Self> {
         static ANONYMOUS: LazyLock<Arc<Caller>> = LazyLock::new(|| {
             Arc::new(Caller {
@@ -141,7 +145,7 @@ impl Caller {
         self.permissions.contains(permission)
     }
 
-    /// Whether there is such a session for this caller.
+    /// Returns whether `session`, which belongs to `tenant`, is visible to this caller.
     pub fn can_access(&self, session: SessionId, tenant: &Tenant) -> bool {
         match self.session_scope {
             Some(scope) => scope == session && self.tenant == *tenant,
@@ -149,7 +153,7 @@ impl Caller {
         }
     }
 
-    /// Whether the sessions of all tenants are there for this caller.
+    /// Returns whether the sessions of all tenants are visible to this caller.
     pub fn can_access_all(&self) -> bool {
         self.session_scope.is_none() && self.has_permission(Permission::Admin)
     }
@@ -179,7 +183,7 @@ mod tests {
                 assert_eq!(
                     holder.has_permission(requested),
                     expected,
-                    "{permission} for {requested}"
+                    "granted {permission}, requested {requested}"
                 );
             }
             assert_eq!(Permission::from_name(permission.as_str()), Some(permission));

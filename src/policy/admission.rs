@@ -1,30 +1,33 @@
-//! Decides whether a node takes one more session, and who makes room for it: sessions that have ended, then
-//! those that rest and are kept elsewhere.
+//! Admission control: decides whether a node accepts another session, and how to free capacity for
+//! it.
+//!
+//! Ended sessions are purged first. If that is not enough, idle durable sessions are evicted to the
+//! store.
 
 use serde::{Deserialize, Serialize};
 
-/// What a node holds, as far as admission cares.
+/// A node's session counts and memory usage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
     pub running_sessions: usize,
     pub ended_sessions: usize,
-    /// Those of the running ones that rest and could be parked.
+    /// Number of running sessions that are idle and can be evicted.
     pub idle_sessions: usize,
-    /// Those of the running ones that are being parked.
+    /// Number of running sessions that are being evicted.
     pub evicting_sessions: usize,
     pub memory_bytes: u64,
-    /// The part of `memory_bytes` that the ended sessions which can be removed hold.
+    /// Part of `memory_bytes` used by ended sessions that can be purged.
     pub purgeable_bytes: u64,
-    /// The part that sessions hold which could be parked.
+    /// Part of `memory_bytes` used by sessions that can be evicted.
     pub idle_bytes: u64,
-    /// The part that sessions hold which are being parked.
+    /// Part of `memory_bytes` used by sessions that are being evicted.
     pub evicting_bytes: u64,
-    /// The part of `memory_bytes` that sessions hold which have ended or were told to, until their solve
-    /// is back.
+    /// Part of `memory_bytes` used by ended or ending sessions whose solve has not yet returned
+    /// from a worker.
     pub releasing_bytes: u64,
 }
 
-/// What a node may hold.
+/// A node's limits on sessions and memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
     pub max_running_sessions: usize,
@@ -32,38 +35,48 @@ pub struct Capacity {
     pub max_memory_bytes: u64,
 }
 
-/// The answer to a newcomer.
+/// The admission decision for a new session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
     Admit,
-    /// Remove the ended session that ended first, then ask again.
+    /// Purge the session that ended first, then retry.
     PurgeOldestEnded,
-    /// Have the idle session that holds most parked, and ask again.
+    /// Evict the idle session that uses the most memory, then retry.
     EvictLargestIdle,
-    /// Ask again when one that is being parked has left.
+    /// Retry when an eviction in progress has completed.
     AwaitEviction,
     Reject(Overload),
 }
 
-/// The limit that a newcomer would break.
+/// The limit that a new session or stream would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Overload {
-    #[error("{limit} sessions are running, which is the limit")]
+    #[error(
+        "the limit on running sessions ({limit}) is reached; retry later, delete a session, or \
+         increase `--max-sessions`"
+    )]
     Sessions { limit: usize },
-    #[error("{limit} streams are open, which is the limit")]
+    #[error(
+        "the limit on open streams ({limit}) is reached; retry later, close a stream, or increase \
+         `--max-streams`"
+    )]
     Streams { limit: usize },
-    #[error("the session needs {needed_bytes} bytes, {free_bytes} of {limit_bytes} bytes are free")]
+    #[error(
+        "the session needs {needed_bytes} bytes, but only {free_bytes} of {limit_bytes} bytes are \
+         free; delete unused sessions or increase `--max-memory`"
+    )]
     Memory { needed_bytes: u64, free_bytes: u64, limit_bytes: u64 },
 }
 
 impl Overload {
-    /// Whether the newcomer would not fit into the empty node either.
+    /// Returns whether the session would be rejected even by an empty node.
     pub fn is_permanent(self) -> bool {
         matches!(self, Self::Memory { needed_bytes, limit_bytes, .. } if needed_bytes > limit_bytes)
     }
 }
 
-/// What a node could give to newcomers, with all that would give way to them.
+/// The capacity that a node can offer to new sessions, including what it can reclaim from existing
+/// ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FreeCapacity {
     pub sessions: u64,
@@ -75,7 +88,8 @@ impl FreeCapacity {
         self.sessions > 0 && self.bytes >= needed_bytes
     }
 
-    /// The greater, the better for a newcomer that has met this overload elsewhere.
+    /// Returns a sort key for placing a session that another node rejected with `overload`. Larger
+    /// is better.
     pub fn rank(self, overload: Overload) -> (u64, u64) {
         match overload {
             Overload::Sessions { .. } | Overload::Streams { .. } => (self.sessions, self.bytes),
@@ -84,7 +98,7 @@ impl FreeCapacity {
     }
 }
 
-/// Judges a newcomer that will hold `needed_bytes`.
+/// Decides whether to admit a new session that needs `needed_bytes` of memory.
 pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     let Load { evicting_sessions, idle_sessions, purgeable_bytes, .. } = load;
     let free_bytes = capacity.max_memory_bytes.saturating_sub(load.memory_bytes);
@@ -93,7 +107,7 @@ pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     if needed_bytes <= free_bytes && !too_many_running && !too_many_ended {
         return Admission::Admit;
     }
-    // Nothing is given up for a newcomer that would be refused all the same.
+    // Do not purge or evict anything for a session that would be rejected anyway.
     let remaining = load.running_sessions - evicting_sessions;
     if remaining - idle_sessions >= capacity.max_running_sessions {
         return Admission::Reject(Overload::Sessions { limit: capacity.max_running_sessions });
@@ -119,22 +133,22 @@ pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     }
 }
 
-/// What to do when a running session turned out to need more than it came with.
+/// The action to take when a running session needs more memory than it was admitted with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GrowthDecision {
     Fits,
-    /// Let it go on, and judge again when what is about to come back is back.
-    /// Until then the node may hold more than its limit by that much.
+    /// Let the session continue, and decide again when pending releases and evictions have
+    /// completed. Until then the node may exceed its limit by the memory that they will free.
     AwaitRelease,
-    /// Remove the ended session that ended first, then ask again.
+    /// Purge the session that ended first, then decide again.
     PurgeOldestEnded,
-    /// Have the idle session that holds most parked, and ask again.
+    /// Evict the idle session that uses the most memory, then decide again.
     EvictLargestIdle,
     /// End the session that grew.
     EndSession,
 }
 
-/// Judges the load after a session grew.
+/// Decides how to stay within the memory limit after a session has grown.
 pub fn decide_after_growth(load: Load, capacity: Capacity) -> GrowthDecision {
     let retained_bytes = load.memory_bytes - load.releasing_bytes - load.evicting_bytes;
     if load.memory_bytes <= capacity.max_memory_bytes {
@@ -185,7 +199,7 @@ mod tests {
         check(idle(node_load(1, 1, 90), 15), Admission::PurgeOldestEnded);
         let short = Overload::Memory { needed_bytes: 30, free_bytes: 10, limit_bytes: 100 };
         check(idle(node_load(1, 0, 90), 19), Admission::Reject(short));
-        // A place among those at work is made likewise.
+        // Eviction also frees a slot under the limit on running sessions.
         check(idle(node_load(2, 0, 40), 10), Admission::EvictLargestIdle);
         check(idle(node_load(3, 0, 40), 10), Admission::Reject(Overload::Sessions { limit: 2 }));
     }

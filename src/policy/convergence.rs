@@ -1,44 +1,46 @@
-//! Watches the announced states of one session: the rate at which residuals fall, how many states in a
-//! row are below the threshold (plan 3.3), and of which version of the system convergence is news.
+//! Convergence tracking for the published states of a session: the convergence rate, the number of
+//! consecutive states below the residual threshold, and the last version for which convergence was
+//! signaled.
 
 use crate::ids::SystemVersion;
 
-/// One state whose residual was measured.
+/// The measured residual of a solver state.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Measurement {
-    /// Iterations before it.
+    /// Number of iterations completed.
     pub iteration: u64,
-    /// `‖b − A x‖₂` of the present system, true.
+    /// True residual norm `‖b − A x‖₂` for the current system.
     pub residual_norm: f64,
-    /// The latest version of the system that it is known to solve, in a session whose system changes.
+    /// In a live session, the latest system version that the state is known to solve.
     pub settled: Option<SystemVersion>,
 }
 
 impl Measurement {
-    /// A state of a system that does not change.
+    /// Creates a measurement with no settled version, as for a system that never changes.
     pub fn new(iteration: u64, residual_norm: f64) -> Self {
         Self { iteration, residual_norm, settled: None }
     }
 }
 
-/// The memory of one session's convergence.
+/// The convergence state of one session.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConvergenceTracker {
     residual_threshold: f64,
     last: Option<Measurement>,
     states_below_threshold: u64,
-    /// The version of which convergence was last signalled.
+    /// The latest version for which convergence was signaled.
     signaled: Option<SystemVersion>,
 }
 
-/// What an observation adds to what was known.
+/// Convergence statistics after a measurement.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Observation {
-    /// Factor per iteration since the state before; `None` at the first state, where no iteration
-    /// lies between, or where the state before was exact.
+    /// Mean factor by which the residual norm changed per iteration since the previous state.
+    /// `None` for the first state, if no iteration was run in between, or if the previous residual
+    /// was zero.
     pub rate: Option<f64>,
-    /// In a row, this one included: below the threshold of the present system, or of a version that they
-    /// are known to solve.
+    /// Number of consecutive states, including this one, that are below the residual threshold or
+    /// are known to solve a version of the system.
     pub states_below_threshold: u64,
 }
 
@@ -47,12 +49,12 @@ impl ConvergenceTracker {
         Self { residual_threshold, last: None, states_below_threshold: 0, signaled: None }
     }
 
-    /// The threshold from now on: that of a changed `b`.
+    /// Replaces the residual threshold after `b` has changed.
     pub fn set_threshold(&mut self, residual_threshold: f64) {
         self.residual_threshold = residual_threshold;
     }
 
-    /// Takes in the next state.
+    /// Records the next state and returns the updated statistics.
     pub fn observe(&mut self, state: Measurement) -> Observation {
         let Measurement { iteration, residual_norm, settled } = state;
         let rate = self.last.and_then(|last| {
@@ -67,15 +69,15 @@ impl ConvergenceTracker {
         Observation { rate, states_below_threshold: self.states_below_threshold }
     }
 
-    /// Whether convergence of this version is to be signalled, which it is then: once for each version,
-    /// and never for one before that which was signalled last.
+    /// Returns whether to signal convergence of `version`, and marks it as signaled. Each version
+    /// is signaled at most once, and never after a later version.
     pub fn should_signal(&mut self, version: SystemVersion) -> bool {
         let should_signal = self.signaled < Some(version);
         self.signaled = self.signaled.max(Some(version));
         should_signal
     }
 
-    /// The last residual norm observed.
+    /// Returns the most recently observed residual norm.
     pub fn residual_norm(&self) -> Option<f64> {
         self.last.map(|last| last.residual_norm)
     }

@@ -1,5 +1,7 @@
-//! What is done about a session that drifts (plan 5.4): the detector recommends by how far it is off,
-//! this decides by what would help, what was tried, and how often. One session's state each.
+//! Chooses the correction for a session whose residual drifts.
+//!
+//! The drift's severity gives a recommendation. Each session's `Corrector` adjusts it according to
+//! which corrections would have an effect and which have been tried, and limits their rate.
 
 use std::time::Duration;
 
@@ -8,31 +10,32 @@ use weir_solver::advanced::{AvailableCorrections, Correction};
 
 use crate::policy::residuals::MIN_DRIFT;
 
-/// Below these parts of drift it is damped, or begun with ILU; from the larger on it is begun anew.
+/// Severity below which drift is only damped or remeasured. From here up to `MODERATE_DRIFT` the
+/// solve is preconditioned with ILU; above that it is restarted.
 const MINOR_DRIFT: f64 = 0.2;
 const MODERATE_DRIFT: f64 = 0.5;
 
-/// Corrections that may follow one another at once.
+/// Maximum number of corrections in a burst (the size of the token bucket).
 const MAX_BURST: f64 = 4.0;
 
-/// Until one more may follow.
+/// Time for the token bucket to regain one correction.
 const REFILL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Which drift there is.
+/// The way in which a session's state has drifted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DriftKind {
-    /// The residual norm grows away from its baseline.
+    /// The residual norm is rising above its baseline.
     Trend,
-    /// The residual that is kept is not the true one.
+    /// The incrementally maintained residual differs from the true residual.
     Gap,
-    /// Rows that were looked at have another residual than the one kept.
+    /// The true residuals of sampled rows differ from their maintained residuals.
     Untracked,
-    /// Rows that were looked at do not hold what was accepted.
+    /// Sampled rows differ from the system that was accepted.
     Corrupted,
 }
 
 impl DriftKind {
-    /// The name on the wire.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Trend => "residual_trend",
@@ -43,7 +46,7 @@ impl DriftKind {
     }
 }
 
-/// Why a session was corrected.
+/// The reason for a correction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "&str", try_from = "String")]
 pub enum Cause {
@@ -62,7 +65,7 @@ impl Cause {
         Self::Divergence,
     ];
 
-    /// The name on the wire.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Drift(kind) => kind.as_str(),
@@ -82,20 +85,21 @@ impl TryFrom<String> for Cause {
     type Error = &'static str;
 
     fn try_from(name: String) -> Result<Self, Self::Error> {
-        Self::ALL.into_iter().find(|cause| cause.as_str() == name).ok_or("unknown cause")
+        Self::ALL.into_iter().find(|cause| cause.as_str() == name).ok_or("unknown correction cause")
     }
 }
 
-/// A drift that was seen.
+/// A detected drift.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Drift {
     pub kind: DriftKind,
-    /// In parts of what it should be; of rows that were altered, the part of those looked at.
+    /// Relative deviation from the expected value. For corrupted rows, the fraction of the sampled
+    /// rows that is affected.
     pub severity: f64,
 }
 
 impl Drift {
-    /// Whether it is worth a correction.
+    /// Returns whether the drift is large enough to correct.
     pub fn is_significant(&self) -> bool {
         match self.kind {
             DriftKind::Trend | DriftKind::Gap => self.severity > MIN_DRIFT,
@@ -103,7 +107,7 @@ impl Drift {
         }
     }
 
-    /// What its size asks for, before anything is known of the session.
+    /// Returns the correction suggested by kind and severity alone, ignoring the session's history.
     pub fn recommended(&self) -> Correction {
         match self.kind {
             DriftKind::Corrupted => Correction::Repair,
@@ -119,12 +123,12 @@ impl Drift {
     }
 }
 
-/// What was tried, and what may still be.
+/// Escalation and rate limiting of one session's corrections.
 #[derive(Debug, Clone)]
 pub struct Corrector {
-    /// The strongest correction since the session was last solved.
+    /// The strongest correction tried since the session was last solved.
     tried: Option<Correction>,
-    /// Corrections that may be made at once, and as of when.
+    /// Number of corrections in the token bucket as of `refilled_at`.
     tokens: f64,
     refilled_at: Duration,
 }
@@ -136,13 +140,15 @@ impl Default for Corrector {
 }
 
 impl Corrector {
-    /// The session has come to a state that meets its tolerance: what was tried has helped.
+    /// Resets the escalation. Call this when the session meets its tolerance again.
     pub fn reset_escalation(&mut self) {
         self.tried = None;
     }
 
-    /// What is done about a drift, `at` so long after the session's opening. None where too much was done
-    /// lately. Where something was tried since the session was last solved, something stronger follows.
+    /// Chooses the correction for `drift`, or returns `None` if the rate limit is exhausted.
+    ///
+    /// `now` is the time since the session was opened. If a correction has been tried since the
+    /// session was last solved, a stronger one is chosen.
     pub fn decide(
         &mut self,
         drift: Drift,
@@ -168,7 +174,7 @@ impl Corrector {
     }
 }
 
-/// What follows where a correction has not helped.
+/// Returns the next stronger correction after `tried` has failed.
 fn escalate(tried: Correction) -> Correction {
     match tried {
         Correction::Measure | Correction::Damp => Correction::Precondition,
@@ -179,7 +185,8 @@ fn escalate(tried: Correction) -> Correction {
     }
 }
 
-/// The mildest from `requested` on that changes anything.
+/// Returns the mildest effective correction that is at least as strong as `requested`. Falls back
+/// to a restart.
 fn mildest_effective(requested: Correction, available: AvailableCorrections) -> Correction {
     match requested {
         Correction::Measure => Correction::Measure,
@@ -262,7 +269,7 @@ mod tests {
                 corrections += usize::from(corrector.decide(trend(0.3), ALL, now).is_some());
             }
         }
-        // Four at once, then one in ten seconds.
+        // A burst of 4, then one every 10 s.
         assert_eq!(corrections, 4 + 59);
     }
 }

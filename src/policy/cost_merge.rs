@@ -1,30 +1,33 @@
-//! Makes one value of those that several agents report for an entry of `b`. Who has reported what is kept in `reports`.
+//! Aggregates the values that several agents report for one entry of `b`. The values themselves are
+//! stored in `reports`.
 
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::ParseNameError;
 
-/// A session's `cost_aggregation` (plan 2.1).
+/// The aggregation rule, set by a session's `cost_aggregation` option.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CostAggregation {
-    /// Weighted by confidence. If no agent has any, all weigh the same.
+    /// The mean weighted by confidence, or the unweighted mean if all confidences are zero.
     #[default]
     WeightedAverage,
     Sum,
-    /// The middle value, or the mean of the middle two. Fewer than half cannot move it beyond the others.
+    /// The middle value, or the mean of the middle two. A minority of agents cannot move it outside
+    /// the range of the other values.
     Median,
-    /// The mean without the `⌊n/3⌋` lowest and highest values. So many cannot move it beyond the others.
+    /// The mean after dropping the `⌊n/3⌋` lowest and `⌊n/3⌋` highest values. Up to `⌊n/3⌋` agents
+    /// cannot move it outside the range of the other values.
     TrimmedMean,
-    /// The value that has arrived last.
+    /// The most recently received value.
     Last,
 }
 
-/// What one agent says of one entry.
+/// One agent's reported value for one entry of `b`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct AgentValue {
     pub value: f64,
-    /// From 0 to 1.
+    /// Weight of the value, from 0 to 1.
     pub confidence: f64,
 }
 
@@ -42,8 +45,10 @@ impl CostAggregation {
         }
     }
 
-    /// Merges finite voices, given in the order of their arrival; none if there are none. That order changes no bit of
-    /// the result, except for [`Last`](Self::Last). O(n log n).
+    /// Aggregates finite `values`, given in arrival order. Returns `None` if there are none. O(n
+    /// log n).
+    ///
+    /// Except for [`Last`](Self::Last), the result is bitwise independent of the order.
     pub fn merge(self, mut values: Vec<AgentValue>) -> Option<f64> {
         let (last, count) = (values.last()?.value, values.len());
         values.sort_by(|one, other| {
@@ -54,7 +59,8 @@ impl CostAggregation {
             Self::WeightedAverage => {
                 match values.iter().map(|reported| reported.confidence).fold(0.0, f64::max) {
                     0.0 => trimmed(0),
-                    // Products with tiny confidences would underflow.
+                    // Normalize the weights, because products with tiny confidences would
+                    // underflow.
                     max_confidence => {
                         mean(&values, |reported| reported.confidence / max_confidence)
                     }
@@ -68,7 +74,8 @@ impl CostAggregation {
     }
 }
 
-/// Rounding does not take it beyond the values, so agents that agree get exactly their value.
+/// Returns the weighted mean, clamped to the range of the values so that agents that agree get
+/// exactly their value despite rounding.
 fn mean(sorted: &[AgentValue], weight: impl Fn(&AgentValue) -> f64) -> f64 {
     let sum: f64 = sorted.iter().map(|reported| weight(reported) * reported.value).sum();
     let mean = sum / sorted.iter().map(weight).sum::<f64>();
@@ -118,7 +125,7 @@ mod tests {
         check(&[(0.1, 1.0); 3], [0.1, 0.1 + 0.1 + 0.1, 0.1, 0.1, 0.1]);
     }
 
-    /// Voices around a centre of any magnitude. They may all agree.
+    /// Returns random values around a center of arbitrary magnitude. They may all be equal.
     fn random_values(count: usize, rng: &mut ChaCha8Rng) -> Vec<AgentValue> {
         let center = rng.random_range(-1.0..1.0) * 10_f64.powi(rng.random_range(-30..27));
         let spread = center * [0.0, 1e-15, 0.1, 10.0][rng.random_range(0..4)];
@@ -129,7 +136,8 @@ mod tests {
         (0..count).map(reported).collect()
     }
 
-    /// In how many of 10,000 cases up to `max_byzantine` liars move the result beyond the honest values.
+    /// Counts the trials, out of 10,000, in which up to `max_byzantine` Byzantine agents move the
+    /// result outside the range of the honest values.
     fn count_outside_honest_range(
         aggregation: CostAggregation,
         max_byzantine: usize,
@@ -153,7 +161,7 @@ mod tests {
         assert_eq!(count_outside_honest_range(Median, 31, |byzantine| byzantine + 1), 0);
         assert!(
             count_outside_honest_range(Median, 31, |byzantine| byzantine) > 5_000,
-            "one honest agent fewer is too few"
+            "f honest agents should not be enough to mask f Byzantine agents"
         );
     }
 

@@ -1,4 +1,5 @@
-//! When an accepted change outlasts the process, and what its sender is told of that.
+//! Durability policy: when an update is persisted, what its acknowledgement promises, how epochs are
+//! numbered, and when to retry or write a checkpoint.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,17 +7,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// When what was accepted is kept.
+/// When accepted updates are persisted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// Before it is acknowledged.
+    /// Before the update is acknowledged.
     Sync,
-    /// At most this long after it.
+    /// At most this long after the update is acknowledged.
     Interval(Duration),
 }
 
 impl Durability {
-    /// The name in settings and status.
+    /// Returns the name used in settings and status responses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sync => "sync",
@@ -25,17 +26,18 @@ impl Durability {
     }
 }
 
-/// Whether a change that was accepted would outlast the process.
+/// Whether an accepted update would survive a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Persistence {
     Durable,
-    /// It will within this time, unless the store fails meanwhile.
+    /// The update will be durable within this time, unless the store fails first.
     DurableWithin(Duration),
-    /// The store has failed. The change counts as long as the process lives.
+    /// The store has failed. The update is applied, but only in memory.
     NotDurable,
 }
 
-/// Since when a store has been at something, for those who promise what it will do. Times count from the node's start.
+/// The start time of the store's current operation, shared so that other threads can detect a
+/// stalled store before they promise durability. Times are measured from the node's start.
 #[derive(Debug, Clone, Default)]
 pub struct StoreActivity(Arc<AtomicU64>);
 
@@ -48,38 +50,41 @@ impl StoreActivity {
         self.0.store(0, Ordering::Relaxed);
     }
 
-    /// Whether it has been at one thing for longer than this.
+    /// Returns whether the current operation has been running for longer than `limit`.
     pub fn exceeds(&self, limit: Duration, now: Duration) -> bool {
         let since = self.0.load(Ordering::Relaxed);
         since > 0 && now.saturating_sub(Duration::from_nanos(since)) > limit
     }
 }
 
-/// Numbers of frames and of versions that each life of a session has for itself: more than an hour of the
-/// fastest stream can use, and so few that 900,000 lives fit where a double counts exactly.
+/// Size of the range of frame sequence numbers and versions reserved for each epoch. It lasts the
+/// fastest stream more than an hour, and 900,000 epochs still fit in the exact integer range of an
+/// `f64`.
 const EPOCH_SIZE: u64 = 10_000_000_000;
 
-/// The number after which a session that was taken up for the `life`-th time goes on, so that none that was
-/// ever announced names anything else.
+/// Returns the base of the frame sequence numbers and versions of `epoch`. Epochs have disjoint
+/// ranges, so a restored session never reuses a published number.
 pub fn epoch_start(epoch: u64) -> u64 {
     epoch.saturating_mul(EPOCH_SIZE)
 }
 
-/// How often a session had been taken up when it came to this number.
+/// Returns the epoch that a frame sequence number or version belongs to.
 pub fn epoch_of(number: u64) -> u64 {
     number / EPOCH_SIZE
 }
 
-/// The same where senders of changes wait for it.
+/// Delay before retrying a failed store while senders are waiting for their updates to become
+/// durable.
 pub const RETRY_DELAY_WITH_WAITERS: Duration = Duration::from_secs(1);
 
-/// The wait before a store that has failed `failures` times in a row is tried again.
+/// Returns the delay before retrying a store after `failures` consecutive failures: exponential
+/// backoff from 1 s to 30 s.
 pub fn retry_backoff(failures: u32) -> Duration {
     Duration::from_secs(1 << failures.saturating_sub(1).min(5)).min(Duration::from_secs(30))
 }
 
-/// Whether a log of so many bytes is to be replaced by a checkpoint of about so many: then what is written
-/// is at most twice what changes.
+/// Returns whether to replace a log of `logged_bytes` with a checkpoint of about
+/// `checkpoint_bytes`. This rule limits write amplification to a factor of 2.
 pub fn needs_checkpoint(logged_bytes: u64, checkpoint_bytes: u64) -> bool {
     const MIN_LOG_BYTES: u64 = 4 << 20;
     logged_bytes > checkpoint_bytes.max(MIN_LOG_BYTES)

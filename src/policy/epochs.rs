@@ -1,7 +1,8 @@
 //! Which versions of a session have survived its restarts and failovers.
 //!
-//! Versions of different epochs cannot be compared as numbers. A restored session starts at a larger version than any
-//! before it, but lacks the updates that had not been persisted when its previous epoch ended.
+//! Versions of different epochs cannot be compared as numbers. A restored session starts at a
+//! larger version than any before it, but lacks the updates that had not been persisted when its
+//! previous epoch ended.
 
 use std::cmp::Ordering;
 
@@ -13,10 +14,12 @@ use crate::policy::durability::{epoch_of, epoch_start};
 /// Number of past epochs with updates that a session remembers, at 8 bytes each.
 const MAX_EPOCHS: usize = 1_024;
 
-/// The last surviving version of each past epoch. It is persisted with the session and does not change within an epoch.
+/// The last surviving version of each past epoch. It is persisted with the session and does not
+/// change within an epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochHistory {
-    /// In ascending order. Epochs without a surviving update are omitted.
+    /// The last surviving versions, in ascending order. Epochs without a surviving update are
+    /// omitted.
     survivors: Vec<SystemVersion>,
     /// Epochs before this one have been dropped from `survivors`.
     oldest: u64,
@@ -27,12 +30,13 @@ pub struct EpochHistory {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum VersionError {
     #[error(
-        "the update of version {} was lost in a restart or failover; its epoch ends at version {}",
+        "the update with version {} was lost in a restart or failover; its epoch ends at version {}",
         .required.0, .last_surviving.0
     )]
     Lost { required: SystemVersion, last_surviving: SystemVersion },
     #[error(
-        "the update of version {} may have been lost; the session remembers only its last {MAX_EPOCHS} epochs",
+        "the update with version {} may have been lost; the session remembers only its last \
+         {MAX_EPOCHS} epochs",
         .required.0
     )]
     Forgotten { required: SystemVersion },
@@ -52,7 +56,8 @@ impl EpochHistory {
         }
     }
 
-    /// Checks that `required` is a surviving version of a past epoch, or any version of the current one.
+    /// Checks that `required` is a surviving version of a past epoch, or any version of the current
+    /// one.
     ///
     /// # Errors
     /// See [`VersionError`]. A version of a later epoch is [`VersionError::NotReached`].
@@ -76,7 +81,7 @@ impl EpochHistory {
     }
 }
 
-/// Whether this is the first version of its epoch, which no update has produced.
+/// Returns whether `version` is the first of its epoch, which no update has produced.
 fn is_initial(version: SystemVersion) -> bool {
     version.0 == epoch_start(epoch_of(version.0))
 }

@@ -1,5 +1,6 @@
-//! Which updates of costs were accepted already: the same pair of sender and name counts once. Owns how
-//! long names are remembered, and what is still known of those that are not.
+//! Deduplication of updates: each pair of sender and idempotency key is applied at most once.
+//!
+//! This module defines how long keys are remembered, and the watermarks that replace expired keys.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,34 +12,39 @@ use weir_solver::{Change, Update};
 
 use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
 
-/// Numbered updates that are remembered in all, the newest. Of older ones it is known that they are old.
+/// Number of most recent sequence numbers remembered, across all senders. Older ones are covered by
+/// watermarks.
 const MAX_SEQUENCES: usize = 65_536;
-/// At least so many ids are remembered, and at most about twice as many.
+/// Minimum number of update IDs remembered. The maximum is about twice this.
 pub const MIN_IDS: usize = 1 << 19;
-/// Each of them for at least so long.
+/// Minimum time for which an update ID is remembered.
 pub const MIN_ID_RETENTION: Duration = Duration::from_secs(10);
-/// Senders of whom it is remembered up to which number or time they were heard, for as long as the session lives.
-/// Numbers and times of more senders are refused: they may have counted before.
+/// Maximum number of senders whose watermarks are retained for the lifetime of the session. Once it
+/// is reached, sequence numbers and timestamps from unknown senders are rejected, because they may
+/// have been applied before.
 const MAX_SENDERS: usize = 1 << 20;
 
-/// The names of updates that a session has accepted.
+/// The idempotency keys of the updates that a session has applied.
 ///
-/// The last 65,536 numbers, at most about 200 bytes each, and the last 524,288 ids and more, about 50 bytes each. Of what
-/// is forgotten, the largest number and the latest time are kept for each sender: an update that is not later is never
-/// accepted again. An id without a time would be, so new ids are refused where they come faster than they can be
-/// remembered.
+/// The table stores the last 65,536 sequence numbers (up to about 200 bytes each) and at least the
+/// last 524,288 update IDs (about 50 bytes each). For expired keys it retains each sender's highest
+/// sequence number and latest timestamp, and rejects updates at or below these watermarks. An ID
+/// without a timestamp has no such protection, so new IDs are rejected if they arrive faster than
+/// the table can retain them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct IdempotencyTable {
     ids: RecentIds,
-    /// When the first of the newer half came, as far as is known, by the node's clock.
+    /// Time at which the newer generation of IDs was started or first used after a restore, by the
+    /// node's clock.
     newer_since: Option<Duration>,
     senders: BTreeMap<Arc<str>, SenderState>,
     order: VecDeque<(Arc<str>, u64)>,
-    /// Senders of whom something was forgotten.
+    /// Number of senders with at least one expired key.
     senders_with_watermark: usize,
 }
 
-/// The ids of all senders. The older half is forgotten as a whole.
+/// The recent update IDs of all senders, in two generations. The older generation expires all at
+/// once.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct RecentIds {
     newer: IdGeneration,
@@ -47,55 +53,56 @@ pub struct RecentIds {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct IdGeneration {
-    /// By a digest of sender and id.
+    /// Applied updates, keyed by [`id_digest`].
     applied: BTreeMap<u128, AppliedUpdate>,
-    /// The latest time that a sender has given, as [`UpdateSource::sent_at`].
+    /// Each sender's latest [`UpdateSource::sent_at`] in this generation.
     latest: BTreeMap<Box<str>, i64>,
 }
 
-/// What is remembered of one sender, beside his ids.
+/// The recent sequence numbers and the watermark of one sender.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct SenderState {
     sequences: BTreeMap<u64, AppliedUpdate>,
     watermark: Watermark,
 }
 
-/// An update that has counted.
+/// The record of an applied update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedUpdate {
     pub version: SystemVersion,
-    /// Tells it from another update of the same name.
+    /// Digest of the update, to detect a key that is reused with different content.
     content_digest: u64,
 }
 
-/// Up to where it is not known any more which updates of a sender have counted.
+/// The highest expired sequence number and timestamp of a sender. Whether an update at or below
+/// them was applied is no longer known.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watermark {
     pub sequence: Option<u64>,
-    /// By the sender's own clock, as [`UpdateSource::sent_at`].
+    /// Timestamp by the sender's clock, as in [`UpdateSource::sent_at`].
     pub sent_at: Option<i64>,
 }
 
-/// What is known of an update before it is applied.
+/// The result of looking up an update's idempotency key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyStatus {
     New,
-    /// It has counted since this version.
+    /// The update was already applied, as this version.
     Duplicate(SystemVersion),
-    /// Another update of this name has counted since this version.
+    /// A different update with the same key was applied, as this version.
     Conflict(SystemVersion),
-    /// It is not later than this, up to which nothing is remembered.
+    /// The key is at or below this watermark, so it may have been applied already.
     TooOld(Watermark),
 }
 
 impl AppliedUpdate {
-    /// O(edits).
+    /// Creates the record for `update`, applied as `version`. O(edits).
     pub fn new(update: &Update, version: SystemVersion) -> Self {
         Self { version, content_digest: digest(update) }
     }
 }
 
-/// The same for equal deltas, on every machine.
+/// Returns a platform-independent digest of the content of `update`.
 pub fn digest(update: &Update) -> u64 {
     let mut hasher = blake3::Hasher::new();
     for Edit { position, change, old_value } in update.rhs() {
@@ -133,7 +140,7 @@ impl RecentIds {
     }
 }
 
-/// The same for an equal sender and id, on every machine.
+/// Returns a platform-independent digest of a sender's name and an update ID.
 pub fn id_digest(node: &str, id: &str) -> u128 {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&(node.len() as u64).to_le_bytes()).update(node.as_bytes()).update(id.as_bytes());
@@ -143,13 +150,13 @@ pub fn id_digest(node: &str, id: &str) -> u128 {
 }
 
 impl IdempotencyTable {
-    /// O(edits + log of what is remembered).
+    /// Looks up the idempotency key of `update`. O(edits + log(table size)).
     pub fn lookup(&self, source: &UpdateSource, update: &Update) -> KeyStatus {
         let UpdateSource { node, key, sent_at } = source;
         let sender = self.senders.get(node.as_str());
         let watermark = match sender {
             Some(sender) => sender.watermark,
-            // He may have been forgotten himself.
+            // The sender's watermark may have been dropped.
             None if self.senders_with_watermark >= MAX_SENDERS => Watermark::MAX,
             None => Watermark::default(),
         };
@@ -173,8 +180,10 @@ impl IdempotencyTable {
         }
     }
 
-    /// Whether the name of a new update can be remembered. Forgets the older half of the ids when the newer one is
-    /// full, unless some of it may have come just now.
+    /// Returns whether the table has capacity for the key of a new update.
+    ///
+    /// If the newer generation of IDs is full, this expires the older one, unless that may contain
+    /// IDs younger than [`MIN_ID_RETENTION`].
     pub fn try_reserve(&mut self, source: &UpdateSource, now: Duration) -> bool {
         let since = *self.newer_since.get_or_insert(now);
         if self.ids.newer.applied.len() < MIN_IDS || matches!(source.key, UpdateKey::Sequence(_)) {
@@ -188,7 +197,7 @@ impl IdempotencyTable {
         is_old
     }
 
-    /// Remembers an update that was accepted. O(log of what is remembered).
+    /// Records the key of an applied update. O(log(table size)).
     pub fn insert(&mut self, source: UpdateSource, applied: AppliedUpdate) {
         let UpdateSource { node, key, sent_at } = source;
         match key {
@@ -222,7 +231,7 @@ impl IdempotencyTable {
         }
     }
 
-    /// The older half goes, and the newer one takes its place.
+    /// Expires the older generation of IDs and starts a new one.
     fn rotate_ids(&mut self) {
         let newer = std::mem::take(&mut self.ids.newer);
         let older = std::mem::replace(&mut self.ids.older, newer);
@@ -249,7 +258,8 @@ impl IdempotencyTable {
         &self.ids
     }
 
-    /// The numbered updates that are remembered, oldest first: sender and number.
+    /// Returns the sender, sequence number and record of each remembered sequenced update, oldest
+    /// first.
     pub fn sequences(&self) -> impl Iterator<Item = (&str, u64, AppliedUpdate)> {
         self.order.iter().filter_map(|(node, sequence)| {
             let applied = *self.senders.get(node)?.sequences.get(sequence)?;
@@ -257,13 +267,14 @@ impl IdempotencyTable {
         })
     }
 
-    /// Senders of whom something is forgotten.
+    /// Returns the watermark of each sender that has expired keys.
     pub fn watermarks(&self) -> impl Iterator<Item = (&str, Watermark)> {
         let all = self.senders.iter().map(|(node, sender)| (&**node, sender.watermark));
         all.filter(|(_, watermark)| *watermark != Watermark::default())
     }
 
-    /// Made again of [`sequences`](Self::sequences), [`forgotten`](Self::forgotten) and [`ids`](Self::ids).
+    /// Rebuilds a table from its [`sequences`](Self::sequences), [`watermarks`](Self::watermarks)
+    /// and [`ids`](Self::ids).
     pub fn from_parts<'a>(
         sequences: impl IntoIterator<Item = (&'a str, u64, AppliedUpdate)>,
         watermark: impl IntoIterator<Item = (&'a str, Watermark)>,
@@ -279,7 +290,7 @@ impl IdempotencyTable {
         table
     }
 
-    /// Bytes held, at about.
+    /// Returns the approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         const SEQUENCE_BYTES: usize = 200;
         const ID_BYTES: usize = 50;
@@ -290,7 +301,7 @@ impl IdempotencyTable {
 }
 
 impl Watermark {
-    /// No number and no time is later.
+    /// A watermark that covers every sequence number and timestamp.
     pub const MAX: Self = Self { sequence: Some(u64::MAX), sent_at: Some(i64::MAX) };
 }
 
@@ -385,7 +396,7 @@ mod tests {
             reserved
         };
         assert!((0..MIN_IDS).all(|index| try_insert(&mut table, index, Duration::from_secs(1))));
-        // The first may have come just now.
+        // The minimum retention time has not elapsed yet.
         assert!(!try_insert(&mut table, MIN_IDS, Duration::from_secs(10)));
         assert!(table.try_reserve(&with_sequence(1), Duration::from_secs(10)));
         assert!((MIN_IDS..MIN_IDS + 10).all(|index| try_insert(
@@ -397,7 +408,7 @@ mod tests {
             for index in (0..MIN_IDS + 10).step_by(1_001) {
                 let applied = KeyStatus::Duplicate(SystemVersion(index as u64));
                 assert_eq!(lookup(table, &sent(index)), applied);
-                // Whoever sends it again may write another time.
+                // A retry may carry a different timestamp.
                 assert_eq!(lookup(table, &with_timestamp(index, Some(i64::MAX))), applied);
             }
             assert_eq!(lookup(table, &with_timestamp(MIN_IDS + 10, Some(0))), KeyStatus::New);
@@ -430,13 +441,13 @@ mod tests {
             table.insert(from(format!("sender {index}"), 1), applied_at(1));
         }
         assert_eq!(table.senders_with_watermark, MAX_SENDERS);
-        // However long ago, and whoever it was.
+        // Watermarks never expire, for any sender.
         for index in (0..MAX_SENDERS).step_by(1_000) {
             let too_old = KeyStatus::TooOld(Watermark { sequence: Some(1), sent_at: None });
             assert_eq!(lookup(&table, &from(format!("sender {index}"), 1)), too_old, "{index}");
         }
         assert_ne!(lookup(&table, &from("another".to_owned(), 1)), KeyStatus::New);
-        // One who goes on sending is no exception.
+        // A sender that stays active is protected too.
         let steady = |sequence| from("steady".to_owned(), sequence);
         table.insert(steady(1), applied_at(1));
         for index in 1..MAX_SEQUENCES {

@@ -1,19 +1,15 @@
-//! What must hold of weir whatever happens to it, each said once. Simulated worlds are judged by these, and
-//! whoever reports that one does not hold names it by its code.
+//! The invariants that weir maintains under any fault. The simulator checks them and reports
+//! violations by their codes.
 
 use std::fmt;
 
-/// Something that always holds, or holds again soon after faults have ended.
+/// A safety property, which always holds, or a liveness property, which holds soon after faults
+/// stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
     AcknowledgedUpdatesSurvive,
     UpdatesApplyOnce,
-    DecisionsAgree,
-    LogsArePrefixes,
-    DecisionsAreValid,
     QuorumsAreValid,
-    NoEquivocation,
-    ConsensusIsLive,
     ReplicasAreEqual,
     SolutionsAreCorrect,
     ResidualsAreTrue,
@@ -37,15 +33,10 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 23] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::UpdatesApplyOnce,
-        Self::DecisionsAgree,
-        Self::LogsArePrefixes,
-        Self::DecisionsAreValid,
         Self::QuorumsAreValid,
-        Self::NoEquivocation,
-        Self::ConsensusIsLive,
         Self::ReplicasAreEqual,
         Self::SolutionsAreCorrect,
         Self::ResidualsAreTrue,
@@ -68,17 +59,12 @@ impl Invariant {
         Self::ExpectationsAreMet,
     ];
 
-    /// Its name in reports and scenarios.
+    /// Returns the identifier used in reports and scenarios.
     pub fn code(self) -> &'static str {
         match self {
             Self::AcknowledgedUpdatesSurvive => "acknowledged-updates-survive",
             Self::UpdatesApplyOnce => "updates-apply-once",
-            Self::DecisionsAgree => "decisions-agree",
-            Self::LogsArePrefixes => "logs-are-prefixes",
-            Self::DecisionsAreValid => "decisions-are-valid",
             Self::QuorumsAreValid => "quorums-are-valid",
-            Self::NoEquivocation => "no-equivocation",
-            Self::ConsensusIsLive => "consensus-is-live",
             Self::ReplicasAreEqual => "replicas-are-equal",
             Self::SolutionsAreCorrect => "solutions-are-correct",
             Self::ResidualsAreTrue => "residuals-are-true",
@@ -102,81 +88,84 @@ impl Invariant {
         }
     }
 
-    /// What holds.
+    /// Returns a one-sentence statement of the invariant.
     pub fn description(self) -> &'static str {
         match self {
             Self::AcknowledgedUpdatesSurvive => {
-                "An update that was acknowledged as kept is in every later state, whatever ends."
+                "An update acknowledged as durable is in every later state, despite any crash."
             }
             Self::UpdatesApplyOnce => {
-                "No update counts twice, however often it is sent, replayed or taken over."
-            }
-            Self::DecisionsAgree => "No two honest nodes decide differently about the same height.",
-            Self::LogsArePrefixes => "Of two honest logs one is the beginning of the other.",
-            Self::DecisionsAreValid => {
-                "What is decided was proposed by a node, and its payload is held by enough honest ones."
+                "No update is applied twice, despite retries, replays and failovers."
             }
             Self::QuorumsAreValid => {
-                "More than two thirds of the validators have signed the statement of a certificate, each once."
-            }
-            Self::NoEquivocation => {
-                "An honest node never signs two votes for one height, round and step, also across a restart."
-            }
-            Self::ConsensusIsLive => {
-                "When faults have ended and enough honest nodes are connected, all of them decide again."
+                "Every certificate is signed by more than two thirds of the validators, each \
+                 counted once."
             }
             Self::ReplicasAreEqual => {
-                "The witnesses of an honest owner hold the system that was sent and changed, to the bit."
+                "If a session's owner is honest, each validator's replica is bitwise equal to the \
+                 submitted system with its updates."
             }
             Self::SolutionsAreCorrect => {
-                "At rest x is the solution of the system that was sent and changed, within what its bound says."
+                "When a session is idle, x solves the submitted system with its updates, within \
+                 the reported error bound."
             }
             Self::ResidualsAreTrue => {
-                "A state that is announced as solved has that residual at the version that it names."
+                "A state published as solved has the reported residual for the reported version."
             }
             Self::StatesAreNotStale => {
-                "No state is announced as solved that lacks an update which was acknowledged before it."
+                "A state published as solved includes every update that was acknowledged before it."
             }
             Self::NoFalseCertificates => {
-                "Liars get no false claim and no second system certified, and no honest node blamed; \
-                 a session at rest gets a certificate unless its owner still lies."
+                "Byzantine nodes cannot get a false claim or a conflicting system certified, or \
+                 an honest node blamed; an idle session gets a certificate unless its owner is \
+                 still Byzantine."
             }
             Self::SessionsHaveOneOwner => {
-                "No two nodes hold a valid token for one session, and a stale one writes nothing."
+                "No two nodes hold a valid fencing token for the same session, and writes with a \
+                 stale token are rejected."
             }
-            Self::ClockSkewIsSafe => "That holds whatever the clocks of the nodes say.",
+            Self::ClockSkewIsSafe => {
+                "A session has only one owner, even if the nodes' clocks are skewed."
+            }
             Self::FramesAreNumbered => {
-                "A listener gets every frame once and in order, or is told what replaces it."
+                "A subscriber receives every frame once and in order, or is told which frame \
+                 replaces it."
             }
-            Self::MemoryIsBounded => "What a node holds stays within its limits.",
-            Self::NoLeaks => "When all sessions are gone, nothing of them is held or kept.",
+            Self::MemoryIsBounded => "A node's memory usage stays within its limits.",
+            Self::NoLeaks => {
+                "Once all sessions are removed, nothing of them remains in memory or in the store."
+            }
             Self::RequestsAreAnswered => {
-                "A request is carried out, refused or cut off with its connection; none vanishes."
+                "Every request is served, rejected or aborted with its connection; none is \
+                 silently dropped."
             }
             Self::DriftIsDetected => {
-                "A state that goes astray is noticed, and a true one is not suspected."
+                "Drift and corruption are detected, and a correct state is never flagged."
             }
             Self::ClientsAreServed => {
-                "When faults have ended, every client comes to its end within the time limit."
+                "Once faults stop, every client finishes within the time limit."
             }
             Self::LatencyIsBounded => {
-                "Without faults, updates and states come within the times that are promised."
+                "Without faults, updates and states are delivered within their latency limits."
             }
             Self::RunsAreDeterministic => {
-                "The same scenario and seed give the same trace, to the byte."
+                "The same scenario and seed produce a byte-identical trace."
             }
             Self::MinoritiesAreSilent => {
-                "Nodes that are cut off from the majority acknowledge and certify nothing, and say so."
+                "Nodes partitioned from the majority acknowledge and certify nothing, and report \
+                 that they cannot."
             }
             Self::StreamsContinue => {
-                "A stream goes on as long as its session and the listener's own node do."
+                "A stream continues as long as its session and the subscriber's node are running."
             }
-            Self::RequestsTakeOneHop => "What was relayed is never relayed again.",
+            Self::RequestsTakeOneHop => "A relayed request is never relayed again.",
             Self::FalseReportsAreMasked => {
-                "A minority of agents cannot move a merged cost beyond what the honest ones report."
+                "A minority of agents cannot move an aggregated cost outside the range of the \
+                 honest reports."
             }
             Self::ExpectationsAreMet => {
-                "What a scenario expects happens in its time, and what it does not expect never."
+                "Everything that a scenario expects happens on time, and nothing unexpected \
+                 happens."
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Pure decisions: a state and an input go in, a decision comes out. No clock, no actor.
+//! Decision logic as pure functions of a state and an input, with no I/O, clock or actors.
 
 pub mod access;
 pub mod admission;

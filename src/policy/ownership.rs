@@ -1,32 +1,38 @@
-//! What a node may do with the sessions of a store that other nodes share. Each node holds a lease there, and only the
-//! store judges whether it has run out: its own clock makes a node more careful, and never bolder.
+//! Lease rules for nodes that share a store: when a node may take over sessions, and when it may
+//! acknowledge writes as durable.
 //!
-//! Sessions have fencing tokens, so the store refuses what a former owner writes. It cannot do that when it has lost the
-//! latest takeovers itself. That is why a node waits for the length of a lease in two cases: before it takes over from
-//! others, and before it calls anything kept after its own lease had run out. Until then the living have written again
-//! what the store has lost.
+//! Each node holds a lease in the store, and only the store decides whether a lease has expired. A
+//! node uses its own clock only to restrict itself further.
+//!
+//! Sessions have fencing tokens, so the store rejects writes from a former owner. Fencing fails if
+//! the store itself has lost the latest takeovers. A node therefore waits one lease period in two
+//! cases: before it takes over sessions from other nodes, and before it acknowledges writes as
+//! durable after its own lease has expired. This gives the live nodes time to rewrite what the
+//! store has lost.
 
 use std::time::Duration;
 
-/// What a node knows of its lease. Times count from any fixed moment of its own clock.
+/// A node's view of its own lease. Times are measured from any fixed origin on the node's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseState {
     lease: Duration,
-    /// When the last renewal that succeeded was sent.
+    /// Time at which the last successful renewal was sent.
     renewed_at: Duration,
-    /// Since then the lease has neither run out nor been forgotten.
+    /// Time since which the lease has been held continuously, without expiring or being lost by the
+    /// store.
     held_since: Duration,
-    /// Nothing may be called kept before.
+    /// No write is acknowledged as durable before this time.
     quarantined_until: Duration,
-    /// When the lease expired, if the ownership of this node's sessions has not been confirmed since.
+    /// Time at which the lease expired, if the ownership of this node's sessions has not been
+    /// confirmed since.
     unconfirmed_since: Option<Duration>,
     has_peers: bool,
-    /// There were others at some time.
+    /// Whether the node has ever had peers.
     has_seen_peers: bool,
 }
 
 impl LeaseState {
-    /// That of a node that has its first lease, and nothing from before.
+    /// Creates the state of a node that has just acquired its first lease and owns no sessions yet.
     pub fn new(lease: Duration, now: Duration, has_peers: bool) -> Self {
         Self {
             lease,
@@ -39,8 +45,10 @@ impl LeaseState {
         }
     }
 
-    /// A renewal that was sent at `sent` has succeeded. `store_was_reset` says that the store may have forgotten what it had.
-    /// Returns whether it has to be looked at what the store has of this node's sessions.
+    /// Records a successful renewal that was sent at `sent_at`. `store_was_reset` means that the
+    /// store may have lost data.
+    ///
+    /// Returns whether the node must verify its sessions against the store.
     pub fn renew(&mut self, sent_at: Duration, store_was_reset: bool, has_peers: bool) -> bool {
         let has_expired = self.has_expired(sent_at);
         if has_expired && (self.has_peers || has_peers) {
@@ -57,39 +65,41 @@ impl LeaseState {
         has_expired || store_was_reset
     }
 
-    /// After the silence, the store has this node's sessions as they should be, or is given them again.
+    /// Records that, after the quarantine, this node's sessions were verified in the store or are
+    /// being rewritten to it.
     pub fn confirm_ownership(&mut self) {
         self.unconfirmed_since = None;
     }
 
-    /// Whether the lease may have run out.
+    /// Returns whether the lease may have expired.
     pub fn has_expired(&self, now: Duration) -> bool {
         now >= self.renewed_at + self.lease
     }
 
-    /// Returns the time since the lease expired, if another node may have taken over this node's sessions. A renewal
-    /// alone does not end that state; [`confirm_ownership`](Self::confirm_ownership) does.
+    /// Returns the time since the lease expired, if another node may have taken over this node's
+    /// sessions. A renewal alone does not end that state;
+    /// [`confirm_ownership`](Self::confirm_ownership) does.
     pub fn stale_for(&self, now: Duration) -> Option<Duration> {
         let expiry = self.has_peers.then_some(self.renewed_at + self.lease);
         now.checked_sub(self.unconfirmed_since.or(expiry)?)
     }
 
-    /// How long it has to wait before it calls anything kept.
+    /// Returns how long the node must still wait before it acknowledges writes as durable.
     pub fn quarantine_remaining(&self, now: Duration) -> Duration {
         self.quarantined_until.saturating_sub(now)
     }
 
-    /// Whether it may take up sessions whose owners have no lease.
+    /// Returns whether the node may take over sessions whose owners have no lease.
     pub fn can_take_over(&self, now: Duration) -> bool {
         !self.has_expired(now) && now >= self.held_since + self.lease
     }
 
-    /// Whether a session of which the store has nothing may be said not to be there.
+    /// Returns whether a session that is absent from the store may be reported as nonexistent.
     pub fn can_report_missing(&self, now: Duration) -> bool {
         !self.has_seen_peers || self.can_take_over(now)
     }
 
-    /// Whether other nodes were there at the last renewal.
+    /// Returns whether other nodes held leases at the last renewal.
     pub fn has_peers(&self) -> bool {
         self.has_peers
     }
@@ -111,7 +121,7 @@ mod tests {
         assert!(!state.can_take_over(at(10)) && state.quarantine_remaining(at(10)).is_zero());
         assert!((11..=13).all(|now| !state.renew(at(now), false, true)));
         assert!(!state.can_take_over(at(12)) && state.can_take_over(at(13)));
-        // The store was away for a moment, or has forgotten the lease.
+        // The store was briefly unavailable, or has lost the lease.
         assert!(state.renew(at(14), true, true));
         assert!(!state.can_take_over(at(16)) && state.quarantine_remaining(at(14)).is_zero());
     }

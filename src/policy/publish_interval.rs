@@ -1,21 +1,21 @@
-//! Decides which iterations are announced. An announced state carries a residual that was measured
-//! for it, and measuring costs about one product with the matrix.
+//! Decides which iterations are published. Each published state carries its true residual, which
+//! costs about one matrix-vector product to compute.
 
 use std::num::NonZeroU64;
 
 use weir_solver::advanced::Work;
 
-/// How often a session announces its state.
+/// How often a session publishes its state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum UpdateEvery {
-    /// As often as measuring stays below a quarter of the work that it reports on.
+    /// As often as possible while computing residuals costs at most a quarter of the solver's work.
     #[default]
     Auto,
-    /// At every k-th iteration, whatever it costs.
+    /// Every k-th iteration, regardless of cost.
     Every(NonZeroU64),
 }
 
-/// What has happened since the last announcement.
+/// The iterations and work done since the last published state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SincePublished {
     pub iterations: u64,
@@ -23,9 +23,11 @@ pub struct SincePublished {
 }
 
 impl SincePublished {
-    /// Whether a run that ends on the solution of a version of its system is announced whatever the
-    /// cadence: while changes go on there may be no other solved state. Runs that are shorter than
-    /// their announcement share one.
+    /// Returns whether to publish the state at the end of a run that solved a version of the
+    /// system, regardless of the publishing interval.
+    ///
+    /// While updates keep arriving, this may be the only solved state. Runs that cost less than
+    /// `publish_work` share one published state.
     pub fn should_publish_run_end(self, publish_work: Work) -> bool {
         publish_work.nonzeros <= self.work.nonzeros
     }
@@ -34,7 +36,8 @@ impl SincePublished {
 const AUTO_WORK_RATIO: u64 = 4;
 
 impl UpdateEvery {
-    /// Whether to announce now, when measuring the present state would cost `publish_work`.
+    /// Returns whether to publish now. `publish_work` is the cost of computing the current
+    /// residual.
     pub fn is_due(self, since: SincePublished, publish_work: Work) -> bool {
         match self {
             Self::Auto => publish_work.nonzeros * AUTO_WORK_RATIO <= since.work.nonzeros,

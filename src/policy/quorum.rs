@@ -1,7 +1,9 @@
-//! How many validators make a certificate.
+//! The number of validator signatures that a quorum certificate requires.
 
-/// `⌊2n/3⌋ + 1` of n. While fewer than a third lie, the honest ones alone are a quorum, and any two quorums share one
-/// of them.
+/// Returns the quorum size `⌊2n/3⌋ + 1` for n validators.
+///
+/// If fewer than a third are Byzantine, the honest validators alone form a quorum, and any two
+/// quorums share an honest validator.
 ///
 /// Source: Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI 1999.
 pub fn quorum_size(validators: usize) -> usize {

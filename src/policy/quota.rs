@@ -1,9 +1,9 @@
-//! How much a caller may ask for: so many requests in a window, and so many streams at a time.
+//! Rate limiting: quotas of requests per time window, and limits on concurrent streams.
 //!
-//! Requests are counted by the generic cell rate algorithm: a quota of 100 in 5 minutes is full at first, and 3 s bring
-//! one request back. All that it keeps of somebody is one point in time.
+//! Requests are limited by the generic cell rate algorithm (GCRA), which stores one timestamp per
+//! subject. A quota of 100 requests in 5 minutes starts full and regains one request every 3 s.
 //!
-//! Times are those since some beginning, by a clock that never goes back.
+//! Times are measured from an arbitrary origin on a monotonic clock.
 
 use core::net::{IpAddr, Ipv6Addr};
 use std::collections::BTreeMap;
@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use crate::policy::access::Tenant;
 
-/// Whose requests and streams are remembered at most; beyond that some of them begin anew.
+/// Maximum number of subjects whose requests are tracked. Beyond it, some subjects' quotas are
+/// reset.
 const MAX_SUBJECTS: usize = 1 << 16;
 
-/// So many requests in each window, at least one.
+/// A number of requests (at least one) allowed per time window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Quota {
     pub requests: u32,
@@ -23,22 +24,24 @@ pub struct Quota {
 }
 
 impl Quota {
-    /// How long it takes until a quota that is full at `full_at` is full again after one more request now. That request
-    /// is one too many where it takes longer than the window.
+    /// Returns the time until the quota is full again if a request is made at `now`. `full_at` is
+    /// when it would be full without that request.
+    ///
+    /// The request exceeds the quota if the result is longer than the window.
     pub fn refill_time_after_request(self, full_at: Duration, now: Duration) -> Duration {
         full_at.saturating_sub(now) + self.window / self.requests.max(1)
     }
 }
 
-/// What somebody may ask for; what is absent has no limit.
+/// The limits for one subject. `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
     pub requests: Option<Quota>,
-    /// Streams at a time.
+    /// Maximum number of concurrent streams.
     pub streams: Option<u32>,
 }
 
-/// Limits of each user, each address, and all together.
+/// The per-user, per-address and server-wide limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     pub user: Limit,
@@ -47,7 +50,8 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// The plan's figures (6.3). Its 100 requests a minute (4.1) never decide beside 100 in 5 minutes.
+    /// Returns the default limits. A limit of 100 requests per minute would be redundant with 100
+    /// per 5 minutes.
     fn default() -> Self {
         let limit = |requests, minutes: u64, streams| Limit {
             requests: Some(Quota { requests, window: Duration::from_secs(60 * minutes) }),
@@ -61,18 +65,19 @@ impl Default for Limits {
     }
 }
 
-/// Whom a limit is for.
+/// The user, IP address or group that a limit applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     User(Tenant, Arc<str>),
     Address(IpAddr),
-    /// Whoever asks from an address and is not let in.
+    /// Requests from this address that fail authentication.
     Unauthenticated(IpAddr),
     All,
 }
 
 impl Subject {
-    /// An address of IPv6 stands for its network of 64 bits, which one client has to itself.
+    /// Returns the subject for a client address. An IPv6 address is reduced to its /64 prefix,
+    /// because one client typically controls the whole prefix.
     pub fn from_address(address: IpAddr) -> Self {
         const NETWORK_MASK: u128 = !(u64::MAX as u128);
         Self::Address(match address.to_canonical() {
@@ -81,7 +86,8 @@ impl Subject {
         })
     }
 
-    /// Strangers at this address, which is to be one.
+    /// Converts an `Address` into the `Unauthenticated` subject for the same address. Other
+    /// subjects are unchanged.
     pub fn into_unauthenticated(self) -> Self {
         match self {
             Self::Address(address) => Self::Unauthenticated(address),
@@ -89,7 +95,7 @@ impl Subject {
         }
     }
 
-    /// What the limit of requests is called in answers.
+    /// Returns the name of the request rate limit policy, as used in responses.
     pub fn policy(&self) -> &'static str {
         match self {
             Self::User(..) => "user",
@@ -98,7 +104,7 @@ impl Subject {
         }
     }
 
-    /// What the limit of streams is called.
+    /// Returns the name of the stream limit policy, as used in responses.
     pub fn stream_policy(&self) -> &'static str {
         match self {
             Self::User(..) => "user-streams",
@@ -108,37 +114,37 @@ impl Subject {
     }
 }
 
-/// How somebody stands with his quota.
+/// The remaining quota of one subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuotaState {
     pub policy: &'static str,
     pub quota: Quota,
     pub remaining: u32,
-    /// Until all of the quota is there again.
+    /// Time until the quota is completely refilled.
     pub full_after: Duration,
 }
 
-/// What is not there, and when it will be.
+/// The rate limit policies that a request exceeded, and when to retry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuotaExceeded {
     pub policies: Vec<&'static str>,
     pub retry_after: Duration,
 }
 
-/// Who has asked for how much.
+/// The request quotas and open streams of all subjects.
 #[derive(Debug, Default)]
 pub struct RateLimiter {
-    /// When the quota of each is full again.
+    /// Time at which each subject's quota is full again.
     full_at: BTreeMap<Subject, Duration>,
-    /// Streams that are open.
+    /// Number of open streams per subject.
     streams: BTreeMap<Subject, u32>,
 }
 
 impl RateLimiter {
-    /// Counts a request under all of these quotas, or under none of them if one is used up.
+    /// Charges one request to all of `quotas`, or to none if any is exhausted.
     ///
     /// # Errors
-    /// The quotas that are used up, and when the last of them lets a request through.
+    /// Returns the exhausted policies and the time until all of them allow a request.
     pub fn try_acquire(
         &mut self,
         quotas: &[(Subject, Quota)],
@@ -169,12 +175,14 @@ impl RateLimiter {
         Ok(states.collect())
     }
 
-    /// All quotas are full again. Those of before say nothing under other limits.
+    /// Refills all request quotas. Call this when the limits change, which invalidates the recorded
+    /// usage.
     pub fn reset(&mut self) {
         self.full_at.clear();
     }
 
-    /// Makes room where there is none: whose quota is full needs no place, and of the others every second one loses his.
+    /// Shrinks the table if it is full: drops subjects whose quota has refilled and, if that is not
+    /// enough, every second remaining subject.
     fn prune(&mut self, now: Duration) {
         if self.full_at.len() < MAX_SUBJECTS {
             return;
@@ -189,11 +197,11 @@ impl RateLimiter {
         }
     }
 
-    /// Notes one more stream of all of these, which may have so many each, or of none of them if one has as many as he
-    /// may. [`release_stream`](Self::release_stream) gives the places back.
+    /// Takes a stream slot from every subject in `limits`, or from none if any is at its limit.
+    /// [`release_stream`](Self::release_stream) returns the slots.
     ///
     /// # Errors
-    /// The policies by which there is no place.
+    /// Returns the policies whose limit is reached.
     pub fn acquire_stream(&mut self, limits: &[(Subject, u32)]) -> Result<(), Vec<&'static str>> {
         let open = |subject: &Subject| self.streams.get(subject).copied().unwrap_or(0);
         let full = limits.iter().filter(|(subject, max)| open(subject) >= *max);
@@ -207,7 +215,7 @@ impl RateLimiter {
         Ok(())
     }
 
-    /// A stream has ended that had entered with these.
+    /// Releases the slots that [`acquire_stream`](Self::acquire_stream) took for the same `limits`.
     pub fn release_stream(&mut self, limits: &[(Subject, u32)]) {
         for (subject, _) in limits {
             if let Some(open) = self.streams.get_mut(subject) {
@@ -300,7 +308,8 @@ mod tests {
     }
 
     proptest! {
-        /// However they are spread, no window has more requests than two quotas, and a patient client is never refused.
+        /// For any arrival pattern, a window admits at most twice the quota, and a client that
+        /// waits for `retry_after` is admitted.
         #[test]
         fn no_window_has_more_than_twice_the_quota(
             pauses in prop::collection::vec(0_u64..400, 1..400), requests in 1_u32..20,

@@ -1,5 +1,7 @@
-//! What agents have reported to one session, and whether a report counts. The owner's node says who has sent a report
-//! (`node/agents.rs`), and `cost_merge` makes one value of several.
+//! Validation and storage of the cost reports that agents send to a session.
+//!
+//! The session's owner authenticates each report (`node/agents.rs`), and `cost_merge` aggregates
+//! the values for each entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,51 +15,55 @@ use crate::ids::{PublicKey, SystemVersion};
 use crate::policy::cost_merge::{AgentValue, CostAggregation};
 use crate::policy::roster::MAX_ROSTER_SIZE;
 
-/// Most agents that have values in one session.
+/// Maximum number of agents with values in one session.
 pub const MAX_AGENTS: usize = 64;
-/// The largest magnitude of a reported value. A system can hold the sum of all agents, so merging never fails.
+/// Maximum magnitude of a reported value. The sum over all agents is still a valid entry of `b`, so
+/// aggregation cannot fail.
 pub const MAX_REPORTED_VALUE: f64 = 1e28;
 const _: () = assert!(MAX_AGENTS as f64 * MAX_REPORTED_VALUE < MAX_VALUE);
-/// Agents whose latest timestamp is remembered. No list has as many, so a listed agent is never forgotten.
+/// Maximum number of agents whose latest timestamp is remembered. It exceeds the roster size, so a
+/// listed agent is never dropped.
 const MAX_TRACKED_AGENTS: usize = 2 * MAX_ROSTER_SIZE;
-/// How far the clock of an agent may be ahead. A report from the future would make all that follow look old.
+/// Maximum time by which an agent's clock may be ahead. A report from the future would make all
+/// later reports look outdated.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
-/// Entries that a refusal names.
+/// Maximum number of entries listed in an error.
 const MAX_LISTED_ERRORS: usize = 8;
 
-/// An agent's present values for some entries of `b` (plan 3.1).
+/// An agent's current values for some entries of `b`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct CostReport {
     pub agent: String,
-    /// By the agent's own clock, in microseconds.
+    /// Send time by the agent's clock, in microseconds.
     pub sent_at: Option<i64>,
-    /// From 0 to 1.
+    /// Weight of the reported values, from 0 to 1.
     pub confidence: f64,
-    /// Whether all earlier values of the agent are taken back first.
+    /// Whether all earlier values of the agent are withdrawn first.
     pub withdraws: bool,
-    /// Rows and values.
+    /// Pairs of row index and value.
     pub costs: Vec<(u32, f64)>,
     pub signature: Option<ByteArray<64>>,
-    /// The session's owner sets it, whatever another node has put here.
+    /// The authentication result. The session's owner always overwrites it, so a relaying node
+    /// cannot forge it.
     pub author: Author,
 }
 
-/// Who has sent a report.
+/// The result of authenticating a report.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Author {
-    /// The roster has not been read, or cannot be.
+    /// The roster has not been read yet, or is unavailable.
     #[default]
     Unchecked,
-    /// No agent has its name.
+    /// The agent's name is not in the roster.
     UnknownAgent,
-    /// Its signature is wrong, or is required and missing.
+    /// The signature is invalid, or is required but missing.
     BadSignature,
     Agent(PublicKey),
-    /// Its clock is ahead by so much, which is more than [`MAX_CLOCK_SKEW`].
+    /// The agent's clock is ahead by this much, which exceeds [`MAX_CLOCK_SKEW`].
     ClockSkew(Duration),
 }
 
-/// Why a report does not count, or an update that meets reports. Nothing of it was applied.
+/// Why a report, or an update that conflicts with reports, was rejected. No part of it was applied.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ReportError {
     Unchecked,
@@ -67,27 +73,28 @@ pub enum ReportError {
     BadSignature {
         is_signed: bool,
     },
-    /// These agents have all the places.
+    /// The listed agents occupy all [`MAX_AGENTS`] slots.
     TooManyAgents {
         agents: Vec<String>,
     },
-    /// The key has values in the session under another name.
+    /// The agent's public key already has values in the session under another name.
     KeyInUse {
         other: String,
     },
-    /// The agent's latest report is of this time, in microseconds.
+    /// The report is not newer than the agent's latest one. Both timestamps are in microseconds.
     Outdated {
         latest: i64,
         found: i64,
     },
     ClockSkew(Duration),
     Confidence(f64),
-    /// By position in the report.
+    /// Invalid entries, each with its index in the report.
     Costs(Vec<(usize, CostError)>),
-    /// An update edits these entries.
+    /// An update edits entries of `b` that agents report.
     Reported(Vec<ReportedEntry>),
 }
 
+/// Why one entry of a report is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub enum CostError {
     OutOfRange { row: u32, order: usize },
@@ -95,27 +102,29 @@ pub enum CostError {
     TooLarge { value: f64 },
 }
 
-/// An edit of an entry of `b` that agents report.
+/// An edit that targets an entry of `b` which agents report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportedEntry {
-    /// Its position among the update's edits of `b`.
+    /// Index among the update's edits of `b`.
     pub edit: usize,
     pub row: usize,
     pub agents: Vec<String>,
 }
 
-/// The last value of each agent for each entry: at most [`MAX_AGENTS`] values for each unknown.
+/// Each agent's latest value for each entry of `b`. An entry has at most [`MAX_AGENTS`] values.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Reports {
-    /// The values of a row are in the order of their arrival. No row is empty.
+    /// The values for each row, in arrival order. No list is empty.
     rows: BTreeMap<usize, Vec<StoredValue>>,
     /// The agents that have values, by name.
     slots: BTreeMap<String, AgentSlot>,
-    /// It outlasts a withdrawal, so that no old report can bring a value back.
+    /// Each agent's latest timestamped report. It survives a withdrawal, so that a replayed report
+    /// cannot restore a value.
     latest: BTreeMap<String, LatestReport>,
 }
 
-/// The number of an agent's place, its value and its confidence. Members have no names, to keep records short.
+/// An agent's slot index, value and confidence. The fields are unnamed to keep stored records
+/// small.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct StoredValue(u8, f64, f64);
 
@@ -126,7 +135,7 @@ struct AgentSlot {
     values: usize,
 }
 
-/// An agent's latest report that had a timestamp.
+/// The most recent timestamped report of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct LatestReport {
     sent_at: i64,
@@ -135,7 +144,8 @@ struct LatestReport {
 }
 
 impl CostReport {
-    /// All that it says, as signatures cover it. The guide documents the layout. O(costs).
+    /// Returns the bytes that the report's signature covers. The manual documents the layout.
+    /// O(costs).
     pub fn signed_bytes(&self) -> Vec<u8> {
         let Self { agent, sent_at, confidence, withdraws, costs, signature: _, author: _ } = self;
         let mut bytes = Vec::with_capacity(21 + 12 * costs.len() + agent.len());
@@ -170,8 +180,8 @@ impl CostReport {
 }
 
 impl Reports {
-    /// Whether a report may count in a system of `order` unknowns. If it has counted already, tells since which version.
-    /// O(costs log costs).
+    /// Validates `report` for a system with `order` unknowns. If it is a duplicate, returns the
+    /// version at which it was applied. O(costs log costs).
     ///
     /// # Errors
     /// See [`ReportError`].
@@ -183,7 +193,7 @@ impl Reports {
         let CostReport { agent, withdraws, costs, signature, .. } = report;
         let key = match report.author {
             Author::Agent(key) => key,
-            // Anybody may withdraw what a former agent has left behind.
+            // Any caller may withdraw the values of an agent that has left the roster.
             Author::UnknownAgent
                 if *withdraws && costs.is_empty() && self.slots.contains_key(agent) =>
             {
@@ -201,7 +211,7 @@ impl Reports {
             if found == latest.sent_at && report.digest() == latest.digest {
                 return Ok(Some(latest.version));
             }
-            // Of two signed reports with one timestamp, each could be replayed over the other.
+            // Two signed reports with the same timestamp could be replayed to overwrite each other.
             if found < latest.sent_at || found == latest.sent_at && signature.is_some() {
                 return Err(ReportError::Outdated { latest: latest.sent_at, found });
             }
@@ -226,10 +236,11 @@ impl Reports {
         }
     }
 
-    /// Whether an update leaves all reported entries alone. O(edits log rows); O(1) where nothing is reported.
+    /// Checks that `update` edits no entry that agents report. O(edits log rows), or O(1) if
+    /// nothing is reported.
     ///
     /// # Errors
-    /// [`ReportError::Reported`].
+    /// Returns [`ReportError::Reported`] with the conflicting edits.
     pub fn check_update(&self, update: &Update) -> Result<(), ReportError> {
         if self.rows.is_empty() {
             return Ok(());
@@ -252,8 +263,10 @@ impl Reports {
         if reported.is_empty() { Ok(()) } else { Err(ReportError::Reported(reported)) }
     }
 
-    /// Takes in a report that has passed [`check`](Self::check) and makes this version. Returns the rows whose values
-    /// have changed. O(costs · agents); a withdrawal looks at all values.
+    /// Stores a report that has passed [`check`](Self::check) and is applied as `version`. Returns
+    /// the rows whose values changed.
+    ///
+    /// O(costs · agents); a withdrawal scans all values.
     pub fn record(&mut self, report: &CostReport, version: SystemVersion) -> BTreeSet<usize> {
         let mut changed =
             if report.withdraws { self.withdraw(&report.agent) } else { BTreeSet::new() };
@@ -267,8 +280,8 @@ impl Reports {
         changed
     }
 
-    /// Sets these rows of `b` to their merged values. A row that nobody reports any more stays as it is.
-    /// O(rows · agents log agents).
+    /// Returns an update that sets `rows` of `b` to their aggregated values. Rows with no remaining
+    /// reports are left unchanged. O(rows · agents log agents).
     pub fn merged(&self, rows: BTreeSet<usize>, aggregation: CostAggregation) -> Update {
         let mut update = Update::default();
         for row in rows {
@@ -282,7 +295,7 @@ impl Reports {
         update
     }
 
-    /// About how many bytes are held. O(agents).
+    /// Returns the approximate memory usage in bytes. O(agents).
     pub fn memory_bytes(&self) -> u64 {
         const ROW_BYTES: usize = 80;
         const AGENT_BYTES: usize = 256;

@@ -1,35 +1,35 @@
-//! How a session's residual norm goes (plan 5.2, 5.3): a bounded history, its trend, and whether the norm
-//! drifts away from where it was. What follows is decided by `correcting`.
+//! Analysis of a session's residual norms: a bounded history, its trend, and drift from the
+//! baseline. `correction` decides how to respond.
 
 use std::collections::VecDeque;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// States that are remembered.
+/// Number of states in the history.
 pub const HISTORY_LEN: usize = 1_000;
 
-/// States that a trend is read from, at most.
+/// Maximum number of states to which a trend is fitted.
 const TREND_WINDOW: usize = 50;
 
-/// A norm that changes by less than this part over the window stays where it is.
+/// Relative change over the window below which the trend is flat.
 const FLAT_THRESHOLD: f64 = 0.01;
 
-/// Weight of the newest norm in the smoothed one.
+/// Weight of the newest norm in the exponentially weighted moving average (EWMA).
 const EWMA_WEIGHT: f64 = 0.1;
 
-/// The smoothed norm may be so much above its baseline, in parts of that.
+/// Tolerated relative excess of the smoothed norm over its baseline.
 pub const MIN_DRIFT: f64 = 0.1;
 
-/// A state as it was announced.
+/// The residual norm of a published state.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Observation {
     pub iteration: u64,
-    /// `‖b − A x‖₂`, true.
+    /// True residual norm `‖b − A x‖₂`.
     pub residual_norm: f64,
 }
 
-/// Where the norm goes.
+/// Direction in which the residual norm is changing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TrendDirection {
@@ -38,17 +38,17 @@ pub enum TrendDirection {
     Rising,
 }
 
-/// What the latest states have in common.
+/// The trend of the residual norm over the most recent states.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Trend {
     pub direction: TrendDirection,
-    /// The factor by which the norm changes from one state to the next, fitted to all of them.
+    /// Fitted factor by which the norm changes from one state to the next.
     pub factor: f64,
-    /// States that it is read from.
+    /// Number of states in the fit.
     pub states: usize,
 }
 
-/// The norms of the last [`HISTORY_LEN`] states.
+/// The residual norms of the last [`HISTORY_LEN`] states.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ResidualHistory(VecDeque<Observation>);
 
@@ -60,14 +60,15 @@ impl ResidualHistory {
         self.0.push_back(observation);
     }
 
-    /// Oldest first.
+    /// Iterates over the observations, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &Observation> {
         self.0.iter()
     }
 
-    /// The trend of the last states, at most 50, by least squares of the norm's logarithm: relative, so
-    /// that a small residual is judged as a large one. None before the third state, and for norms that
-    /// have none.
+    /// Fits a least-squares line to the logarithms of the last 50 or fewer norms, which makes the
+    /// trend scale-invariant.
+    ///
+    /// Returns `None` if there are fewer than three states, or if a norm is zero or not finite.
     pub fn trend(&self) -> Option<Trend> {
         let states = self.0.len().min(TREND_WINDOW);
         if states < 3 {
@@ -94,17 +95,20 @@ impl ResidualHistory {
     }
 }
 
-/// The smoothed norm of one run of a method, beside the lowest it has come to.
+/// Detects a rising residual within one run of a method, by comparing the smoothed norm with its
+/// minimum so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct DriftMonitor {
-    /// Smoothed norm and baseline, once there was a state.
+    /// The smoothed norm and its baseline, or `None` before the first state.
     level: Option<(f64, f64)>,
 }
 
 impl DriftMonitor {
-    /// Takes in the norm of a state; how far the smoothed norm is above its baseline, in parts of that.
-    /// Both start at the first norm, and the baseline follows the smoothed norm down: a norm that falls
-    /// is no drift.
+    /// Records a residual norm and returns the relative excess of the smoothed norm over its
+    /// baseline.
+    ///
+    /// Both start at the first norm. The baseline follows the smoothed norm downward, so a falling
+    /// norm has no drift.
     pub fn observe(&mut self, residual_norm: f64) -> f64 {
         let (smoothed, baseline) = self.level.unwrap_or((residual_norm, residual_norm));
         let smoothed = EWMA_WEIGHT * residual_norm + (1.0 - EWMA_WEIGHT) * smoothed;
@@ -143,7 +147,7 @@ mod tests {
             check((0..80).map(|k| size * 1.1_f64.powi(k)), TrendDirection::Rising, 1.1);
             check((0..80).map(|_| size), TrendDirection::Flat, 1.0);
         }
-        // What was before the window no longer counts.
+        // States before the window are ignored.
         let reversed = (0..200).map(|k| 0.5_f64.powi(k)).chain((0..50).map(|k| 1.5_f64.powi(k)));
         check(reversed, TrendDirection::Rising, 1.5);
     }
@@ -175,7 +179,7 @@ mod tests {
 
     #[test]
     fn drift_follows_the_ewma_weights() {
-        // 10 % over the baseline after the norm has doubled once, 19 % after twice as long.
+        // After the norm doubles, the drift is 10% at the first state and 19% at the second.
         let found = drifts([1.0, 1.0, 2.0, 2.0, 2.0]);
         let expected = [0.0, 0.0, 0.1, 0.19, 0.271];
         assert!(found.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-12), "{found:?}");

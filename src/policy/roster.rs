@@ -1,4 +1,5 @@
-//! The agents that may report costs: which name has which key, and who may join them.
+//! The roster of agents that may report costs: their names and public keys, and the rules for
+//! registering.
 
 use std::collections::BTreeMap;
 
@@ -6,39 +7,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::PublicKey;
 
-/// Most agents of a tenant, or of a list.
+/// Maximum number of agents per tenant, or in an `--agents` file.
 pub const MAX_ROSTER_SIZE: usize = 1_024;
 
-/// Keys by the names of their agents.
+/// The public keys of agents, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster(pub BTreeMap<String, PublicKey>);
 
-/// To make a change twice is the same as to make it once.
+/// An idempotent modification of a roster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RosterChange {
-    /// Does nothing if the name has a key already.
+    /// Adds an agent, unless the name is already registered.
     Add(String, PublicKey),
     Remove(String),
 }
 
-/// Why an agent cannot join or leave.
+/// Why an agent cannot be registered or removed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RosterError {
-    #[error("another key has this name")]
+    #[error("the agent name is registered with a different public key")]
     NameTaken,
-    #[error("this key has the name `{0}`")]
+    #[error("the public key is already registered to agent `{0}`")]
     KeyTaken(String),
-    #[error("there are {MAX_ROSTER_SIZE} agents already")]
+    #[error("the limit of {MAX_ROSTER_SIZE} agents is reached")]
     Full,
-    #[error("the agents of this server are those of its list")]
+    #[error("the agent list is read-only because the server was started with `--agents`")]
     ReadOnly,
 }
 
 impl Roster {
-    /// Whether this agent is a member, or may become one. O(agents).
+    /// Checks that the agent is already registered or can be. O(agents).
     ///
     /// # Errors
-    /// Another agent has its name or its key, or there is no room.
+    /// Fails if another agent has the same name or key, or if the roster is full.
     pub fn admit(&self, name: &str, key: PublicKey) -> Result<(), RosterError> {
         match (self.0.get(name), self.0.iter().find(|(_, existing)| **existing == key)) {
             (Some(existing), _) if *existing == key => Ok(()),

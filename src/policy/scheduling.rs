@@ -1,4 +1,5 @@
-//! Assigns work to a lane of workers, so that a long step starves no session and a short one needs no thread switch.
+//! Assigns work to worker lanes, so that long steps starve no session and short ones need no thread
+//! switch.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,57 +7,59 @@ use std::time::Duration;
 
 use weir_solver::advanced::Work;
 
-/// The kinds of a node's workers.
+/// A class of workers, for work of similar duration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// Runs that are over before another thread would have woken up for them. They are done on the thread of
-    /// their session, one after the other; where many wait, the next go to the short lane.
+    /// Runs that take less time than waking another thread. They execute one at a time on the
+    /// session's thread, and overflow to the short lane if many are queued.
     Inline,
-    /// Quanta of about half a millisecond, first come first served.
+    /// Quanta of about 0.5 ms, served in FIFO order.
     Short,
-    /// Set-ups and single steps that take long. The operating system shares the cores between the
-    /// lanes, so these delay short quanta by a share and not by their length.
-    /// A heavy step waits for a free heavy worker: as many background set-ups as there are cores hold it up.
+    /// Setups and long single steps. The operating system shares the cores between the lanes, so
+    /// heavy work slows short quanta down but does not block them. A heavy step needs a free heavy
+    /// worker, so it is blocked while one background setup per core is running.
     Heavy,
 }
 
-/// Steps that touch more entries than this take longer than about 5 ms on one core.
+/// Maximum number of nonzeros that a step in the short lane may touch: about 5 ms on one core.
 const MAX_SHORT_STEP_NONZEROS: u64 = 2_000_000;
 
-/// The lane for a step of this predicted size.
+/// Returns the lane for a step with the given predicted work.
 pub fn lane_for_step(next_step: Work) -> Lane {
     if next_step.nonzeros <= MAX_SHORT_STEP_NONZEROS { Lane::Short } else { Lane::Heavy }
 }
 
-/// Waking another thread, and being woken by it, takes about as long as so many operations: 0.1 ms. Counted and not
-/// timed, because where all cores are busy every run takes long, and more threads would make it longer.
-/// While runs were timed, a node that had fallen behind did not catch up.
+/// Maximum mean flops of an inline run: about 0.1 ms, the cost of a round trip to another thread.
+///
+/// The limit is in flops rather than time, because every run is slow when all cores are busy, and
+/// more threads would make it slower. With a time limit, a node that fell behind never caught up.
 const MAX_INLINE_FLOPS: u64 = 100_000;
 
-/// Runs that may wait for the one that is done, on one core. With 1,000 sessions that change ten times a second on
-/// two cores, threads woken for what comes meanwhile took a fifth of all processor time.
+/// Maximum number of queued inline runs on a single core. With 1,000 sessions updated ten times per
+/// second on two cores, waking threads for the overflow took 20% of all CPU time.
 const MAX_INLINE_WAITING: usize = 512;
 
-/// The same on a node with so many workers: the more cores there are, the likelier is one that rests, and the less
-/// it matters that one is taken from somebody else.
+/// Returns the maximum number of queued inline runs on a node with `workers` workers. The limit
+/// shrinks with more cores, because one is more likely to be idle and taking it from other work
+/// matters less.
 pub fn max_inline_waiting(workers: u16) -> usize {
     MAX_INLINE_WAITING / usize::from(workers.max(1)).pow(2)
 }
 
-/// What a run in the inline lane may take when it is not as brief as was foreseen,
+/// Time limit for an inline run that takes longer than predicted.
 pub const INLINE_QUANTUM: Duration = Duration::from_micros(200);
 
-/// and the entries that one piece of it may be foreseen to touch, between two looks at the clock: about 130 µs of
-/// work.
+/// Maximum predicted number of entries that one inline step may touch between two clock checks:
+/// about 130 µs of work.
 const MAX_INLINE_ENTRIES: u64 = 1 << 16;
 
-/// To take up an edit takes as long as to touch so many entries.
+/// Cost of applying one edit, expressed as a number of entries touched.
 const ENTRIES_PER_EDIT: u64 = 1_000;
 
-/// What a quantum is asked to do.
+/// The kind of work in a quantum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
-    /// To work so many edits into a live system of so many entries that was settled, and nothing else.
+    /// Only applying `edits` edits to a settled live system with `entries` entries.
     Updates {
         entries: u64,
         edits: u64,
@@ -64,16 +67,17 @@ pub enum Workload {
     Other,
 }
 
-/// What a live session takes to work changes into a system that was settled.
+/// Estimates the cost of applying updates to a settled live system, to decide whether to run them
+/// inline.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RunCostEstimator {
     in_flight: bool,
-    /// Operations of a run, the last ones counting most; none before the first.
+    /// Exponential moving average of the flops per run, or `None` before the first run.
     mean_flops: Option<u64>,
 }
 
 impl RunCostEstimator {
-    /// The lane for the next quantum, which is in `lane` by its first step.
+    /// Returns the lane for the next quantum. `lane` is the one that its first step would select.
     pub fn lane(&mut self, lane: Lane, workload: Workload) -> Lane {
         let Workload::Updates { entries, edits } = workload else {
             self.in_flight = false;
@@ -86,7 +90,8 @@ impl RunCostEstimator {
         if lane == Lane::Short && is_inline { Lane::Inline } else { lane }
     }
 
-    /// The quantum is home and took so many operations; more would have followed where the run is not over.
+    /// Records the flops of a completed quantum. An unfinished run is counted as too expensive to
+    /// run inline.
     pub fn record(&mut self, flops: u64, is_finished: bool) {
         let flops = if is_finished { flops } else { flops.max(4 * MAX_INLINE_FLOPS) };
         if self.in_flight {
@@ -96,31 +101,31 @@ impl RunCostEstimator {
     }
 }
 
-/// A quantum that keeps nobody waiting goes on for this many times its fair length: coming home would only
-/// cost the time of two messages and what is cached.
+/// Factor by which a quantum may exceed its fair share if nothing else is waiting. Yielding would
+/// only cost two messages and the cache contents.
 const UNCONTENDED_FACTOR: u32 = 4;
 
-/// How long a quantum may be.
+/// The time budget of a quantum.
 #[derive(Debug, Clone)]
 pub struct QuantumBudget {
-    /// What everyone gets.
+    /// Length of a quantum under contention.
     pub fair_share: Duration,
-    /// Work of others that waits in the quantum's lane.
+    /// Number of other jobs queued in the same lane.
     pub queue: QueueLength,
-    /// Edits that wait for the session.
+    /// Number of edits queued for this session.
     pub edits: QueueLength,
-    /// That of the worker.
+    /// The lane of the worker that runs the quantum.
     pub lane: Lane,
 }
 
 impl QuantumBudget {
-    /// Whether this worker may begin with a set-up or a step of this predicted size.
+    /// Returns whether this worker may start a setup or step with the predicted work `next`.
     pub fn allows(&self, next: Work, is_setup: bool) -> bool {
         self.lane != Lane::Inline || !is_setup && next.nonzeros <= MAX_INLINE_ENTRIES
     }
 
-    /// Whether a quantum that has taken `elapsed` is to end. `defers_edits` tells whether so many edits that
-    /// wait are to wait on.
+    /// Returns whether the quantum must end after `elapsed`. `defers_edits` receives the number of
+    /// queued edits and returns whether they would be deferred anyway.
     pub fn is_exhausted(
         &self,
         elapsed: Duration,
@@ -137,7 +142,8 @@ impl QuantumBudget {
     }
 }
 
-/// How much waits, read by who works meanwhile: told by who keeps it, or counted where it waits in a mailbox.
+/// The length of a queue or mailbox, shared with running workers. It is set by the queue's owner,
+/// or counted as messages are sent and received.
 #[derive(Debug, Clone, Default)]
 pub struct QueueLength(Arc<AtomicUsize>);
 
@@ -146,12 +152,10 @@ impl QueueLength {
         self.0.store(count, Ordering::Relaxed);
     }
 
-    /// One more.
     pub fn increment(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// One less.
     pub fn decrement(&self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -178,19 +182,22 @@ mod tests {
         assert!(is_exhausted(MS, true) && !is_exhausted(MS, false));
         assert!(is_exhausted(4 * MS, false));
         queue.set(1);
-        assert!(!is_exhausted(MS / 2, false) && is_exhausted(MS, false), "another session waits");
+        assert!(
+            !is_exhausted(MS / 2, false) && is_exhausted(MS, false),
+            "another session is waiting"
+        );
         queue.set(0);
         edits.set(8);
-        assert!(is_exhausted(MS, false), "they may join");
+        assert!(is_exhausted(MS, false), "queued edits can be applied");
         edits.set(9);
-        assert!(!is_exhausted(MS, false), "they wait on anyway");
+        assert!(!is_exhausted(MS, false), "queued edits are deferred anyway");
     }
 
     #[test]
     fn runs_inline_only_when_recent_and_predicted_work_is_small() {
         let small = Workload::Updates { entries: 5_000, edits: 1 };
         let mut estimator = RunCostEstimator::default();
-        assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "nothing is known yet");
+        assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "no run has been recorded yet");
         estimator.record(40_000, true);
         assert_eq!(estimator.lane(Lane::Heavy, small), Lane::Heavy);
         let large = Workload::Updates { entries: 5_000_000, edits: 1 };
@@ -204,7 +211,7 @@ mod tests {
         assert_eq!(
             estimator.lane(Lane::Short, small),
             Lane::Inline,
-            "that one had other things to do"
+            "other workloads must not affect the estimate"
         );
         estimator.record(1_000_000, true);
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Short);
@@ -213,7 +220,7 @@ mod tests {
         }
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Inline);
         estimator.record(50_000, false);
-        assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "it was cut off");
+        assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "the last run did not finish");
     }
 
     #[test]

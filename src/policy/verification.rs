@@ -1,8 +1,9 @@
-//! What rows of a state that were drawn and looked at say about all of it: whether it may be called
-//! verified, and what a corruption had to look like to be missed.
+//! Probabilistic verification of a solution from a random sample of rows: whether it passes, and
+//! how much corruption could have been missed.
 //!
-//! A verdict never calls a true state false: each row is judged by what a true state cannot exceed. What
-//! it may miss is stated as a probability. When states are checked unasked is `schedule`'s.
+//! There are no false alarms, because each row is compared with a bound that a correct state cannot
+//! exceed. The chance of missing a fault is reported as a probability. `schedule` decides when
+//! automatic checks run.
 
 mod schedule;
 
@@ -11,79 +12,85 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{RowProbe, row_limit};
 
-/// Rows of one probe, at most.
+/// Maximum number of rows per probe.
 pub const PROBE_ROWS: usize = 100;
 
-/// Probes of a check that nobody has asked for otherwise, and the most that may be asked for.
+/// Default number of probes per check. A client may request up to [`MAX_PROBES`].
 pub const DEFAULT_PROBES: usize = 10;
 pub const MAX_PROBES: usize = 100;
 
-/// With so much confidence a statement about rows that were not looked at is made.
+/// Confidence level of statements about rows that were not sampled.
 pub const CONFIDENCE: f64 = 0.99;
 
-/// What is known of a state without looking at it.
+/// The properties claimed for a state, against which sampled rows are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Claim {
-    /// n.
+    /// Number of unknowns.
     pub order: usize,
-    /// `tolerance · ‖b‖₂`.
+    /// Threshold for the residual norm: `tolerance · ‖b‖₂`.
     pub residual_threshold: f64,
-    /// By which each row is judged, too: see [`row_limit`].
+    /// Relative tolerance, which also applies to each row; see [`row_limit`].
     pub tolerance: f64,
-    /// `‖x‖∞`.
+    /// Largest magnitude in the solution: `‖x‖∞`.
     pub x_max: f64,
-    /// Whether the state is said to solve the system: the norm is within `residual_threshold`, and each row within its
-    /// own limit.
+    /// Whether the state is claimed to solve the system: the residual norm is within
+    /// `residual_threshold`, and each row is within its own limit.
     pub is_settled: bool,
 }
 
-/// What a check of a state came to.
+/// The result of verifying a state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// The state is said to be settled, and nothing that was seen speaks against it.
+    /// Whether the state is claimed to be settled and the sample does not contradict that claim.
     pub verified: bool,
-    /// The part of the rows looked at that are within the tolerance and as they should be, also of a state
-    /// that does not say so of itself; 1 where none was.
+    /// Fraction of the sampled rows that are fault-free and within tolerance, or 1 if no row was
+    /// sampled. It is also computed for unsettled states.
     pub score: f64,
-    /// Distinct rows looked at.
+    /// Number of distinct rows sampled.
     pub rows: usize,
-    /// For each probe the largest `|bᵢ − aᵢ·x|`.
+    /// The largest `|bᵢ − aᵢ·x|` in each probe.
     pub components: Vec<f64>,
-    /// `Σ (bᵢ − aᵢ·x)²` over the rows looked at, under the root: at most `‖b − A x‖₂`.
+    /// `√Σ (bᵢ − aᵢ·x)²` over the sampled rows, a lower bound on `‖b − A x‖₂`.
     pub residual_norm_sampled: f64,
-    /// What `‖b − A x‖₂` is by the rows looked at: exact when those are all.
+    /// Estimate of `‖b − A x‖₂` extrapolated from the sample. It is exact if all rows were sampled.
     pub residual_norm_estimated: f64,
-    /// What rounding of the look itself may have added to that.
+    /// Rounding error that the check itself may have added to `residual_norm_estimated`.
     pub rounding_estimated: f64,
     pub faults: RowFaults,
     pub coverage: Coverage,
 }
 
-/// Rows that are not as they should be, by what is wrong with them.
+/// Number of faulty rows found, by type of fault.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RowFaults")]
 pub struct RowFaults {
-    /// Their residual is beyond what their own scale allows, or what all rows together may come to.
+    /// Rows whose residual exceeds their own scaled tolerance or the threshold for the whole
+    /// residual norm.
     pub over_tolerance: usize,
-    /// The residual that is kept is not theirs: `x` was altered, or the keeping is at fault.
+    /// Rows whose true residual differs from the residual that the solver maintains, because `x` or
+    /// the maintained residual was corrupted.
     pub untracked: usize,
-    /// They do not hold what was opened with and accepted: an entry was altered, or a change lost.
+    /// Rows that differ from the submitted system and its accepted updates, because an entry was
+    /// corrupted or an update was lost.
     pub corrupted: usize,
-    /// The first of the rows with a fault.
+    /// Index of the first faulty row.
     pub first_row: Option<usize>,
 }
 
-/// How far a look at some of the rows reaches: what it would have met, with which probability.
+/// The size of a row sample relative to the system, which determines the probability of detecting
+/// faults.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Coverage {
-    /// n, and the distinct rows looked at.
+    /// Number of unknowns. `rows` is the number of distinct rows sampled.
     order: usize,
     rows: usize,
 }
 
 impl Verdict {
-    /// Judges a state by rows of it, in probes; a row may be in several, is looked at once and counts once.
-    /// Rows are looked at in ascending order. O(k log k) for k rows drawn, and a look at each.
+    /// Verifies a state from `probes`, each a list of row indices.
+    ///
+    /// Calls `probe_row` once per distinct row, in ascending order; a row that is in several probes
+    /// is counted once. O(k log k) for k sampled rows, plus those calls.
     pub fn from_probes(
         claim: &Claim,
         probes: &[Vec<u32>],
@@ -107,10 +114,10 @@ impl Verdict {
         Self { components, ..verdict }
     }
 
-    /// Judges a state by distinct rows of it, all of one probe. Keeps none of them.
+    /// Verifies a state from distinct `rows`, treated as one probe. Uses O(1) memory.
     pub fn from_rows(claim: &Claim, rows: impl IntoIterator<Item = RowProbe>) -> Self {
         let (mut faults, mut count, mut valid) = (RowFaults::default(), 0, 0);
-        // Of the squares in parts of the largest, so that none over- or underflows where it counts.
+        // Scale the sum of squares by the largest residual to avoid overflow and harmful underflow.
         let (mut squares, mut max) = (0.0, 0.0_f64);
         let mut rounding = 0.0;
         for probed in rows {
@@ -127,7 +134,7 @@ impl Verdict {
             }
         }
         let sampled_norm = squares.sqrt() * max;
-        // Not so where a residual is no number.
+        // False if any residual is NaN.
         let is_within =
             sampled_norm <= claim.residual_threshold * (1.0 + ROUNDING_SLACK) + rounding.sqrt();
         let scale = claim.order as f64 / count.max(1) as f64;
@@ -144,8 +151,8 @@ impl Verdict {
         }
     }
 
-    /// Whether what was seen asks for a look at everything: a fault, or rows that make a residual above
-    /// the tolerance likely.
+    /// Returns whether the sample warrants a full check: it contains a faulty row, or suggests that
+    /// the residual norm exceeds the tolerance.
     pub fn is_suspicious(&self, claim: &Claim) -> bool {
         let is_faulty = self.faults != RowFaults::default();
         let is_plausible = self.residual_norm_estimated
@@ -154,20 +161,21 @@ impl Verdict {
     }
 }
 
-/// What a sum of n squares can be rounded by, generously.
+/// Generous bound on the relative rounding error of a sum of n squares.
 const ROUNDING_SLACK: f64 = 1e-6;
 
-/// A residual is estimated from some rows within a small factor, unless few rows hold nearly all of it.
+/// Factor by which the estimated residual norm may exceed the threshold without raising suspicion.
+/// The estimate is accurate to a small factor unless a few rows dominate the residual.
 const SUSPICION_FACTOR: f64 = 4.0;
 
 impl RowFaults {
-    /// Notes what is wrong with a row, if anything is. Whether it is sound and within the tolerance, which
-    /// only a state that says so of itself is at fault for not being.
+    /// Counts the faults of one row and returns whether it is fault-free and within tolerance.
+    /// Exceeding the tolerance is a fault only if the state is claimed to be settled.
     fn check_row(&mut self, claim: &Claim, probed: &RowProbe) -> bool {
         let row_tolerance = row_limit(probed.norm, probed.rhs, claim.x_max, claim.tolerance);
         let allowed = claim.residual_threshold.min(row_tolerance) * (1.0 + ROUNDING_SLACK)
             + rounding_bound(probed);
-        // Not so where the residual is no number.
+        // False if the residual is NaN.
         let is_within = probed.residual.abs() <= allowed;
         let is_over = claim.is_settled && !is_within;
         self.over_tolerance += usize::from(is_over);
@@ -186,22 +194,24 @@ impl Coverage {
         Self { order, rows: rows.min(order) }
     }
 
-    /// The probability that at least one of `faulty` faulty rows is among those looked at, which were drawn
-    /// without regard to them: `1 − C(n − m, k) / C(n, k)`. O(min(k, m)).
+    /// Returns the probability that a uniform sample of k out of n rows contains at least one of
+    /// m = `faulty` faulty rows: `1 − C(n − m, k) / C(n, k)`. O(min(k, m)).
     pub fn detection_probability(self, faulty: usize) -> f64 {
         let (n, k, m) = (self.order, self.rows, faulty.min(self.order));
         let (smaller, larger) = (k.min(m), k.max(m));
         if smaller + larger > n {
             return 1.0;
         }
-        // C(n − m, k) / C(n, k) is the same with k and m changed over.
+        // C(n − m, k) / C(n, k) is symmetric in k and m.
         let log_miss: f64 = (0..smaller).map(|j| (-(larger as f64) / (n - j) as f64).ln_1p()).sum();
         -log_miss.exp_m1()
     }
 
-    /// The fewest faulty rows of which one would have been met with [`CONFIDENCE`]; so where none was met,
-    /// fewer than this are faulty, with that confidence. None where even all of them would not do, because
-    /// no row was looked at. O(log n · min(k, n)).
+    /// Returns the smallest number of faulty rows that the sample detects with probability
+    /// [`CONFIDENCE`], or `None` if no row was sampled.
+    ///
+    /// If no fault was found, fewer rows than this are faulty, at that confidence level. O(log n ·
+    /// min(k, n)).
     pub fn min_detectable(self) -> Option<usize> {
         if self.rows == 0 {
             return None;
@@ -218,12 +228,12 @@ impl Coverage {
     }
 }
 
-/// What the very sum that a row was looked at by can be rounded by.
+/// Returns a bound on the rounding error in the computed residual of a sampled row.
 fn rounding_bound(probed: &RowProbe) -> f64 {
     (probed.entries as f64 + 2.0) * f64::EPSILON * probed.magnitude
 }
 
-/// A residual that is no number stays one.
+/// Returns the larger of `max` and `|residual|`, propagating NaN.
 fn max_abs(max: f64, residual: f64) -> f64 {
     if residual.abs() <= max || max.is_nan() { max } else { residual.abs() }
 }
@@ -245,16 +255,16 @@ mod tests {
         RowProbe { row, residual, magnitude, rhs, norm, entries, is_tracked: true, is_intact: true }
     }
 
-    /// What is made of probes that saw this.
+    /// Returns the verdict for probes with the given row results.
     fn verify(claim: &Claim, probes: &[Vec<RowProbe>]) -> Verdict {
         let samples =
             probes.iter().map(|probe| probe.iter().map(|probed| probed.row as u32).collect());
         let probe_row =
-            |row| *probes.iter().flatten().find(|probed| probed.row == row).expect("drawn");
+            |row| *probes.iter().flatten().find(|probed| probed.row == row).expect("the row was sampled");
         Verdict::from_probes(claim, &samples.collect::<Vec<_>>(), probe_row)
     }
 
-    /// `C(n − m, k) / C(n, k)` term by term, of whole numbers.
+    /// Computes `C(n − m, k) / C(n, k)` from exact integer binomial coefficients.
     fn miss_probability(n: u128, m: u128, k: u128) -> f64 {
         let choose = |n: u128, k: u128| (0..k).fold(1, |product, j| product * (n - j) / (j + 1));
         if m + k > n { 0.0 } else { choose(n - m, k) as f64 / choose(n, k) as f64 }
@@ -267,7 +277,10 @@ mod tests {
                 for m in 0..=n {
                     let expected = 1.0 - miss_probability(n as u128, m as u128, k as u128);
                     let found = Coverage::new(n, k).detection_probability(m);
-                    assert!((found - expected).abs() < 1e-12, "{n} {k} {m}: {found} {expected}");
+                    assert!(
+                        (found - expected).abs() < 1e-12,
+                        "n={n} k={k} m={m}: expected {expected}, found {found}"
+                    );
                 }
             }
         }
@@ -280,8 +293,11 @@ mod tests {
         for (n, k) in [(1, 1), (10, 3), (1_000, 100), (100_000, 1_000), (1_000_000, 10_000)] {
             let coverage = Coverage::new(n, k);
             let min = coverage.min_detectable().unwrap();
-            assert!(coverage.detection_probability(min) >= CONFIDENCE || min == n, "{n} {k}");
-            assert!(min == 1 || coverage.detection_probability(min - 1) < CONFIDENCE, "{n} {k}");
+            assert!(coverage.detection_probability(min) >= CONFIDENCE || min == n, "n={n} k={k}");
+            assert!(
+                min == 1 || coverage.detection_probability(min - 1) < CONFIDENCE,
+                "n={n} k={k}"
+            );
         }
         assert_eq!(Coverage::new(50, 50).min_detectable(), Some(1));
         assert_eq!(Coverage::new(50, 0).min_detectable(), None);
@@ -294,7 +310,10 @@ mod tests {
         assert!(verdict.verified, "{verdict:?}");
         assert_eq!((verdict.score, verdict.rows), (1.0, 2));
         assert_eq!(verdict.components, [1e-6, 1e-6, 0.0]);
-        assert!((verdict.residual_norm_sampled - 1e-6).abs() < 1e-20, "a row counts once");
+        assert!(
+            (verdict.residual_norm_sampled - 1e-6).abs() < 1e-20,
+            "a repeated row must be counted once"
+        );
         let even: Vec<RowProbe> = (0..1_000).map(|i| row(i, 1e-6 / 1_000f64.sqrt())).collect();
         assert!(verify(&CLAIM, &[even]).verified);
     }
@@ -318,7 +337,7 @@ mod tests {
             corrupted.faults,
             RowFaults { corrupted: 1, first_row: Some(9), ..RowFaults::default() }
         );
-        // Its own row is small: what is little for the whole is much for it.
+        // This residual is within the global threshold, but too large for the row's own scale.
         let small = with(RowProbe { norm: 1e-3, rhs: 0.0, ..row(6, 9e-7) });
         assert_eq!((small.verified, small.faults.over_tolerance), (false, 1));
         let nan = with(row(2, f64::NAN));
@@ -326,7 +345,7 @@ mod tests {
         for verdict in [over, lost, corrupted, nan] {
             assert!(!verdict.verified && verdict.is_suspicious(&CLAIM));
         }
-        // Together too much, each of them not.
+        // Each row is within tolerance, but their norm is not.
         let accumulated: Vec<RowProbe> = (0..4).map(|i| row(i, 0.9e-6)).collect();
         let accumulated = verify(&CLAIM, &[accumulated]);
         assert!(

@@ -1,4 +1,4 @@
-//! `access.yaml`: whose keys and tokens a server takes, and how much each may ask for.
+//! Parsing of `access.yaml`, which configures API keys, token issuers and rate limits.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,10 +12,10 @@ use crate::policy::access::{Caller, Permission, Permissions, Tenant};
 use crate::policy::quota::{Limit, Limits, Quota};
 use crate::protocol::duration::parse_duration;
 
-/// How every key begins.
+/// Prefix of every API key.
 pub const KEY_PREFIX: &str = "weir_";
 
-/// BLAKE3 of a key. A key has 256 random bits, so that its hash gives nothing away.
+/// BLAKE3 hash of an API key. Keys have 256 random bits, so an unsalted hash reveals nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyHash([u8; 32]);
 
@@ -31,7 +31,7 @@ impl fmt::Display for KeyHash {
     }
 }
 
-/// What a server knows of those who may use it.
+/// A server's authentication and rate limit settings.
 #[derive(Debug, Clone, Default)]
 pub struct AccessSettings {
     pub keys: BTreeMap<KeyHash, ApiKeyEntry>,
@@ -40,30 +40,30 @@ pub struct AccessSettings {
     pub limits: Limits,
 }
 
-/// Who has a key.
+/// The identity and limits associated with an API key.
 #[derive(Debug, Clone)]
 pub struct ApiKeyEntry {
     pub caller: Arc<Caller>,
     pub limit: Limit,
 }
 
-/// Somebody who signs tokens (OpenID Connect Discovery 1.0, RFC 8414).
+/// A trusted issuer of signed tokens (OpenID Connect Discovery 1.0, RFC 8414).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Issuer {
-    /// As tokens name it, and where its settings are found.
+    /// The `iss` claim of the issuer's tokens, and the base URL for discovery.
     pub url: String,
-    /// Whom tokens must be for.
+    /// Required `aud` claim.
     pub audience: String,
     pub grant: Grant,
 }
 
-/// Where it can be asked who holds a token (RFC 7662).
+/// An OAuth 2.0 token introspection endpoint and its client credentials (RFC 7662).
 #[derive(Clone, PartialEq, Eq)]
 pub struct Introspection {
     pub url: String,
     pub client_id: String,
     pub client_secret: String,
-    /// Whom tokens must be for, where they say so.
+    /// Required audience, checked if the introspection response has an `aud` claim.
     pub audience: Option<String>,
     pub grant: Grant,
 }
@@ -74,16 +74,16 @@ impl fmt::Debug for Introspection {
     }
 }
 
-/// What the tokens of somebody are good for.
+/// The tenant and permissions granted to the tokens of an issuer or introspection endpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
     tenant: Tenant,
-    /// The member of a token that names its tenant, where they are not all of one.
+    /// The claim that holds a token's tenant. If `None`, all tokens belong to `tenant`.
     tenant_claim: Option<String>,
     permissions: Permissions,
 }
 
-/// Where a text is no such file.
+/// A syntax error or an invalid value in `access.yaml`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AccessFileError {
     #[error("{0}")]
@@ -104,7 +104,7 @@ struct RawAccessFile {
     limits: RawLimits,
 }
 
-/// What is named and left empty is as if it was absent.
+/// Deserializes an empty YAML value as the default, as if its key were absent.
 fn null_as_default<'de, T, D>(deserializer: D) -> Result<T, D::Error>
 where
     T: Deserialize<'de> + Default,
@@ -154,7 +154,7 @@ struct RawLimits {
     all: RawLimit,
 }
 
-/// What is absent is as it would be without the file.
+/// Limits as written in the file. Absent fields keep their defaults.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawLimit {
@@ -162,7 +162,8 @@ struct RawLimit {
     streams: Option<RawScalar>,
 }
 
-/// A number or a word. YAML takes `off` for either a word or a truth.
+/// A YAML scalar as text. A custom visitor is needed because `off` may parse as a string or as a
+/// boolean.
 #[derive(Debug)]
 struct RawScalar(String);
 
@@ -192,12 +193,13 @@ impl<'de> Deserialize<'de> for RawScalar {
 }
 
 impl AccessSettings {
-    /// Reads the text of a file.
+    /// Parses the contents of an access file.
     ///
     /// # Errors
-    /// The first thing that is wrong, with its place.
+    /// Returns the first error found, with its location. API keys in the message are redacted.
     pub fn from_yaml(text: &str) -> Result<Self, AccessFileError> {
-        // Nothing of the text is repeated: whoever names the file with his key in place of this one finds it in the log.
+        // Disable source snippets: if a file of secret keys is passed by mistake, they must not end
+        // up in the log.
         let options = serde_saphyr::options! { with_snippet: false };
         let file = serde_saphyr::from_str_with_options(text, options);
         let RawAccessFile { keys, issuers, introspection, limits } =
@@ -208,12 +210,8 @@ impl AccessSettings {
             let path = format!("keys[{index}]");
             let (hash, entry) = key.parse(&path, limits.user)?;
             if settings.keys.insert(hash, entry).is_some() {
-                let expected = "the hash of a key of its own";
-                return Err(invalid_value(
-                    &format!("{path}.hash"),
-                    expected,
-                    "that of an earlier line",
-                ));
+                let expected = "a unique key hash";
+                return Err(invalid_value(&format!("{path}.hash"), expected, "a duplicate"));
             }
         }
         for (index, issuer) in issuers.into_iter().enumerate() {
@@ -241,12 +239,13 @@ impl AccessSettings {
         Ok(settings)
     }
 
-    /// Whether nobody could use a server with these settings.
+    /// Returns `true` if there are no API keys, issuers or introspection endpoint, so that no
+    /// caller could authenticate.
     pub fn has_no_credentials(&self) -> bool {
         self.keys.is_empty() && self.issuers.is_empty() && self.introspection.is_none()
     }
 
-    /// One more key, which may do everything.
+    /// Adds an API key with the `admin` permission, under the name `WEIR_KEY`.
     pub fn add_admin_key(&mut self, key: &str) {
         let permissions = Permissions::from_iter([Permission::Admin]);
         let caller = Caller {
@@ -267,12 +266,12 @@ impl RawKey {
         let hash = parsed.map_err(|_| {
             invalid_value(
                 &format!("{path}.hash"),
-                "the 64 hexadecimal digits that `weir key` prints",
+                "the 64 hexadecimal digits printed by `weir key`",
                 &hash,
             )
         })?;
         if name.is_empty() {
-            return Err(invalid_value(&format!("{path}.name"), "a name", "none"));
+            return Err(invalid_value(&format!("{path}.name"), "a non-empty name", "none"));
         }
         let granted = parse_permissions(path, &permissions)?;
         let tenant = tenant.as_deref().map(Tenant::new).unwrap_or_default();
@@ -300,7 +299,7 @@ impl RawLimit {
             None => defaults.requests,
             Some(RawScalar(text)) if text == "off" => None,
             Some(RawScalar(text)) => Some(parse_quota(text).ok_or_else(|| {
-                let expected = "`off` or a number for each window, such as 1000/1h";
+                let expected = "`off` or a number of requests per time window, such as 1000/1h";
                 invalid_value(&format!("{path}.requests"), expected, text)
             })?),
         };
@@ -308,14 +307,14 @@ impl RawLimit {
             None => defaults.streams,
             Some(RawScalar(text)) if text == "off" => None,
             Some(RawScalar(text)) => Some(text.parse().map_err(|_| {
-                invalid_value(&format!("{path}.streams"), "`off` or a whole number", text)
+                invalid_value(&format!("{path}.streams"), "`off` or a non-negative integer", text)
             })?),
         };
         Ok(Limit { requests, streams })
     }
 }
 
-/// A message that names no key.
+/// Replaces every API key in `message` with `weir_…`.
 fn redact_keys(message: &str) -> String {
     let mut parts = message.split(KEY_PREFIX);
     let first = parts.next().unwrap_or_default().to_owned();
@@ -334,7 +333,7 @@ fn parse_quota(text: &str) -> Option<Quota> {
 }
 
 fn parse_permissions(path: &str, names: &[String]) -> Result<Permissions, AccessFileError> {
-    const EXPECTED: &str = "some of read, change, solve, metrics and admin";
+    const EXPECTED: &str = "one or more of read, change, solve, metrics and admin";
     let parse_one = |name: &String| {
         Permission::from_name(name)
             .ok_or_else(|| invalid_value(&format!("{path}.permissions"), EXPECTED, name))
@@ -349,7 +348,7 @@ fn parse_permissions(path: &str, names: &[String]) -> Result<Permissions, Access
 fn check_url(path: &str, url: &str) -> Result<(), AccessFileError> {
     match url.starts_with("https://") || url.starts_with("http://") {
         true => Ok(()),
-        false => Err(invalid_value(path, "an address that begins with https://", url)),
+        false => Err(invalid_value(path, "a URL that starts with https://", url)),
     }
 }
 
@@ -373,15 +372,19 @@ impl Grant {
         Ok(Self { tenant, tenant_claim, permissions: parse_permissions(path, permissions)? })
     }
 
-    /// Who holds a token with these members (RFC 7519, RFC 7662, RFC 9068). A `scope` that names rights, such as
-    /// `weir:read`, takes away all others.
+    /// Returns the caller identified by a token's claims (RFC 7519, RFC 7662, RFC 9068). If the
+    /// token has `weir:` scopes, such as `weir:read`, the granted permissions are restricted to
+    /// those.
     ///
     /// # Errors
-    /// The member that is missing.
+    /// Returns a message if the subject or tenant claim is missing or too long.
     pub fn caller(&self, claims: &serde_json::Value) -> Result<Caller, String> {
         let text = |name: &str| claims.get(name).and_then(serde_json::Value::as_str);
         let name = text("sub").or_else(|| text("username")).or_else(|| text("client_id"));
-        let name = name.ok_or("the token names nobody: it has neither `sub` nor `client_id`")?;
+        let name = name.ok_or(
+            "the token has no `sub`, `username` or `client_id` claim; configure the issuer to \
+             include one",
+        )?;
         check_length(name)?;
         let tenant = match &self.tenant_claim {
             None => self.tenant.clone(),
@@ -390,7 +393,11 @@ impl Grant {
                     check_length(tenant)?;
                     Tenant::new(tenant)
                 }
-                None => return Err(format!("the token has no `{claim}`, which names its tenant")),
+                None => {
+                    return Err(format!(
+                        "the token lacks the tenant claim `{claim}`; configure the issuer to include it"
+                    ));
+                }
             },
         };
         let scopes =
@@ -405,19 +412,24 @@ impl Grant {
     }
 }
 
-/// The words of a scope: a text with spaces between them, or a list as some issuers write it.
+/// Splits a scope claim into scopes. The claim is a space-separated string or, with some issuers,
+/// an array.
 fn split_scopes(scope: Option<&serde_json::Value>) -> Vec<&str> {
     let list = scope.and_then(serde_json::Value::as_array).into_iter().flatten();
     let texts = scope.into_iter().chain(list).filter_map(serde_json::Value::as_str);
     texts.flat_map(|text| text.split_whitespace()).collect()
 }
 
-/// Names are remembered, so that they must not be of any length (OpenID Connect Core 1.0 §2).
+/// Limits the length of a subject or tenant, because the server stores them (OpenID Connect Core
+/// 1.0 §2).
 fn check_length(name: &str) -> Result<(), String> {
     const MAX_BYTES: usize = 255;
     match name.len() <= MAX_BYTES {
         true => Ok(()),
-        false => Err(format!("a name in the token has more than {MAX_BYTES} bytes")),
+        false => Err(format!(
+            "the token's subject or tenant exceeds {MAX_BYTES} bytes; configure the issuer to use \
+             a shorter one"
+        )),
     }
 }
 
@@ -467,10 +479,13 @@ limits:
             ("kyes: []".to_owned(), "kyes"),
             (key(", limits: {requests: 0/1h}"), "keys[0].limits.requests: expected"),
             (key(", limits: {requests: 10/0s}"), "such as 1000/1h, found `10/0s`"),
-            (key(", limits: {streams: -1}"), "whole number, found `-1`"),
-            (key(", rights: []"), "rights"),
+            (key(", limits: {streams: -1}"), "non-negative integer, found `-1`"),
+            (key(", roles: []"), "roles"),
             ("keys: [{name: a, permissions: [raed], hash: 00}]".to_owned(), "keys[0].hash"),
-            (key("").replace("read", "raed"), "keys[0].permissions: expected some of read, change"),
+            (
+                key("").replace("read", "raed"),
+                "keys[0].permissions: expected one or more of read, change",
+            ),
             (key("").replace("[read]", "[]"), "keys[0].permissions"),
             (key("").replace("name: a", "name: ''"), "keys[0].name"),
             (
@@ -482,7 +497,7 @@ limits:
             (
                 "issuers: [{issuer: login.example, audience: weir, permissions: [read]}]"
                     .to_owned(),
-                "issuers[0].issuer: expected an address that begins with https://",
+                "issuers[0].issuer: expected a URL that starts with https://",
             ),
         ] {
             let found = error_message(&text);

@@ -9,20 +9,22 @@ use crate::protocol::json::{finite, is_default};
 /// The accuracy fields of every response that carries a solution.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AccuracyFields {
-    /// Bound on `x* − x`, where `x*` is the exact solution for the stored numbers.
+    /// Bound on the error `x* − x`, where `x*` is the exact solution of the stored system.
     #[serde(with = "ErrorBoundDef")]
     pub error_bound: ErrorBound,
-    /// A warning for people. Present if fewer than three digits of `x` are certain.
+    /// Human-readable warning, present if fewer than three digits of `x` are guaranteed to be
+    /// correct.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accuracy_warning: Option<String>,
-    /// Present if rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
+    /// Present if rounding errors keep the residual above the tolerance. `x` then has the best
+    /// attainable accuracy.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rounding_limited: bool,
-    /// Present if the matrix is singular: what may be added to `x`, or why the system has no solution. Lists at most
-    /// 100 parts, those without a solution first.
+    /// Present if the matrix is singular. Describes the parts of the system where the solution is
+    /// not unique or does not exist. At most 100 parts are listed, inconsistent ones first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undetermined: Vec<Undetermined>,
-    /// Number of such parts that are not listed, if any.
+    /// Number of parts omitted from `undetermined`, if any.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(range(min = 1))]
     pub undetermined_omitted: usize,
@@ -46,10 +48,10 @@ impl From<Accuracy> for AccuracyFields {
 #[serde(remote = "ErrorBound")]
 pub struct ErrorBoundDef {
     kind: BoundKind,
-    /// Holds for every entry of `x`. Absent if there is no bound.
+    /// Upper bound on the absolute error of each entry of `x`. Absent if no bound is known.
     #[serde(default = "unbounded", skip_serializing_if = "is_unbounded")]
     absolute: f64,
-    /// Relative to `‖x*‖∞`; `null` if that may be 0.
+    /// Upper bound on the error relative to `‖x*‖∞`; `null` if that norm may be 0.
     #[serde(serialize_with = "finite")]
     relative: Option<f64>,
 }

@@ -1,4 +1,5 @@
-//! Agents as documents: the request to join, and lists of agents. Who may join is decided in `policy::roster`.
+//! JSON documents for agents: join requests and agent lists. Admission is decided in
+//! `policy::roster`.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -14,9 +15,9 @@ use crate::protocol::solve::decode_utf8;
 use crate::protocol::warning::Warning;
 
 pub(super) const FIELDS: [&str; 4] = ["node_id", "public_key", "roles", "capacity"];
-const KEY_EXPECTED: &str = "an Ed25519 public key, 64 hexadecimal digits";
+const KEY_EXPECTED: &str = "an Ed25519 public key (64 hexadecimal digits)";
 
-/// How an agent introduces itself.
+/// An agent's request to join: its name and public key.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgentRegistration {
     pub name: String,
@@ -24,38 +25,38 @@ pub struct AgentRegistration {
     pub warnings: Vec<Warning>,
 }
 
-/// An agent's name and key.
+/// An agent's name and public key.
 #[derive(Serialize, JsonSchema)]
 struct Agent<'a> {
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     node_id: &'a str,
-    /// Ed25519.
+    /// Ed25519 public key, in hexadecimal.
     public_key: Hex<32>,
 }
 
-/// An agent that has joined.
+/// The registered agent.
 #[derive(Serialize, JsonSchema)]
 pub struct JoinResponse<'a> {
     #[serde(flatten)]
     agent: Agent<'a>,
-    /// Whether reports must be signed, because the server has a fixed list of agents.
+    /// Whether reports must be signed. True if the server has a fixed list of agents (`--agents`).
     signature_required: bool,
     warnings: &'a [Warning],
 }
 
-/// The agents that may report.
+/// The agents that are allowed to send cost reports.
 #[derive(Serialize, JsonSchema)]
 pub struct AgentList<'a> {
     agents: Vec<Agent<'a>>,
-    /// Whether reports must be signed, because the server has a fixed list of agents.
+    /// Whether reports must be signed. True if the server has a fixed list of agents (`--agents`).
     signature_required: bool,
 }
 
 impl AgentRegistration {
-    /// Linear in the body.
+    /// Parses a join request in time linear in its size.
     ///
     /// # Errors
-    /// A problem that names every fault found, by JSON pointer.
+    /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
         read_document(body, Self::read)
     }
@@ -77,7 +78,7 @@ impl AgentRegistration {
                     "capacity" => {
                         warnings.push(unused_field_warning(reader));
                         if let Some(invalid) = reader.number()?.filter(|it| *it < 0.0) {
-                            reader.push_error("a number of at least 0", format!("{invalid:?}"));
+                            reader.push_error("a non-negative number", format!("{invalid:?}"));
                         }
                     }
                     _ => skip_unknown_field(&mut warnings, reader, field, &FIELDS)?,
@@ -96,17 +97,18 @@ impl AgentRegistration {
         Ok(name.zip(key).map(|(name, key)| Self { name, key, warnings }))
     }
 
-    /// The answer when it has joined.
+    /// Returns the response to a successful join.
     pub fn to_response(&self, signature_required: bool) -> JoinResponse<'_> {
         let agent = Agent { node_id: &self.name, public_key: Hex(self.key.0) };
         JoinResponse { agent, signature_required, warnings: &self.warnings }
     }
 }
 
-/// Reads the file of `--agents`. O(agents²).
+/// Parses the file passed to `--agents`. O(agents²).
 ///
 /// # Errors
-/// A problem that names every fault found, by JSON pointer. A name or a key that comes twice is one.
+/// Returns a problem that lists the invalid fields by JSON pointer, including duplicate names and
+/// keys.
 pub fn roster_from_json(text: &[u8]) -> Result<Roster, Problem> {
     read_document(text, |reader| {
         let mut roster = Roster::default();
@@ -116,7 +118,7 @@ pub fn roster_from_json(text: &[u8]) -> Result<Roster, Problem> {
             };
             match roster.admit(&name, key) {
                 Ok(()) if roster.0.contains_key(&name) => {
-                    reader.push_error("each agent once", format!("`{name}` again"))
+                    reader.push_error("a unique agent name", format!("a duplicate of `{name}`"))
                 }
                 Ok(()) => roster.apply(RosterChange::Add(name, key)),
                 Err(error) => reader.errors.push(to_field_error(reader.pointer(), &name, &error)),
@@ -133,25 +135,28 @@ pub fn roster_from_json(text: &[u8]) -> Result<Roster, Problem> {
     })
 }
 
-/// A document that [`roster_from_json`] reads. O(agents).
+/// Returns the roster in the format that [`roster_from_json`] reads. O(agents).
 pub fn roster_to_json(roster: &Roster, signature_required: bool) -> AgentList<'_> {
     let agents = roster.0.iter().map(|(name, key)| Agent { node_id: name, public_key: Hex(key.0) });
     AgentList { agents: agents.collect(), signature_required }
 }
 
-/// The problem of an agent of this name that cannot join or leave.
+/// Returns the problem for a rejected request to add or remove the agent `name`.
 pub fn roster_problem(name: &str, error: &RosterError) -> Problem {
     let (kind, hint) = match error {
-        RosterError::NameTaken => (ProblemKind::AgentConflict, "choose another `node_id`"),
-        RosterError::KeyTaken(_) => {
-            (ProblemKind::AgentConflict, "join under that name, or make another key")
-        }
-        RosterError::Full => {
-            (ProblemKind::TooManyAgents, "remove one by `DELETE /api/v1/swarm/agents/{node_id}`")
-        }
-        RosterError::ReadOnly => {
-            (ProblemKind::AgentListReadOnly, "ask the operator to change the file of `--agents`")
-        }
+        RosterError::NameTaken => (ProblemKind::AgentConflict, "choose a different `node_id`"),
+        RosterError::KeyTaken(_) => (
+            ProblemKind::AgentConflict,
+            "join with the `node_id` that this key is registered to, or generate a new key",
+        ),
+        RosterError::Full => (
+            ProblemKind::TooManyAgents,
+            "remove an agent with `DELETE /api/v1/swarm/agents/{node_id}`",
+        ),
+        RosterError::ReadOnly => (
+            ProblemKind::AgentListReadOnly,
+            "ask the operator to edit the file passed to `--agents`",
+        ),
     };
     let mut errors = FieldErrors::default();
     errors.push(to_field_error("", name, error));
@@ -160,18 +165,24 @@ pub fn roster_problem(name: &str, error: &RosterError) -> Problem {
 
 fn to_field_error(parent: &str, name: &str, error: &RosterError) -> FieldError {
     let (field, expected, found) = match error {
-        RosterError::NameTaken => {
-            ("node_id", "a name that no other key has".to_owned(), format!("`{name}`"))
-        }
-        RosterError::KeyTaken(other) => {
-            ("public_key", "a key that no other agent has".to_owned(), format!("that of `{other}`"))
-        }
+        RosterError::NameTaken => (
+            "node_id",
+            "a name that is not registered to another key".to_owned(),
+            format!("`{name}`"),
+        ),
+        RosterError::KeyTaken(other) => (
+            "public_key",
+            "a key that is not registered to another agent".to_owned(),
+            format!("the key of `{other}`"),
+        ),
         RosterError::Full => {
-            ("node_id", format!("at most {MAX_ROSTER_SIZE} agents"), "one more".to_owned())
+            ("node_id", format!("at most {MAX_ROSTER_SIZE} agents"), "more".to_owned())
         }
-        RosterError::ReadOnly => {
-            ("node_id", "no change of the listed agents".to_owned(), format!("one for `{name}`"))
-        }
+        RosterError::ReadOnly => (
+            "node_id",
+            "no changes to the read-only agent list".to_owned(),
+            format!("a change for `{name}`"),
+        ),
     };
     FieldError { pointer: format!("{parent}/{field}"), expected, found }
 }
@@ -187,15 +198,15 @@ fn read_document<T>(
         .ok_or_else(|| Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors))
 }
 
-/// No fault repeats the text: it may be a secret.
+/// Reads a public key. Errors never echo the input, which may be a secret key sent by mistake.
 fn read_public_key(reader: &mut JsonReader<'_>) -> Result<Option<PublicKey>, SyntaxError> {
     let Some(text) = reader.string(KEY_EXPECTED)? else { return Ok(None) };
     let found = match text.parse::<Hex<32>>().and_then(VerifyingKey::try_from) {
         Ok(key) => return Ok(Some(PublicKey(Hex::from(key).0))),
         Err(KeyError::Length { found, .. }) => format!("{found} digits"),
         Err(KeyError::InvalidDigit(c)) => format!("{c:?}"),
-        Err(KeyError::NotOnCurve) => "no point of the curve".to_owned(),
-        Err(KeyError::Weak) => "a point for which anybody can sign".to_owned(),
+        Err(KeyError::NotOnCurve) => "a value that is not a curve point".to_owned(),
+        Err(KeyError::Weak) => "a weak (small-order) key".to_owned(),
     };
     reader.push_error(KEY_EXPECTED, found);
     Ok(None)

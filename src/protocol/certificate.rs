@@ -1,5 +1,7 @@
-//! What validators sign, and when their signatures are a certificate. The guide gives the same bytes to those who write
-//! a checker of their own, so no layout here may change under the same purpose.
+//! Statements, votes and quorum certificates: what validators sign, and how it is verified.
+//!
+//! The manual documents the signed bytes for third-party verifiers, so any change of layout
+//! requires a new domain tag.
 
 use std::sync::Arc;
 
@@ -12,26 +14,27 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::keys::{Hex, Signature};
 use crate::protocol::validators::ValidatorSet;
 
-/// Longest nonce, in characters.
+/// Maximum length of a nonce, in characters.
 pub const MAX_NONCE_CHARS: usize = 128;
-/// Bytes that are hashed at a time: BLAKE3 is fast only on long pieces.
+/// Size of the chunks passed to the hasher. BLAKE3 is fast only on long inputs.
 const CHUNK_BYTES: usize = 1 << 16;
 
 /// A BLAKE3 hash.
 pub type Digest = Hex<32>;
 
-/// A statement that more than two thirds of the validators have confirmed.
+/// A quorum certificate: a statement signed by more than two thirds of the validators.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Certificate {
     pub statement: Statement,
     pub signatures: Vec<ValidatorSignature>,
-    /// The solution that the statement is about, where it was asked for.
+    /// The certified solution, if it was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub x: Option<Arc<Vec<f64>>>,
 }
 
-/// The `x` of this digest solves the system of these digests within these bounds.
+/// The claim that a solution solves a system within the given residual bounds. `A`, `b` and `x` are
+/// identified by their BLAKE3 digests.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Statement {
@@ -42,15 +45,15 @@ pub struct Statement {
     pub vector_digest: Digest,
     pub solution_digest: Digest,
     pub unknowns: u64,
-    /// At least `‖b − A x‖₂`, with all rounding counted.
+    /// Upper bound on `‖b − A x‖₂`, including all rounding errors.
     pub residual_norm_bound: f64,
-    /// At least that norm divided by `‖b‖₂`; the norm itself where `b = 0`.
+    /// Upper bound on `‖b − A x‖₂ / ‖b‖₂`, or on `‖b − A x‖₂` if `b = 0`.
     pub relative_residual_bound: f64,
-    /// Chosen by whoever asked for the certificate; empty where nobody did.
+    /// The nonce supplied by the client that requested the certificate, or an empty string.
     pub nonce: String,
 }
 
-/// An Ed25519 signature, and the name of the validator that has made it.
+/// A validator's name and its Ed25519 signature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ValidatorSignature {
@@ -58,7 +61,7 @@ pub struct ValidatorSignature {
     pub signature: Signature,
 }
 
-/// What a validator says of a statement, with its signature.
+/// A validator's signed vote on a statement.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Vote {
     pub stance: VoteKind,
@@ -66,7 +69,8 @@ pub struct Vote {
     pub signed: ValidatorSignature,
 }
 
-/// The owner of a session proposes a statement. Witnesses confirm or refute it.
+/// The kind of a vote. The session's owner proposes a statement, and validators confirm or refute
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum VoteKind {
@@ -75,26 +79,35 @@ pub enum VoteKind {
     Refuted,
 }
 
-/// Why a certificate does not hold.
+/// The reason why a certificate is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    #[error("it names the list of validators {claimed}, and this list has the digest {found}")]
+    #[error(
+        "the certificate was issued for validator set {claimed}, but the given set has digest \
+         {found}; use the validator list of the issuing cluster"
+    )]
     ValidatorSetMismatch { claimed: Digest, found: Digest },
-    #[error("{0:?} is not in the list")]
+    #[error("signer {0:?} is not in the validator list; request a new certificate")]
     UnknownValidator(String),
-    #[error("the signature of {0:?} is not of this statement: one of the two was altered")]
+    #[error(
+        "invalid signature from {0:?}: the statement or the signature was modified; request a new \
+         certificate"
+    )]
     InvalidSignature(String),
-    #[error("{0:?} is among the signers twice")]
+    #[error("duplicate signer {0:?}; request a new certificate")]
     DuplicateSigner(String),
-    #[error("{signed} validators have signed, and it takes {quorum}")]
+    #[error(
+        "too few signatures: expected at least {quorum}, found {signed}; request a new certificate"
+    )]
     NoQuorum { signed: usize, quorum: usize },
 }
 
 impl Certificate {
-    /// Checks every signature, also those beyond the quorum. It does not look at `x`.
+    /// Verifies that a quorum has signed the statement. Checks all signatures, even those beyond
+    /// the quorum, but not `x`.
     ///
     /// # Errors
-    /// The first thing that does not fit.
+    /// Returns the first check that fails.
     pub fn verify(&self, validators: &ValidatorSet) -> Result<(), CertificateError> {
         let (claimed, found) = (self.statement.validators_digest, validators.digest());
         if claimed != found {
@@ -120,7 +133,8 @@ impl Certificate {
 }
 
 impl Statement {
-    /// The bytes that are signed: the purpose, then all members in their order.
+    /// Returns the message that is signed: the domain tag for `kind`, then all fields in
+    /// declaration order.
     pub fn signed_bytes(&self, kind: VoteKind) -> Vec<u8> {
         let Self {
             validators_digest,
@@ -155,12 +169,13 @@ impl Statement {
         .concat()
     }
 
-    /// The digests of `A` and `b`.
+    /// Returns the digests of `A` and `b`.
     pub fn system_digests(&self) -> [Digest; 2] {
         [self.matrix_digest, self.vector_digest]
     }
 
-    /// Whether its bounds are numbers, and at least those that were found.
+    /// Returns `true` if the statement's residual bounds are finite and at least as large as
+    /// `found`.
     pub fn covers(&self, found: ResidualBounds) -> bool {
         (found.norm..f64::INFINITY).contains(&self.residual_norm_bound)
             && (found.relative..f64::INFINITY).contains(&self.relative_residual_bound)
@@ -168,14 +183,16 @@ impl Statement {
 }
 
 impl Vote {
-    /// Whether the validator that it names has signed it.
+    /// Returns `true` if the vote is signed by the validator that it names and its nonce is within
+    /// the length limit.
     pub fn has_valid_signature(&self, validators: &ValidatorSet) -> bool {
         let ValidatorSignature { validator, signature } = &self.signed;
         self.statement.nonce.chars().count() <= MAX_NONCE_CHARS
             && validators.verify(validator, &self.statement.signed_bytes(self.stance), signature)
     }
 
-    /// Whether the two name different systems for one version, or only one of them refutes the same claim.
+    /// Returns `true` if the votes name different systems for the same version, or if they concern
+    /// the same claim and exactly one refutes it.
     pub fn contradicts(&self, other: &Self) -> bool {
         let version = |vote: &Self| (vote.statement.session_id, vote.statement.system_version);
         let claim = |vote: &Self| Statement { nonce: String::new(), ..vote.statement.clone() };
@@ -186,7 +203,8 @@ impl Vote {
     }
 }
 
-/// Of the entries that are not 0, by rows: row and column in 32 bits, then the value, all little-endian. O(nnz).
+/// Hashes the nonzeros of `matrix` in row-major order, each as a 32-bit row, a 32-bit column and a
+/// 64-bit value, all little-endian. O(nnz).
 pub fn matrix_digest(matrix: &CsrMatrix) -> Digest {
     let rows = Rows::from_matrix(matrix);
     let row_bytes = |row: usize| {
@@ -198,7 +216,8 @@ pub fn matrix_digest(matrix: &CsrMatrix) -> Digest {
     hash_items((0..rows.count()).flat_map(row_bytes))
 }
 
-/// Of the values, little-endian. −0 counts as 0, because not every file keeps its sign. O(n).
+/// Hashes `values` in little-endian form. −0 is hashed as 0, because not every file format
+/// preserves its sign. O(n).
 pub fn vector_digest(values: &[f64]) -> Digest {
     hash_items(values.iter().map(|value| (value + 0.0).to_le_bytes()))
 }

@@ -1,4 +1,4 @@
-//! What a client may want of the validators, and what it is told of their votes.
+//! Certificate requests, and the responses that report how the validators voted.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::SystemVersion;
 use crate::protocol::certificate::{Certificate, Vote};
 
-/// How long witnesses are waited for, unless the client says otherwise.
+/// Default time to wait for the validators.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -17,42 +17,47 @@ pub const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 pub struct CertificateRequest {
     pub freshness: Freshness,
     pub include_solution: bool,
-    /// How long the answer may wait, for a solved state and for the witnesses.
+    /// Maximum time to wait for a solved state and for the validators' votes.
     pub timeout: Duration,
 }
 
+/// Which certificate satisfies a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Freshness {
-    /// The latest one, as soon as it is of this version or a later one. None stands for the present version.
+    /// The latest certificate, once it covers this version or a later one. `None` means the current
+    /// version.
     AtLeast(Option<SystemVersion>),
-    /// A new one with this nonce.
+    /// A new certificate that includes this nonce.
     Fresh(String),
 }
 
-/// What the validators have made of one statement.
+/// The result of the validators' vote on one statement.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Certification {
-    /// Whether a quorum has signed.
+    /// Whether a quorum of validators confirmed the statement.
     pub certified: bool,
-    /// Validators that have confirmed the statement.
+    /// Number of validators that confirmed the statement.
     pub signed: usize,
-    /// How many it takes.
+    /// Number of confirmations required for a certificate.
     pub quorum: usize,
-    /// One for each validator, in the order of their list.
+    /// The outcome for each validator, in the order of the validator list.
     pub validators: Vec<ValidatorReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Certificate>,
 }
 
+/// One validator's outcome in a vote.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ValidatorReport {
     pub validator: String,
     pub outcome: ValidatorOutcome,
-    /// Whether it was sent the whole system for this, because its copy was missing or differed.
+    /// Whether the whole system had to be sent to the validator because its replica was missing or
+    /// different.
     pub replica_fetched: bool,
 }
 
-/// What a witness has said. The guide explains each, under "Certificates".
+/// A validator's response to a statement. See "Certificates" in the manual for the meaning of each
+/// value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ValidatorOutcome {
@@ -67,39 +72,42 @@ pub enum ValidatorOutcome {
     LedgerFailed,
 }
 
-/// What the validators have made of the last state that they were asked about.
+/// The result of the validators' most recent vote.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SwarmConsensus {
-    /// Validators that have confirmed or refuted it.
+    /// Number of validators that confirmed or refuted the statement.
     pub participating_nodes: u32,
-    /// The part of all validators that have confirmed it.
+    /// Fraction of all validators that confirmed the statement.
     pub agreement_level: f64,
-    /// The version of the latest certificate, once there is one.
+    /// System version of the latest certificate, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certified_version: Option<SystemVersion>,
 }
 
-/// A validator, as the server that was asked knows it.
+/// A validator, as seen by the responding server.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct ValidatorStatus {
     pub name: String,
     pub public_key: String,
-    /// The server that has proven to hold its key; absent while none is known.
+    /// Address of the server that has proved possession of the validator's key. Absent if none is
+    /// known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
 }
 
-/// Signed statements that cannot all be true.
+/// Evidence against a validator: signed votes that contradict each other.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct Contradiction {
     pub validator: String,
-    /// Its vote, then those against it: another of its own, those of a quorum, or that of the server that was asked.
-    /// Empty for a caller who may not read the sessions of all tenants.
+    /// The validator's vote, followed by the conflicting votes: another of its own, those of a
+    /// quorum, or the responding server's. Empty unless the caller may read the sessions of all
+    /// tenants.
     pub votes: Vec<Vote>,
 }
 
 impl Certification {
-    /// Whether the quorum is missed only because witnesses have signed something else for this version or a later one.
+    /// Returns `true` if the quorum was missed only because validators had already signed a later
+    /// version, or a different system for this version.
     pub fn is_superseded(&self) -> bool {
         let superseded =
             self.validators.iter().filter(|it| it.outcome == ValidatorOutcome::Superseded).count();
@@ -108,18 +116,20 @@ impl Certification {
 }
 
 impl ValidatorOutcome {
-    /// For people: what follows the name of the validator.
+    /// Returns a human-readable phrase to follow the validator's name.
     pub fn description(self) -> &'static str {
         match self {
-            Self::Confirmed => "has signed",
-            Self::Refuted => "has found a larger residual",
-            Self::TimedOut => "has not answered",
-            Self::Unreachable => "cannot be reached, or has another list of validators",
-            Self::Invalid => "has given no valid vote",
-            Self::ReplicaMismatch => "has lost its copy, or holds another system",
-            Self::Superseded => "has signed a later version, or another system for this one",
-            Self::OutOfMemory => "has no room for the system",
-            Self::LedgerFailed => "cannot write down what it signs",
+            Self::Confirmed => "signed",
+            Self::Refuted => "found a larger residual",
+            Self::TimedOut => "timed out",
+            Self::Unreachable => "is unreachable or has a different validator list",
+            Self::Invalid => "returned an invalid vote",
+            Self::ReplicaMismatch => "has a missing or mismatched replica",
+            Self::Superseded => {
+                "already signed a later version, or a different system for this version"
+            }
+            Self::OutOfMemory => "has insufficient memory for a replica",
+            Self::LedgerFailed => "could not write to its ledger",
         }
     }
 }

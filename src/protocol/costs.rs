@@ -1,5 +1,8 @@
-//! Updates of costs as clients send them: one, an array, or a line of a stream; and how each is
-//! answered. What an edit means is the solver's (`solver::live`), when it counts is the session's.
+//! Parsing of cost updates (a single update, an array, or a line of a stream) and their
+//! acknowledgements.
+//!
+//! The solver defines what an edit does (`solver::live`), and the session decides whether and when
+//! it is applied.
 
 pub(super) mod edits;
 mod lines;
@@ -24,23 +27,23 @@ use crate::ids::SessionId;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// Most bytes of one line of a stream, its newline not counted.
+/// Maximum length of a line in a stream, in bytes, excluding the newline.
 pub const MAX_LINE_BYTES: usize = 1 << 20;
-/// Most edits of one update, and of all updates of an array.
+/// Maximum number of edits in one update, and in total in an array of updates.
 pub const MAX_EDITS: usize = 1 << 20;
-/// Most updates of an array.
+/// Maximum number of updates in an array.
 pub const MAX_UPDATES: usize = 1 << 16;
-/// An array of which more updates cannot be read is refused as a whole.
+/// Maximum number of invalid updates in an array. Beyond it, the whole array is rejected.
 const MAX_INVALID_UPDATES: usize = 1 << 10;
-/// An array of which more updates have warnings is told of no more.
+/// Maximum number of updates in an array for which warnings are reported.
 const MAX_UPDATES_WITH_WARNINGS: usize = 1 << 10;
-/// Longest `source_node` and `update_id`, in bytes.
+/// Maximum length of `source_node` and `update_id`, in bytes.
 pub const MAX_NAME_BYTES: usize = 128;
 
-/// An update that can be asked for, or why it cannot.
+/// The result of parsing one update.
 pub type ParsedUpdate = Result<CostUpdate, Box<InvalidUpdate>>;
 
-/// An update that cannot be asked for.
+/// An update that failed validation, with the data needed to acknowledge it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct InvalidUpdate {
     pub receipt: Receipt,
@@ -53,19 +56,21 @@ impl InvalidUpdate {
     }
 }
 
-/// A whole body.
+/// A parsed request body: one update or an array of updates.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "there is one for each request")]
+#[expect(clippy::large_enum_variant, reason = "only one value exists per request")]
 pub enum CostBody {
     One(CostUpdate),
-    /// Updates that are independent of each other: each is answered for itself.
+    /// Independent updates, each of which is accepted or rejected separately.
     Array(Vec<ParsedUpdate>),
 }
 
-/// Reads a JSON body: an update, or an array of them. `session` is the one that the address names.
+/// Parses a JSON body that holds an update or an array of updates. `session` is the session in the
+/// URL, if any.
 ///
 /// # Errors
-/// A problem that names every fault of a single update; of an array only that it is none, or too long.
+/// Fails if the body is malformed, if a single update is invalid, or if an array exceeds its
+/// limits. Invalid updates within an array are returned as items.
 pub fn read_body(body: &[u8], session: Option<SessionId>) -> Result<CostBody, Problem> {
     let mut reader = JsonReader::new(decode_utf8(body)?, "");
     if reader.peek()? != ValueKind::Array {
@@ -79,7 +84,7 @@ pub fn read_body(body: &[u8], session: Option<SessionId>) -> Result<CostBody, Pr
     batch.finish()
 }
 
-/// An array of updates that is being read.
+/// Accumulates the updates of an array and enforces its limits.
 #[derive(Default)]
 struct BatchReader {
     updates: Vec<ParsedUpdate>,
@@ -124,9 +129,9 @@ impl BatchReader {
     fn finish(self) -> Result<CostBody, Problem> {
         let Self { updates, edits, invalid, excess, .. } = self;
         let found = if invalid > MAX_INVALID_UPDATES {
-            format!("{invalid} updates that cannot be read, and {excess} more")
+            format!("{invalid} invalid updates (further updates not read: {excess})")
         } else if edits > MAX_EDITS {
-            format!("{edits} edits, and {excess} more updates")
+            format!("{edits} edits (further updates not read: {excess})")
         } else if excess > 0 {
             format!("{} updates", updates.len() + excess)
         } else {
@@ -134,19 +139,19 @@ impl BatchReader {
         };
         let mut errors = FieldErrors::default();
         let expected = format!(
-            "at most {MAX_UPDATES} updates with {MAX_EDITS} edits in all, of which {MAX_INVALID_UPDATES} \
-             may be unreadable"
+            "at most {MAX_UPDATES} updates, {MAX_EDITS} edits in total and {MAX_INVALID_UPDATES} \
+             invalid updates"
         );
         errors.push(FieldError { pointer: String::new(), expected, found });
         let problem = Problem::from_field_errors(ProblemKind::InvalidRequest, &errors);
-        Err(problem.with_hint("send them as a stream of lines (application/x-ndjson)"))
+        Err(problem.with_hint("split the array, or stream the updates as application/x-ndjson"))
     }
 }
 
-/// Reads one line of a stream.
+/// Parses one line of an update stream.
 ///
 /// # Errors
-/// What is kept of the line, and every fault found.
+/// Returns the update's receipt and a problem that lists the errors found.
 pub fn read_line(line: &[u8], session: Option<SessionId>) -> ParsedUpdate {
     let invalid = |problem| InvalidUpdate::boxed(Receipt::default(), problem);
     let mut reader = JsonReader::new(decode_utf8(line).map_err(invalid)?, "");
@@ -157,7 +162,8 @@ pub fn read_line(line: &[u8], session: Option<SessionId>) -> ParsedUpdate {
 
 fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
     std::str::from_utf8(body).map_err(|error| {
-        let detail = format!("the text is not UTF-8 from byte {} on", error.valid_up_to());
+        let detail =
+            format!("invalid UTF-8 at byte {}; encode the body as UTF-8", error.valid_up_to());
         Problem::new(ProblemKind::MalformedBody, detail)
     })
 }

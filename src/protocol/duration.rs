@@ -1,4 +1,4 @@
-//! Durations as people write them: `250ms`, `1.5s`, `2m`.
+//! Parsing of human-readable durations such as `250ms`, `1.5s` and `2m`.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Single entries on the wire: the request (a system or a live session, and which of its unknowns are
-//! wanted) and the answer.
-//! Reading is in `request`, how entries of a system are asked for one after the other with their times
-//! here, the document in `document`. Who runs it, and on what thread, is `http`'s and `cli`'s business.
+//! Requests for individual entries of the solution, of either a new system or a live session.
+//!
+//! `request` parses them, [`compute`] solves for the entries and times each one, and `response`
+//! encodes the result. The callers in `http` and `cli` choose the thread.
 
 pub(super) mod request;
 mod response;
@@ -22,39 +22,41 @@ use weir_solver::advanced::entries::{
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::warning::Warning;
 
-/// What was asked, as it is told again in the answer.
+/// The computed entries, with the request parameters that the response echoes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ComputedEntries {
     pub unknowns: usize,
     pub nonzeros: usize,
     pub options: EntryOptions,
     pub source: EntriesSource,
-    /// In the order in which they were asked for, each with the time it took.
+    /// The results in request order, each with its computation time.
     pub entries: Vec<(EntryResult, Duration)>,
     pub touched_entries: u64,
     pub elapsed: Duration,
     pub warnings: Vec<Warning>,
 }
 
-/// What an answer stands on.
+/// The system from which entries were computed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum EntriesSource {
-    /// A system of its own, and what was done before the first entry.
+    /// A system supplied in the request, with the setup performed before the first entry.
     System { setup: EntrySetup, setup_elapsed: Duration },
-    /// What a live session holds at this version; whether its `x` meets the tolerance.
+    /// A live session at `system_version`. `converged` is whether its `x` meets the tolerance.
     Session { session: SessionId, system_version: SystemVersion, converged: bool },
 }
 
 impl ComputedEntries {
-    /// Whether every entry is as close as was asked.
+    /// Returns `true` if every entry reached the requested accuracy.
     pub fn is_accuracy_reached(&self) -> bool {
         self.entries.iter().all(|(result, _)| result.outcome == EntryOutcome::Reached)
     }
 }
 
-/// Asks for entries one after the other. `elapsed` tells the time since some moment; `is_active` whether
-/// anybody still waits. Entries that the time budget leaves no time for are told as far as they are known
-/// without work.
+/// Computes `entries` of the solution one at a time.
+///
+/// `clock` returns the time since an arbitrary origin, and `is_active` returns `false` once the
+/// request is cancelled. After the time budget expires, the remaining entries get whatever estimate
+/// is available without further work.
 ///
 /// # Errors
 /// See [`EntrySolveError`].

@@ -1,4 +1,5 @@
-//! Feeds as clients name them, and how far a session has read one. The log of a feed is `runtime::feed_log`'s.
+//! Parsing of feed names, and a session's cursor in a feed. The feed's log is in
+//! `runtime::feed_log`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,29 +7,29 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{FeedName, FeedPosition};
 use crate::protocol::json::{JsonReader, SyntaxError};
 
-/// Most feeds that one session follows.
+/// Maximum number of feeds that a session can follow.
 pub const MAX_FEEDS_PER_SESSION: usize = 8;
-/// Most edits of an update of a feed: about 1 MB in its log.
+/// Maximum number of edits in a feed update, which corresponds to about 1 MB in the feed's log.
 pub const MAX_FEED_EDITS: usize = 1 << 15;
 
-/// How far a session has read a feed.
+/// A session's read position in a feed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FeedCursor {
     pub feed: FeedName,
     pub position: FeedPosition,
-    /// Updates of the feed that the session has refused.
+    /// Number of updates from the feed that the session rejected.
     pub rejected: u64,
-    /// How often updates may have been lost before the session read them.
+    /// Number of times that updates may have been lost before the session read them.
     pub gaps: u64,
 }
 
-/// Reads the name that is next; none, and a fault, if it is no name of a feed.
+/// Reads a feed name. If it is invalid, records a field error and returns `None`.
 ///
 /// # Errors
-/// The text is no JSON.
+/// Fails on malformed JSON.
 pub fn read_feed(reader: &mut JsonReader<'_>) -> Result<Option<FeedName>, SyntaxError> {
     let found = reader.describe()?;
-    let Some(text) = reader.string("the name of a feed")? else { return Ok(None) };
+    let Some(text) = reader.string("a feed name")? else { return Ok(None) };
     let name = FeedName::new(&text);
     if name.is_none() {
         let max_bytes = FeedName::MAX_LEN;
@@ -40,11 +41,11 @@ pub fn read_feed(reader: &mut JsonReader<'_>) -> Result<Option<FeedName>, Syntax
     Ok(name)
 }
 
-/// Reads the option `feeds`, each name once. In an address each parameter adds one name; an array in a body replaces
-/// them. The node sets the positions.
+/// Reads the `feeds` option into `cursors`, dropping duplicates. Each query parameter adds one
+/// feed, whereas an array in the body replaces the list. The node sets the positions later.
 ///
 /// # Errors
-/// The text is no JSON.
+/// Fails on malformed JSON.
 pub fn read_feeds(
     reader: &mut JsonReader<'_>,
     cursors: &mut Vec<FeedCursor>,
@@ -54,12 +55,12 @@ pub fn read_feeds(
         cursors.clear();
     }
     let followed = cursors.len();
-    // A name that comes twice is followed once. It counts twice towards the limit, as in the schema.
+    // A duplicate is followed once but counts twice toward the limit, to match the schema.
     let mut add = |reader: &mut JsonReader<'_>, count: usize| {
         match read_feed(reader)? {
             None => {}
             Some(_) if count >= MAX_FEEDS_PER_SESSION => {
-                reader.push_error(format!("at most {MAX_FEEDS_PER_SESSION} feeds"), "one more")
+                reader.push_error(format!("at most {MAX_FEEDS_PER_SESSION} feeds"), "more")
             }
             Some(feed) if cursors.iter().any(|it| it.feed == feed) => {}
             Some(feed) => {
@@ -70,6 +71,6 @@ pub fn read_feeds(
     };
     match is_in_query {
         true => add(reader, followed),
-        false => reader.array("an array of names of feeds", add).map(drop),
+        false => reader.array("an array of feed names", add).map(drop),
     }
 }

@@ -1,9 +1,10 @@
-//! The closed set of frames that a session sends to those who listen. One frame is one line of
-//! NDJSON, one server-sent event, or one WebSocket message.
+//! The frames that a session publishes to its subscribers. A frame is sent as one NDJSON line, one
+//! server-sent event, or one WebSocket message.
 //!
-//! Each type has the shape of its JSON. Its writer, its schema and its form on cluster links are derived from it.
-//! Only the envelope differs: clients get [`Frame`] and its body as one flat object (`ndjson.rs`), while links nest the
-//! body, because serde buffers a flattened enum, which takes four times the memory of a solution.
+//! Each type has the shape of its JSON. Its serializer, its schema and its encoding on cluster
+//! links are derived from it. Only the envelope differs: clients get [`Frame`] and its body as one
+//! flat object (`ndjson.rs`), while links nest the body, because serde buffers a flattened enum,
+//! which takes four times the memory of a solution.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,22 +25,23 @@ use crate::protocol::timestamp::Timestamp;
 use crate::protocol::verification::VerificationResult;
 use crate::protocol::warning::Warning;
 
-/// One announcement of a session.
+/// One message in a session's stream.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-variant-suffix" = "Frame"))]
 pub struct Frame {
     pub session_id: SessionId,
-    /// Counts up by one within a session, so that a client sees a gap.
+    /// Sequence number of the frame. It increases by one per frame within a session, so a client
+    /// can detect gaps.
     pub sequence: FrameSequence,
     pub timestamp: Timestamp,
-    /// How many accepted changes the announced state contains.
+    /// Version of the system that the frame describes. Each accepted update increments it.
     pub system_version: SystemVersion,
     #[schemars(flatten)]
     pub body: FrameBody,
 }
 
 impl Frame {
-    /// Entries of `x` that an update carries.
+    /// Returns the number of entries of `x` in an iteration update, or 0 for other frames.
     pub fn update_entry_count(&self) -> usize {
         self.update().map_or(0, |update| update.x_partial.indices.len())
     }
@@ -52,33 +54,35 @@ impl Frame {
     }
 }
 
-/// What a frame announces; `type` on the wire is the variant in snake case.
+/// The payload of a frame. `type` identifies the kind of frame.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(tag = "type", rename_all = "snake_case")]
 pub enum FrameBody {
     SessionOpened(Box<SessionOpened>),
-    /// A preconditioner or factorisation was set up.
+    /// A preconditioner or factorization has been set up.
     Prepared(Prepared),
     IterationUpdate(Box<IterationUpdate>),
-    /// Changes of costs that count from this `system_version` on.
+    /// Cost updates have been applied, up to the frame's `system_version`.
     CostsAccepted(CostsAccepted),
     MethodChanged(MethodChanged),
-    /// A session that had gone astray was brought back.
+    /// A correction was applied after drift or corruption was detected.
     Correction(Box<CorrectionApplied>),
     ConvergenceSignal(ConvergenceSignal),
-    /// Rows of a state were looked at afresh.
+    /// Residuals were recomputed to verify the current state.
     VerificationResult(Box<VerificationResult>),
     Solution(Solution),
-    /// The present `x`, for a listener that came late; carries the number of the last frame.
+    /// The current `x`, sent to a subscriber that joins late. Repeats the `sequence` of the latest
+    /// frame.
     Snapshot(Solution),
-    /// A listener that came again has missed frames that are no longer kept. What it needs of them came
-    /// before this frame, which carries the number of the last.
+    /// A reconnecting subscriber missed frames that are no longer buffered. The essential ones are
+    /// sent before this frame, which has the `sequence` of the last missed frame.
     Gap(Gap),
-    /// The session goes on after its process had ended.
+    /// The session was restored from the store, for example after a restart.
     Restored(Restored),
-    /// Changes that are accepted from now on outlast the process, or no longer do.
+    /// Persistence has failed or recovered, which changes whether newly accepted updates survive a
+    /// restart.
     Durability(DurabilityChanged),
-    /// Nothing else was sent for a while; the session is alive.
+    /// A keepalive, sent when the stream is otherwise idle.
     Heartbeat(Heartbeat),
     /// An error occurred. The stream may continue.
     Error {
@@ -89,9 +93,9 @@ pub enum FrameBody {
 }
 
 impl FrameBody {
-    /// States, acceptances and signals of convergence may be conflated for a slow reader: the newest
-    /// state and signal stand for those before, acceptances are added up. Everything else states a fact
-    /// and is never dropped.
+    /// Returns `true` if frames of this kind may be conflated for a slow subscriber. The newest
+    /// iteration update or convergence signal replaces earlier ones, and `CostsAccepted` counts are
+    /// summed. All other frames are never dropped.
     pub fn is_conflatable(&self) -> bool {
         matches!(
             self,
@@ -99,7 +103,7 @@ impl FrameBody {
         )
     }
 
-    /// The value of `type` on the wire.
+    /// Returns the frame's `type` in JSON.
     pub fn type_name(&self) -> &'static str {
         match self {
             Self::SessionOpened(_) => "session_opened",
@@ -122,42 +126,42 @@ impl FrameBody {
     }
 }
 
-/// What a session that was kept goes on with.
+/// The state from which a restored session resumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restored {
-    /// The version of the system, as it was counted before; from now on it is that of the frame. Versions
-    /// between the two are no more.
+    /// The last version that was persisted, in the numbering of the previous epoch. It continues as
+    /// the frame's `system_version`. Any versions between the two are lost.
     pub durable_version: SystemVersion,
-    /// How often the session was restored, this time included.
+    /// Number of times that the session has been restored, including this one.
     pub epoch: u64,
 }
 
-/// Whether what is accepted is kept.
+/// A change in whether accepted updates are persisted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DurabilityChanged {
     #[serde(rename = "durable")]
     pub durable: bool,
-    /// Why not.
+    /// The reason why updates are not being persisted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
 }
 
-/// Frames that a listener asked for and does not get.
+/// A range of frames that can no longer be replayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Gap {
-    /// The first frame that it asked for.
+    /// The first frame that the subscriber requested.
     pub from_sequence: FrameSequence,
-    /// The last frame that it does not get, unless it is a fact; the stream goes on after it.
+    /// The last frame of the range. The stream resumes after it.
     pub continues_after: FrameSequence,
 }
 
 impl CostsAccepted {
-    /// Itself as a part of a later one.
+    /// Increments `skipped`, in preparation for merging this frame into a later one.
     pub fn into_skipped(self) -> Self {
         Self { skipped: self.skipped + 1, ..self }
     }
 
-    /// Both together.
+    /// Returns the sum of the counts of `self` and `later`.
     pub fn merge(self, later: Self) -> Self {
         Self {
             updates: self.updates + later.updates,
@@ -169,16 +173,17 @@ impl CostsAccepted {
     }
 }
 
-/// The first frame: what was found out about the system, what was chosen, and why.
+/// The first frame of a session: the analysis of the system, the chosen method and the reasons for
+/// that choice.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionOpened {
     pub method_requested: MethodName,
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
-    /// Why this method, most important first.
+    /// Reasons for the choice of method, most important first.
     pub reasons: Vec<String>,
     pub tolerance: f64,
-    /// `tolerance · ‖b‖₂`: the residual norm of a solution is at most that.
+    /// The largest residual norm that is accepted as converged: `tolerance · ‖b‖₂`.
     #[serde(serialize_with = "finite")]
     pub residual_threshold: f64,
     #[serde(serialize_with = "finite")]
@@ -199,58 +204,59 @@ pub struct Prepared {
     pub memory_usage_mb: f64,
 }
 
-/// A state of the iteration. Its residual was measured for the `x` that it announces.
+/// The current state of the solve. The residual is computed from the `x` that this frame describes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IterationUpdate {
     pub iteration: u64,
-    /// The entries that differ most from what the listener was last sent.
+    /// The entries of `x` that have changed most since they were last sent to the subscriber.
     pub x_partial: XPartial,
-    /// `‖b − A x‖₂`, true.
+    /// The true residual norm, `‖b − A x‖₂`.
     #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
-    /// `residual_norm / ‖b‖₂` (the norm itself where `b = 0`).
+    /// `residual_norm / ‖b‖₂`, or `residual_norm` if `b = 0`.
     #[serde(serialize_with = "finite")]
     pub relative_residual: f64,
-    /// Factor by which the residual norm changes per iteration, over the last announced stretch;
-    /// absent at the first state.
+    /// Factor by which the residual norm changed per iteration since the previous update; `null` in
+    /// the first update.
     #[serde(serialize_with = "finite")]
     pub convergence_rate: Option<f64>,
-    /// Earlier updates that this one replaces, because the reader was slow.
+    /// Number of earlier iteration updates that were conflated into this one because the subscriber
+    /// was slow.
     pub skipped: u64,
-    /// Entries that replaced updates had carried, that had no room in this one or in one before it:
-    /// they come with later updates, largest change first. Above 0 only where the reader was slow.
+    /// Number of entries from conflated updates that have not been sent yet for lack of space. They
+    /// follow in later updates, largest change first. Present only if the subscriber was slow.
     #[serde(default, skip_serializing_if = "is_default")]
     pub withheld: u64,
     pub performance: Performance,
-    /// What a live session adds.
+    /// Additional fields for live sessions.
     #[serde(flatten)]
     pub live: Option<LiveStatus>,
-    /// In a session that validators certify.
+    /// The result of the validators' latest vote. Present only in certified sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swarm_consensus: Option<SwarmConsensus>,
-    /// What the last check found, once there was one.
+    /// The result of the latest verification, if any.
     #[serde(flatten)]
     pub verification: Option<LastVerification>,
 }
 
-/// What an update says of the last check before it.
+/// A summary of the latest verification.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LastVerification {
-    /// It verified its state, and the state of this update meets its tolerance too.
+    /// Whether the latest verification passed and the current state also meets the tolerance.
     pub verified: bool,
     #[serde(rename = "verification_score")]
     pub score: f64,
-    /// The version and the iteration of the state that was looked at.
+    /// System version of the state that was checked. `checked_iteration` is its iteration.
     pub checked_version: SystemVersion,
     pub checked_iteration: u64,
 }
 
-/// What a state of a live session says of the work that led to it and of its error.
+/// The convergence status, strategy and error bound of a live session.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LiveStatus {
-    /// Whether the state meets its tolerance at its `system_version`.
+    /// Whether `x` meets the tolerance at the frame's `system_version`.
     pub converged: bool,
-    /// The latest version of the system that the state is known to solve; none where that is unknown.
+    /// The latest version of the system that `x` is known to solve, if any.
     #[serde(flatten)]
     pub settled: Option<SettledVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -259,55 +265,57 @@ pub struct LiveStatus {
     pub error_bound: ErrorBound,
 }
 
-/// A version of the system at which a state meets its tolerance. It is the frame's `system_version` where
-/// the state has converged, and may be an earlier one while changes go on.
+/// A version of the system for which `x` meets the tolerance. It equals the frame's
+/// `system_version` if the solve has converged, and may be earlier while updates keep arriving.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SettledVersion {
     #[serde(rename = "settled_version")]
     pub version: SystemVersion,
-    /// At least `‖b − A x‖₂` of that version.
+    /// Upper bound on `‖b − A x‖₂` at `settled_version`.
     #[serde(rename = "settled_residual_norm", serialize_with = "finite")]
     pub residual_norm: f64,
 }
 
-/// Who worked since the last update.
+/// The strategy used since the previous iteration update, and its cost.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StrategyStats {
     pub name: Strategy,
-    /// What the work was foreseen to take, and what it took.
+    /// Predicted duration of the work, in milliseconds. `elapsed_ms` is the measured duration.
     pub predicted_ms: f64,
     pub elapsed_ms: f64,
-    /// Matrix entries read or written.
+    /// Number of matrix entries read or written.
     pub touched_entries: u64,
 }
 
-/// Updates that were accepted one after the other; the frame's `system_version` is that of the last.
+/// A run of consecutively accepted updates. The frame's `system_version` is that of the last one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CostsAccepted {
     pub updates: u64,
-    /// Entries of `b` and of `A` that the updates named, and those of `A` that were not stored before.
+    /// Number of edits to `b`. `entries` counts the edits to `A`, and `new_entries` those that
+    /// added a stored entry.
     pub costs: u64,
     pub entries: u64,
     pub new_entries: u64,
-    /// Earlier frames of this kind that are added up in this one, because the reader was slow.
+    /// Number of earlier `costs_accepted` frames that were summed into this one because the
+    /// subscriber was slow.
     pub skipped: u64,
 }
 
-/// Chosen entries of `x`, indices ascending.
+/// Selected entries of `x`, in ascending index order.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct XPartial {
     pub indices: Vec<u32>,
     pub values: Vec<f64>,
-    /// What these entries were when last announced, to choose among them for a slow reader; empty in
-    /// a lossless stream. Sent to other nodes, but not to clients.
+    /// The previously published values of these entries, used to prioritize them for a slow
+    /// subscriber. Empty in a lossless stream. Sent to other nodes, but not to clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(skip)]
     pub previous: Vec<f64>,
 }
 
 impl XPartial {
-    /// What updates that follow each other say together: of each entry the latest value, and what was before
-    /// the first of them. O(k log k) for k entries in all.
+    /// Merges consecutive partial updates, keeping the latest value and the earliest `previous`
+    /// value of each entry. O(k log k) for k entries in total.
     pub fn merged<'a>(parts: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut by_index: BTreeMap<u32, (f64, Option<f64>)> = BTreeMap::new();
         for Self { indices, values, previous } in parts {
@@ -325,14 +333,14 @@ impl XPartial {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Performance {
-    /// Mean time of an iteration since the last update.
+    /// Mean time per iteration since the previous update, in milliseconds.
     pub iteration_time_ms: f64,
     pub memory_usage_mb: f64,
-    /// Floating-point operations since the session opened.
+    /// Number of floating-point operations since the session opened.
     pub flops: u64,
 }
 
-/// Another method goes on.
+/// The solve has switched to a different method.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MethodChanged {
     pub iteration: u64,
@@ -340,12 +348,12 @@ pub struct MethodChanged {
     pub to: MethodName,
     pub preconditioner: PreconditionerName,
     pub reason: String,
-    /// Of the last announced state.
+    /// Residual norm of the last published state.
     #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
 }
 
-/// What was done about a session that had gone astray, why, and what it came to.
+/// A correction of the solve: its cause, the action taken and the effect.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CorrectionApplied {
     pub iteration: u64,
@@ -354,70 +362,74 @@ pub struct CorrectionApplied {
     pub effect: CorrectionEffect,
 }
 
-/// Why a solve was corrected.
+/// The reason for a correction.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CorrectionCause {
     #[schemars(with = "String", extend("enum" = Cause::ALL.map(Cause::as_str)))]
     pub kind: Cause,
-    /// Relative size of the deviation; for altered rows, their fraction of the rows checked. `null` if it is not finite.
+    /// Relative size of the deviation or, for corrupted rows, their fraction of the rows checked.
+    /// `null` if not finite.
     pub severity: Option<f64>,
 }
 
 /// The state of a solve after a correction.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CorrectionEffect {
-    /// The method from now on.
+    /// The method in use after the correction.
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
     /// The damping factor of a stationary method.
     pub damping: Option<f64>,
-    /// `‖b − A x‖₂` as it was tracked before the correction.
+    /// The tracked value of `‖b − A x‖₂` before the correction.
     pub tracked_residual_norm: Option<f64>,
-    /// `‖b − A x‖₂` as it was measured afterward.
+    /// The recomputed value of `‖b − A x‖₂` after the correction.
     #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
     /// Number of rows of `A` that were repaired.
     pub repaired_rows: u64,
 }
 
-/// Whether the state solves its system, and by which criteria.
+/// Whether the solve has converged, and by which criteria.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConvergenceSignal {
     pub criteria: ConvergenceCriteria,
     pub current_state: ConvergenceState,
     pub converged: bool,
-    /// The version of the system that this is said of, in a live session: criteria and state are those
-    /// of that version. Each version has one signal at most, and versions that were overtaken have none.
+    /// In a live session, the system version to which `criteria` and `current_state` refer. Each
+    /// version gets at most one signal, and versions that are superseded before they settle get
+    /// none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<SystemVersion>,
-    /// Earlier signals that this one replaces, because the reader was slow.
+    /// Number of earlier signals that this one replaces because the subscriber was slow.
     #[serde(default, skip_serializing_if = "is_default")]
     pub skipped: u64,
 }
 
-/// What convergence requires.
+/// The thresholds for convergence.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConvergenceCriteria {
     #[serde(serialize_with = "finite")]
     pub residual_threshold: f64,
     pub consecutive_iterations: u64,
-    /// In a certified session, the fraction of validators that a certificate needs. `converged` does not wait for them.
+    /// In a certified session, the fraction of validators required for a certificate. `converged`
+    /// does not wait for their votes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swarm_agreement: Option<f64>,
 }
 
-/// What the solve has reached.
+/// The current values of the convergence criteria.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConvergenceState {
     #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
     pub iterations_below_threshold: u64,
-    /// The fraction of validators that confirmed the last state they were sent, which is an earlier one.
+    /// Fraction of validators that confirmed the last state sent to them, which precedes the
+    /// current state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swarm_consensus: Option<f64>,
 }
 
-/// The whole of `x`.
+/// The complete solution vector `x`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Solution {
     pub iteration: u64,
@@ -428,7 +440,8 @@ pub struct Solution {
     pub converged: bool,
     /// Length of `x`.
     pub unknowns: u32,
-    // Flattened for clients by `ndjson.rs`. With `#[serde(flatten)]`, MessagePack would buffer a copy of `x`.
+    // Flattened for clients by `ndjson.rs`. With `#[serde(flatten)]`, MessagePack would buffer a
+    // copy of `x`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(flatten)]
     pub accuracy: Option<AccuracyFields>,
@@ -439,23 +452,23 @@ pub struct Solution {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Heartbeat {
     pub iteration: u64,
-    /// Time since the session opened.
+    /// Milliseconds since the session opened.
     pub uptime_ms: u64,
-    /// Present while the stream may be stale: the lease of the session's server expired this many milliseconds ago, and
-    /// another server may have taken the session over.
+    /// Milliseconds since the lease of the session's node expired. Present only while the stream
+    /// may be stale, because another node may have taken over the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated_ms: Option<u32>,
 }
 
-/// An error inside a stream, as an RFC 9457 problem.
+/// An error reported within a stream, as an RFC 9457 problem.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StreamError {
     #[serde(flatten)]
     #[schemars(with = "ProblemType")]
     pub kind: ProblemKind,
-    /// What is wrong this time, in one sentence.
+    /// Human-readable explanation of this occurrence of the problem.
     pub detail: String,
-    /// What would work instead, where there is something.
+    /// A suggested fix, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }
@@ -463,10 +476,10 @@ pub struct StreamError {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct End {
     pub reason: EndReason,
-    /// For people: the reason in a sentence.
+    /// Human-readable explanation of `reason`.
     pub detail: String,
     pub iterations: u64,
-    /// Of the last known state; absent when none was reached.
+    /// Residual norm of the last known state; `null` if there is none.
     #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
     #[serde(serialize_with = "finite")]
@@ -475,7 +488,7 @@ pub struct End {
     pub flops: u64,
 }
 
-/// Why a stream ended.
+/// The reason why a stream ended.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -491,48 +504,53 @@ pub enum EndReason {
     Singular,
     PrecisionLimit,
     UnsuitablePreconditioner,
-    /// No node has the memory for it. A session that is kept stays in the store; this frame then has the number of the
-    /// one before it.
+    /// No node has enough memory for the session. A persisted session remains in the store, in
+    /// which case this frame repeats the previous `sequence`.
     MemoryBudget,
-    /// Numbers in memory are not those that were accepted.
+    /// The system's data in memory is corrupted.
     Corrupted,
-    /// The session reached its longest duration.
+    /// The session reached its maximum duration.
     Expired,
-    /// Nobody wanted anything of it for too long.
+    /// The session reached its idle timeout.
     Idle,
-    /// It was moved to the store to make room, and goes on when it is wanted.
+    /// The session was evicted to the store to free memory. It is restored on the next request.
     Evicted,
-    /// Another node goes on with it.
+    /// Another node has taken over the session.
     Moved,
-    /// It was at another node, and no node has it any more. This frame has the number of the one before it.
+    /// The session was on another node and no longer exists on any node. This frame repeats the
+    /// previous `sequence`.
     Lost,
-    /// A client asked with DELETE.
+    /// A client deleted the session.
     Deleted,
-    /// Nobody listened any more.
+    /// The last subscriber disconnected.
     SubscriberDisconnected,
-    /// The listener may no longer follow the session, which goes on. This frame has the number of the one before it.
+    /// The subscriber is no longer authorized to read the session, which keeps running. This frame
+    /// repeats the previous `sequence`.
     AccessEnded,
-    /// The node is shutting down.
+    /// The server is shutting down.
     Draining,
-    /// A worker failed on this session: a defect of weir.
+    /// A solver worker failed. This is a bug in weir.
     InternalError,
 }
 
 impl EndReason {
-    /// Ends that a limit or a client brings about, in a sentence.
+    /// Returns a human-readable description. Reasons that come from the solver get only a generic
+    /// one.
     pub fn description(self) -> String {
         let text = match self {
-            Self::TimeBudget => "the time budget is spent",
-            Self::Expired => "the session reached its longest duration",
-            Self::Idle => "nobody has wanted anything of the session for too long",
-            Self::Evicted => "the session was moved to the store, and goes on when it is wanted",
-            Self::Moved => "another node goes on with the session: come back by any of them",
-            Self::Lost => "the session has ended while it was out of reach, or with its node",
+            Self::TimeBudget => "the time budget is exhausted",
+            Self::Expired => "the session reached its maximum duration",
+            Self::Idle => "the session reached its idle timeout",
+            Self::Evicted => {
+                "the session was evicted to the store and will be restored on the next request"
+            }
+            Self::Moved => "another node took over the session; reconnect through any node",
+            Self::Lost => "the session ended while it was unreachable, or was lost with its node",
             Self::Deleted => "the session was deleted",
-            Self::SubscriberDisconnected => "nobody listens any more",
-            Self::AccessEnded => "the listener may no longer follow the session",
-            Self::MemoryBudget => "the node has no memory left for what the solve needs",
-            Self::Draining => "the node is shutting down",
+            Self::SubscriberDisconnected => "the last subscriber disconnected",
+            Self::AccessEnded => "the subscriber is no longer authorized to read the session",
+            Self::MemoryBudget => "the server has insufficient memory for the solve",
+            Self::Draining => "the server is shutting down",
             Self::InternalError => "a solver worker failed",
             Self::Converged
             | Self::MaxIterations
@@ -548,7 +566,7 @@ impl EndReason {
         text.to_owned()
     }
 
-    /// The reason on the wire.
+    /// Returns the reason's name in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Converged => "converged",

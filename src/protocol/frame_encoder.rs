@@ -1,6 +1,8 @@
-//! The bytes of frames in a stream: short frames that are announced together are rendered once for all
-//! listeners; a solution, and an update with many entries, is rendered piece by piece, only as fast as its
-//! socket takes it, so that nothing else on that thread waits for the whole.
+//! Encodes frames for a stream.
+//!
+//! Short frames that are published together are rendered once and shared by all subscribers.
+//! Solutions and large iteration updates are rendered in chunks, at the rate at which the socket
+//! accepts them, so that they do not block the thread.
 
 use std::sync::Arc;
 
@@ -13,10 +15,10 @@ use crate::protocol::published_frames::{MAX_SHARED_ENTRIES, PublishedFrames};
 use crate::protocol::sse;
 use crate::protocol::stream_format::StreamFormat;
 
-/// What the line of a frame takes at about.
+/// Typical length of an encoded frame, used to preallocate buffers.
 const TYPICAL_LINE_BYTES: usize = 600;
 
-/// One frame on its way into a socket.
+/// An incremental encoder for one frame.
 #[derive(Debug)]
 pub struct FrameEncoder {
     frame: Arc<Frame>,
@@ -27,13 +29,14 @@ pub struct FrameEncoder {
 #[derive(Debug, Clone, Copy)]
 enum Stage {
     Head,
-    /// The indices of an update from here on.
+    /// Writing the indices of an update, from this position.
     Indices(usize),
-    /// The values of an update, or the entries of `x`, from here on.
+    /// Writing the values of an update or the entries of `x`, from this position.
     Values(usize),
 }
 
-/// The text of frames that were announced together, rendered once for all who are sent them so.
+/// Returns the encoding of a batch of frames, rendered once per format and shared by all
+/// subscribers. Returns `None` if the batch is not shareable.
 pub fn shared_text(published: &PublishedFrames, format: StreamFormat) -> Option<&Bytes> {
     published.text(format, |frames| {
         let mut text = Vec::with_capacity(TYPICAL_LINE_BYTES * frames.len());
@@ -48,11 +51,11 @@ pub fn shared_text(published: &PublishedFrames, format: StreamFormat) -> Option<
     })
 }
 
-/// What follows the line of a frame, or is too much of it.
+/// Converts the end of an NDJSON line into the frame terminator of `format`.
 fn write_terminator(out: &mut Vec<u8>, format: StreamFormat) {
     match format {
         StreamFormat::Sse => out.extend_from_slice(sse::EVENT_END),
-        // Every frame ends with the newline of its line.
+        // Messages need no delimiter, so remove the trailing newline.
         StreamFormat::Messages => drop(out.pop()),
         StreamFormat::Ndjson => {}
     }
@@ -63,8 +66,9 @@ impl FrameEncoder {
         Self { frame, format, stage: Stage::Head }
     }
 
-    /// Appends what comes next and tells whether that was all. A solution, or an update with many
-    /// entries, stops soon after `out` holds `max_bytes`; other frames are never cut.
+    /// Appends the next chunk of the frame, and returns `true` if the frame is complete. Solutions
+    /// and large iteration updates pause soon after `out` reaches `max_bytes`; other frames are
+    /// written whole.
     pub fn append(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> bool {
         let Self { frame, format, stage } = self;
         if let (Stage::Head, StreamFormat::Sse) = (*stage, *format) {
@@ -165,7 +169,8 @@ fn append_update(
     true
 }
 
-/// Appends items from `from` on until `out` holds `max_bytes`, at least one; returns the next to write.
+/// Appends at least one item, starting at `from`, until `out` reaches `max_bytes`. Returns the
+/// index of the first item not written.
 fn append_items<T: Copy>(
     out: &mut Vec<u8>,
     items: &[T],

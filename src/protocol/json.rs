@@ -1,8 +1,9 @@
-//! JSON as the wire needs it: a reader that streams large arrays to where they are kept and keeps going
-//! after a wrong type, and a writer for the few responses that are sent at high rates. All others derive `Serialize`.
+//! JSON support: a streaming reader for requests, and a writer for the few responses that are sent
+//! at high rates. All other responses derive `Serialize`.
 //!
-//! The reader is our own for three reasons: arrays go straight into vectors, floats are exact, and one answer names
-//! several faults. Its tests read the same texts with serde_json and compare.
+//! The reader is custom for three reasons: it parses arrays directly into vectors, it rounds floats
+//! correctly, and it continues after a type error so that one response can report several. Its
+//! tests compare it with serde_json.
 
 mod array;
 mod error;

@@ -1,4 +1,5 @@
-//! Ed25519 keys and signatures (RFC 8032) of validators and agents, and how bytes are written in documents.
+//! Ed25519 keys and signatures (RFC 8032) for validators and agents, and their hexadecimal
+//! encoding.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,36 +9,36 @@ use ed25519_dalek::Signer;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// `N` bytes, written as twice as many hexadecimal digits.
+/// `N` bytes, serialized as `2 N` hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hex<const N: usize>(pub [u8; N]);
 
 pub type Signature = Hex<64>;
 
-/// A public key for which only the holder of its secret can sign.
+/// An Ed25519 public key that is known to be on the curve and not weak.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Hex<32>", into = "Hex<32>")]
 pub struct VerifyingKey(ed25519_dalek::VerifyingKey);
 
-/// A secret key. `Debug` shows its public half alone.
+/// An Ed25519 secret key. `Debug` prints only the public key.
 #[derive(Debug, Clone)]
 pub struct SigningKey(ed25519_dalek::SigningKey);
 
-/// Why a text is no key, signature or digest. The text is not repeated: it may be a secret.
+/// An error in parsing a key, signature or digest. It does not echo the input, which may be secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     #[error("expected {expected} hexadecimal digits, found {found}")]
     Length { expected: usize, found: usize },
     #[error("expected hexadecimal digits, found {0:?}")]
     InvalidDigit(char),
-    #[error("expected an Ed25519 public key, found no point of the curve")]
+    #[error("expected an Ed25519 public key, found a value that is not a curve point")]
     NotOnCurve,
-    #[error("expected an Ed25519 public key, found a point for which anybody can sign")]
+    #[error("expected an Ed25519 public key, found a weak (small-order) key; generate a new key")]
     Weak,
 }
 
 impl SigningKey {
-    /// The key of these 32 secret, random bytes.
+    /// Creates a signing key from 32 secret random bytes.
     pub fn from_secret(secret: [u8; 32]) -> Self {
         Self(ed25519_dalek::SigningKey::from_bytes(&secret))
     }
@@ -46,7 +47,7 @@ impl SigningKey {
         VerifyingKey(self.0.verifying_key())
     }
 
-    /// Draws nothing: equal messages have equal signatures.
+    /// Signs `message`. Signing is deterministic and needs no randomness.
     pub fn sign(&self, message: &[u8]) -> Signature {
         Hex(self.0.sign(message).to_bytes())
     }

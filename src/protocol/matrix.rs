@@ -1,6 +1,8 @@
-//! A matrix as it arrives in JSON: which arrays there are decides what they mean, whatever `format`
-//! says. Whether they are a matrix is checked where they are assembled; this file knows where in the
-//! request each of them stood.
+//! Parsing of matrices in JSON.
+//!
+//! The storage format is inferred from the arrays that are present, regardless of `format`. The
+//! arrays are validated later, during assembly; this module records their JSON pointers so that
+//! those errors can be located in the request.
 
 use weir_solver::advanced::{MatrixArrays, SystemError, SystemField};
 
@@ -12,11 +14,10 @@ const FORMATS: [&str; 4] = ["csr", "csc", "coo", "dense"];
 pub(super) const MATRIX_FIELDS: [&str; 5] = ["rows", "cols", "nnz", "data", "format"];
 pub(super) const ARRAY_FIELDS: [&str; 5] =
     ["values", "row_indices", "col_indices", "row_pointers", "col_pointers"];
-const EXPECTED_ARRAYS: &str = "`values` with `row_indices` and `col_pointers` (compressed columns), with \
-     `col_indices` and `row_pointers` (compressed rows) or with `row_indices` and `col_indices` \
-     (coordinates), or dense rows";
+const EXPECTED_ARRAYS: &str = "`values` with `row_indices` and `col_pointers` (CSC), with `col_indices` and `row_pointers` \
+     (CSR) or with `row_indices` and `col_indices` (COO), or dense rows";
 
-/// The arrays of a matrix and where they stood.
+/// The parsed arrays of a matrix, and their locations in the request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MatrixRequest {
     pub rows: usize,
@@ -25,20 +26,20 @@ pub struct MatrixRequest {
     pub pointers: MatrixPointers,
 }
 
-/// Where in the request the members of a system stood.
+/// JSON pointers to the parts of a system in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MatrixPointers {
     /// JSON pointer to the object that holds the arrays.
     arrays: String,
     /// JSON pointer to the values.
     values: String,
-    /// Row length of dense values that came as an array of rows.
+    /// Row length, if the values were given as an array of dense rows.
     nested_cols: Option<usize>,
     vector: String,
 }
 
 impl MatrixPointers {
-    /// The places of a system whose matrix and vector came as files of their own.
+    /// Returns the pointers for a system whose matrix and vector were uploaded as separate files.
     pub fn for_files() -> Self {
         Self {
             arrays: "matrix".to_owned(),
@@ -48,7 +49,7 @@ impl MatrixPointers {
         }
     }
 
-    /// The fault with the JSON pointer to what it is about.
+    /// Converts an assembly error into a field error that points into the request.
     pub fn locate(&self, error: SystemError) -> FieldError {
         let SystemError { field, index, expected, found } = error;
         let field_pointer = match field {
@@ -71,8 +72,8 @@ impl MatrixPointers {
     }
 }
 
-/// Reads the value of `matrix`: the plan's object, or for small dense matrices the rows alone.
-/// `None` when faults were recorded that leave nothing to assemble.
+/// Reads the value of `matrix`: a matrix object, or an array of dense rows. Returns `None` if the
+/// recorded errors leave nothing to assemble.
 pub fn read_matrix(
     reader: &mut JsonReader<'_>,
     warnings: &mut Vec<Warning>,
@@ -80,7 +81,7 @@ pub fn read_matrix(
     let mut fields = Fields::default();
     if reader.peek()? == ValueKind::Array {
         if reader.peek_first_item()? != Some(ValueKind::Array) {
-            reader.type_mismatch("a matrix object, or at least one row of numbers")?;
+            reader.type_mismatch("a matrix object or a non-empty array of rows")?;
             return Ok(None);
         }
         fields.read_dense(reader)?;
@@ -106,17 +107,17 @@ struct Fields {
     col_indices: Option<Vec<u32>>,
     row_pointers: Option<Vec<u32>>,
     col_pointers: Option<Vec<u32>>,
-    /// A member had the wrong type; what is missing because of it is not a second fault.
+    /// Whether a field had the wrong type. Suppresses follow-on errors about missing fields.
     has_type_error: bool,
 }
 
-/// The values of a matrix as they came.
+/// The values of a matrix, in the form in which they were sent.
 enum Values {
     Flat {
         list: Vec<f64>,
         pointer: String,
     },
-    /// As an array of rows, whose first has `cols` numbers.
+    /// An array of dense rows. `cols` is the length of the first.
     Rows {
         dense: DenseRows,
         pointer: String,
@@ -124,21 +125,22 @@ enum Values {
     },
 }
 
-/// Dense rows without their zeros, in compressed form from the start: a zero takes no memory.
+/// Dense rows, converted to CSR during parsing so that zeros take no memory.
 #[derive(Default)]
 struct DenseRows {
-    /// Where each row ends.
+    /// End offset of each row in `values`.
     ends: Vec<u32>,
     col_indices: Vec<u32>,
     values: Vec<f64>,
 }
 
 impl DenseRows {
-    /// Reads one row and returns how many numbers it has, zeros included.
+    /// Reads one row and returns its length, including zeros.
     fn read_row(&mut self, reader: &mut JsonReader<'_>) -> Result<Option<usize>, SyntaxError> {
         let Self { ends, col_indices, values } = self;
         let count = reader.nonzeros(|col, value| {
-            // What no index can name is beyond the largest order, so that its row is refused.
+            // Saturating is safe: such a column exceeds the maximum order, so the matrix is
+            // rejected.
             col_indices.push(u32::try_from(col).unwrap_or(u32::MAX));
             values.push(value);
         })?;
@@ -149,8 +151,9 @@ impl DenseRows {
         Ok(count)
     }
 
-    /// Room for `cols` rows at once, bounded by what `bytes_left` of text can hold: a vector that grows leaves
-    /// as much behind as it becomes, while room that is never used is never taken.
+    /// Reserves capacity for a full `cols` × `cols` matrix, limited to what `bytes_left` of input
+    /// can hold. Regrowth would leave behind as much memory as the final vector uses, whereas
+    /// untouched capacity is never committed.
     fn reserve_square(&mut self, cols: usize, bytes_left: usize) {
         let entries = cols.saturating_mul(cols).min(self.values.len() + bytes_left / 2);
         self.values.reserve_exact(entries.saturating_sub(self.values.len()));
@@ -183,9 +186,10 @@ impl Fields {
             "format" => self.format = reader.string("a format name")?.map(|text| text.into_owned()),
             "data" if reader.peek()? == ValueKind::Array => self.read_dense(reader)?,
             "data" => {
-                let is_object = reader.object("the matrix arrays", |reader, name| {
-                    self.read_array(reader, name, warnings)
-                })?;
+                let is_object = reader.object(
+                    "an object with the matrix arrays, or an array of values",
+                    |reader, name| self.read_array(reader, name, warnings),
+                )?;
                 self.has_type_error |= !is_object;
             }
             _ => {
@@ -220,7 +224,7 @@ impl Fields {
         Ok(())
     }
 
-    /// Reads values: an array of numbers, or of rows of one length.
+    /// Reads the values: a flat array of numbers, or an array of rows of equal length.
     fn read_dense(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         let pointer = reader.pointer().to_owned();
         if reader.peek_first_item()? != Some(ValueKind::Array) {
@@ -235,8 +239,8 @@ impl Fields {
                 cols = count;
                 dense.reserve_square(cols, reader.bytes_left());
             } else if count != cols {
-                let expected = format!("{cols} numbers, as in the first row");
-                reader.push_error(expected, format!("{count} numbers"));
+                let expected = format!("length {cols} (the length of the first row)");
+                reader.push_error(expected, format!("length {count}"));
             }
             Ok(())
         })?;
@@ -272,7 +276,8 @@ impl Fields {
         Some(MatrixRequest { rows, cols, arrays, pointers })
     }
 
-    /// Nested rows know their own size; a stated one must agree.
+    /// Takes the dimensions from the dense rows, and checks that `rows` and `cols` agree if they
+    /// were given.
     fn check_nested_size(
         &mut self,
         pointer: &str,
@@ -286,7 +291,7 @@ impl Fields {
             match *declared {
                 Some(declared) if declared != actual => errors.push(FieldError {
                     pointer: format!("{pointer}/{field}"),
-                    expected: format!("{actual}, as the dense rows have"),
+                    expected: format!("{actual} (to match the dense rows)"),
                     found: declared.to_string(),
                 }),
                 _ => *declared = Some(actual),
@@ -294,7 +299,7 @@ impl Fields {
         }
     }
 
-    /// Decides by the names which form it is.
+    /// Infers the storage format from the arrays that are present, and moves them out.
     fn take_arrays(
         &mut self,
         pointer: &str,
@@ -341,7 +346,7 @@ impl Fields {
                 return None;
             }
         };
-        let (format, take_arrays) = match (
+        let (format, arrays) = match (
             self.row_indices.take(),
             self.col_indices.take(),
             self.row_pointers.take(),
@@ -366,7 +371,7 @@ impl Fields {
                 return None;
             }
         };
-        Some((format, take_arrays, pointers(values_pointer, None)))
+        Some((format, arrays, pointers(values_pointer, None)))
     }
 
     fn check_format(&self, pointer: &str, found: &str, warnings: &mut Vec<Warning>) {
@@ -376,9 +381,9 @@ impl Fields {
         }
         let shown: String = declared.chars().take(20).collect();
         let known = FORMATS.iter().any(|format| declared.eq_ignore_ascii_case(format));
-        let reason = if known { "contradicts the arrays" } else { "is not a format known here" };
+        let reason = if known { "does not match the arrays" } else { "is not a known format" };
         let detail = format!(
-            "`{shown}` {reason}; they were read by their names, as {}",
+            "`{shown}` {reason}; the matrix was read as {}, based on the array names",
             describe_format(found)
         );
         warnings.push(Warning { pointer: format!("{pointer}/format"), detail });
@@ -394,7 +399,7 @@ impl Fields {
         let Some(declared) = self.nnz else { return };
         let (stored, nonzeros) = match arrays {
             MatrixArrays::CompressedRows { values, row_pointers, .. } => {
-                // Of dense rows only the nonzeros were kept.
+                // Dense rows were stored without their zeros.
                 let dense = nested_cols.map(|cols| (row_pointers.len() - 1).saturating_mul(cols));
                 (dense.unwrap_or(values.len()), values.len())
             }
@@ -407,7 +412,7 @@ impl Fields {
         if declared != stored as u64 && declared != nonzeros as u64 {
             errors.push(FieldError {
                 pointer: format!("{pointer}/nnz"),
-                expected: format!("{stored}, the number of `values`"),
+                expected: format!("{stored} (the length of `values`)"),
                 found: declared.to_string(),
             });
         }
@@ -419,11 +424,12 @@ fn describe_format(format: &str) -> &'static str {
         "csr" => "compressed rows (CSR)",
         "csc" => "compressed columns (CSC)",
         "coo" => "coordinates (COO)",
-        _ => "dense values, row by row",
+        _ => "dense values in row-major order",
     }
 }
 
-/// The warning about a member that nobody reads.
+/// Returns the warning for an unknown field, with a suggestion if its name is close to one in
+/// `known`.
 pub fn unknown_field_warning(
     reader: &JsonReader<'_>,
     name: &str,
@@ -435,6 +441,6 @@ pub fn unknown_field_warning(
     };
     Warning {
         pointer: reader.pointer().to_owned(),
-        detail: format!("unknown member, ignored{hint}"),
+        detail: format!("unknown field, ignored{hint}"),
     }
 }

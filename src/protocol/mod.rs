@@ -1,5 +1,5 @@
-//! The wire: what clients send and what they are sent, as types that exist to be serialised. Each
-//! type converts to and from the domain in its own file. No I/O.
+//! The wire protocol: request and response types, their parsers and serializers, and their
+//! conversions to and from domain types. This layer does no I/O.
 
 pub mod access_file;
 pub mod accuracy;

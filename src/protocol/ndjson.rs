@@ -1,7 +1,8 @@
-//! Frames as JSON, one line each.
+//! Encodes frames as NDJSON, one line each.
 //!
-//! The envelope, iteration updates and the entries of a solution are written by hand, because they make up nearly all
-//! bytes of a stream and are written in chunks. Everything else is derived from the types in `frame.rs`.
+//! The envelope, iteration updates and the entries of a solution are written by hand, because they
+//! make up nearly all bytes of a stream and are written in chunks. Everything else is derived from
+//! the types in `frame.rs`.
 
 use std::sync::Arc;
 
@@ -13,14 +14,14 @@ use crate::protocol::frame::{
 };
 use crate::protocol::json::{JsonObject, write_f64, write_u64};
 
-/// Appends the frame's line, its newline included. A solution of n entries is about 20 n bytes: stream that
-/// with [`FrameEncoder`](crate::protocol::frame_encoder::FrameEncoder) instead.
+/// Appends the frame as one line, including the newline. A solution with n entries takes about 20 n
+/// bytes, so stream it with [`FrameEncoder`](crate::protocol::frame_encoder::FrameEncoder) instead.
 pub fn write_line(out: &mut Vec<u8>, frame: &Frame) {
     write_frame(out, frame);
     out.push(b'\n');
 }
 
-/// Appends the frame as one JSON object without a line break inside.
+/// Appends the frame as a single-line JSON object, without a newline.
 pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
     let mut object = open_envelope(out, frame);
     match &frame.body {
@@ -46,14 +47,14 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
     object.close();
 }
 
-/// Appends a solution frame up to and without its first entry, as `…,"x":[`.
+/// Appends the start of a solution frame, up to and including `"x":[`.
 pub fn write_solution_head(out: &mut Vec<u8>, frame: &Frame, solution: &Solution) {
     let mut object = open_envelope(out, frame);
     write_solution_fields(&mut object, solution);
     object.key("x").push(b'[');
 }
 
-/// Writes all fields but `x`.
+/// Writes all fields except `x`.
 fn write_solution_fields(object: &mut JsonObject<'_>, solution: &Solution) {
     object.fields(&Solution { accuracy: None, x: Arc::default(), ..*solution });
     object.remove_last(r#","x":[]"#);
@@ -62,20 +63,20 @@ fn write_solution_fields(object: &mut JsonObject<'_>, solution: &Solution) {
     }
 }
 
-/// What follows the last entry of a solution frame.
+/// The text that follows the last entry of `x` in a solution frame.
 pub const SOLUTION_TAIL: &[u8] = b"]}";
 
-/// Appends an update up to and without its first index, as `…,"x_partial":{"indices":[`.
+/// Appends the start of an iteration update, up to and including `"x_partial":{"indices":[`.
 pub fn write_update_head(out: &mut Vec<u8>, frame: &Frame, update: &IterationUpdate) {
     let mut object = open_envelope(out, frame);
     object.integer("iteration", update.iteration);
     JsonObject::open(object.key("x_partial")).key("indices").push(b'[');
 }
 
-/// What stands between the last index and the first value of an update.
+/// The text between the last index and the first value of an iteration update.
 pub const INDICES_VALUES_SEPARATOR: &[u8] = b"],\"values\":[";
 
-/// Appends what follows the last value of an update.
+/// Appends the rest of an iteration update, after its last value.
 pub fn write_update_tail(out: &mut Vec<u8>, update: &IterationUpdate) {
     out.extend_from_slice(b"]}");
     let mut object = JsonObject::resume(out);
@@ -112,7 +113,7 @@ fn write_update<'o, 'a>(
     object
 }
 
-/// What an update says after its entries.
+/// Writes the fields of an iteration update that follow `x_partial`.
 fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
     let IterationUpdate {
         iteration: _,

@@ -1,5 +1,5 @@
-//! The options of a request: how to solve and how to announce it, from the JSON member `options`, from
-//! an uploaded part, or from the address.
+//! Parsing of solver and stream options from the JSON field `options`, a multipart part, or the
+//! query string.
 
 use std::num::NonZeroU64;
 use std::str::FromStr;
@@ -16,7 +16,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, StreamOptions};
 use crate::protocol::warning::Warning;
 
-/// Every option there is.
+/// The names of all options.
 pub(super) const OPTIONS: [&str; 22] = [
     "method",
     "tolerance",
@@ -42,7 +42,7 @@ pub(super) const OPTIONS: [&str; 22] = [
     "verification_interval",
 ];
 
-/// What a request says about solving and announcing.
+/// The solver and stream options of a request, and the warnings from parsing them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RequestOptions {
     pub solve: Options,
@@ -51,7 +51,8 @@ pub struct RequestOptions {
 }
 
 impl Default for RequestOptions {
-    /// Who asks a server wants an answer: it mends its methods unless it is told not to.
+    /// Returns the solver's defaults with `auto_correction` enabled, because API clients want a
+    /// solution even if that requires another method.
     fn default() -> Self {
         Self {
             solve: Options { auto_correction: true, ..Options::default() },
@@ -62,15 +63,15 @@ impl Default for RequestOptions {
 }
 
 impl RequestOptions {
-    /// Reads the object of options that is next.
+    /// Reads the next value as an object of options.
     pub fn read_all(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         if reader.null()? {
             return Ok(());
         }
-        reader.object("an object of options", |reader, name| self.read(reader, name)).map(drop)
+        reader.object("an options object", |reader, name| self.read(reader, name)).map(drop)
     }
 
-    /// Reads the option `name`, whose value is next; `null` leaves the default.
+    /// Reads the next value as the option `name`. `null` leaves the option unchanged.
     pub fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         if reader.null()? {
             return Ok(());
@@ -131,10 +132,10 @@ impl RequestOptions {
         Ok(())
     }
 
-    /// The options in the query string of an address, named as in JSON.
+    /// Parses options from query parameters, which have the same names as in JSON.
     ///
     /// # Errors
-    /// A problem that names each unknown parameter and each value out of place.
+    /// Returns a problem that lists the unknown parameters and invalid values.
     pub fn from_query<'q>(
         pairs: impl IntoIterator<Item = (&'q str, &'q str)>,
     ) -> Result<Self, Problem> {
@@ -143,15 +144,15 @@ impl RequestOptions {
         for (name, value) in pairs {
             let mut text = value.to_owned();
             let mut reader = JsonReader::new(&text, &format!("?{name}"));
-            // `cg` needs no quotes in an address; numbers, `true` and `false` are read as they stand. A
-            // parameter that is not meant is left out, so `null` is a word like others.
-            // The name of a feed is a word, even if it looks like a number.
+            // Query values are unquoted: numbers and booleans parse as JSON, and anything else is
+            // quoted as a string. That includes `null`, since an unset parameter is simply omitted,
+            // and feed names, which may look like numbers.
             let has_value =
                 name != "feeds" && reader.peek().is_ok_and(|kind| kind != ValueKind::Null);
             if !has_value || reader.skip().is_err() || reader.finish().is_err() {
                 let mut quoted = Vec::new();
                 write_string(&mut quoted, value);
-                text = String::from_utf8(quoted).expect("a quoted string is UTF-8");
+                text = String::from_utf8(quoted).expect("quoting preserves valid UTF-8");
             }
             let mut reader = JsonReader::new(&text, &format!("?{name}"));
             options.read(&mut reader, name)?;
@@ -159,9 +160,9 @@ impl RequestOptions {
         }
         for warning in std::mem::take(&mut options.warnings) {
             let Warning { pointer, detail } = warning;
-            // In an address nothing is ignored.
+            // In a query string, an unknown option is an error rather than a warning.
             let found = detail.replace(", ignored", "");
-            errors.push(FieldError { pointer, expected: "an option".into(), found });
+            errors.push(FieldError { pointer, expected: "a known option".into(), found });
         }
         options
             .solve
@@ -175,21 +176,22 @@ impl RequestOptions {
     }
 }
 
-/// The fault of an option, as a fault of the member `prefix` + name.
+/// Converts an option error into a field error whose pointer is `prefix` followed by the option's
+/// name.
 pub fn locate_option_error(prefix: &str, error: OptionError) -> FieldError {
     let OptionError { field, expected, found } = error;
     FieldError { pointer: format!("{prefix}{field}"), expected: expected.to_owned(), found }
 }
 
-/// The warning about a member of the plan that is accepted, but that nothing acts on yet.
+/// Returns the warning for a field that is accepted for compatibility but has no effect.
 pub fn unused_field_warning(reader: &JsonReader<'_>) -> Warning {
     Warning {
         pointer: reader.pointer().to_owned(),
-        detail: "accepted, but nothing acts on it yet".to_owned(),
+        detail: "accepted for compatibility, but has no effect".to_owned(),
     }
 }
 
-/// Keeps the default where the value was a fault.
+/// Overwrites `slot` only if `value` is present, so that an invalid option keeps its default.
 fn set_if_some<T>(slot: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *slot = value;
@@ -243,7 +245,7 @@ fn read_update_every(reader: &mut JsonReader<'_>) -> Result<Option<UpdateEvery>,
     Ok(None)
 }
 
-/// Reads the string `expected` if it is next, and tells whether it was.
+/// Consumes the next value if it is the string `expected`, and returns whether it was.
 fn consume_keyword(reader: &mut JsonReader<'_>, expected: &str) -> Result<bool, SyntaxError> {
     if reader.peek()? != ValueKind::String
         || !reader.describe()?.ends_with(&format!(" \"{expected}\""))

@@ -1,4 +1,4 @@
-//! How `x` of a session may be drawn, as a document.
+//! The response that describes a 2D layout for visualizing a session's `x`.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -6,40 +6,44 @@ use serde::Serialize;
 use crate::ids::{SessionId, SystemVersion};
 use crate::layout::picture::{Picture, PictureEntries};
 
-/// `GET /api/v1/sessions/{id}/picture`. Nodes are told by their number in `positions`, from 0.
+/// A 2D layout of a session's unknowns, for visualizing `x`. Nodes are identified by their
+/// zero-based index in `positions`.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct PictureResponse {
     pub session_id: SessionId,
     pub system_version: SystemVersion,
     pub unknowns: usize,
     pub kind: PictureKind,
-    /// Columns, lines and layers of a grid. Of several layers the middle one is shown.
+    /// Number of columns, rows and layers of the grid. If there are several layers, the middle one
+    /// is shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grid_shape: Option<[usize; 3]>,
-    /// The unknown that each node shows, where some stand for all. Otherwise node `i` shows `x[i]`.
+    /// The unknown that each node represents. Present if only a subset is shown; otherwise node `i`
+    /// represents `x[i]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub indices: Option<Vec<u32>>,
-    /// How far to the right and down each node is; an edge is about 1 long. At most 10,000, none for a profile.
+    /// The `[right, down]` coordinates of each node, scaled so that an edge has a length of
+    /// about 1. At most 10,000 nodes; empty for a profile.
     pub positions: Vec<[f64; 2]>,
-    /// Pairs of nodes that the matrix joins.
+    /// Pairs of nodes that are coupled in the matrix.
     pub edges: Vec<[u32; 2]>,
-    /// The diagonal entry of each node, where all unknowns are shown.
+    /// The diagonal entry of each node. Present if all unknowns are shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub diagonal: Option<Vec<f64>>,
-    /// The entries `[a_ij, a_ji]` of each edge `[i, j]`, where all unknowns are shown.
+    /// The entries `[a_ij, a_ji]` of each edge `[i, j]`. Present if all unknowns are shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub couplings: Option<Vec<[f64; 2]>>,
 }
 
-/// What the unknowns are.
+/// The kind of layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PictureKind {
-    /// Points of a grid, one line after the other.
+    /// The unknowns are the points of a regular grid, in row-major order.
     Grid,
-    /// Nodes of a graph.
+    /// The unknowns are the nodes of a graph.
     Graph,
-    /// Nothing that is worth a picture: `x` is best drawn against its index.
+    /// There is no useful layout; plot `x` against its index.
     Profile,
 }
 
@@ -62,7 +66,7 @@ impl PictureResponse {
         let (diagonal, couplings) = entries
             .map(|PictureEntries { diagonal, off_diagonal }| (diagonal, off_diagonal))
             .unzip();
-        // A hundredth of an edge cannot be seen.
+        // Round to shorten the JSON; a hundredth of an edge is invisible.
         let rounded =
             |position: [f64; 2]| position.map(|coordinate| (100.0 * coordinate).round() / 100.0);
         Self {

@@ -1,5 +1,5 @@
-//! Problem documents (RFC 9457): how a request that cannot be served is answered, and the conversion of
-//! faults found by the layers below. What kinds of problems there are is in `kind`.
+//! Problem details (RFC 9457), the format of all error responses, and conversions from the errors
+//! of lower layers. The problem types are defined in `kind`.
 
 mod kind;
 
@@ -15,13 +15,13 @@ use weir_solver::advanced::{Diagnosis, MethodError};
 use crate::policy::access::Permission;
 use crate::protocol::json::{FieldError, FieldErrors, SyntaxError, finite, is_default, to_vec};
 
-/// Why a request failed (RFC 9457).
+/// An error response, in the problem details format (RFC 9457).
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct Problem {
     #[serde(flatten)]
     #[schemars(with = "ProblemType")]
     pub kind: ProblemKind,
-    /// What is wrong this time, in one sentence.
+    /// Human-readable explanation of this occurrence of the problem.
     pub detail: String,
     /// The errors in individual fields.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -30,7 +30,7 @@ pub struct Problem {
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1))]
     pub errors_omitted: u64,
-    /// A hint on what to do instead.
+    /// A suggested fix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
     /// Seconds after which a retry may succeed. Also sent as the `Retry-After` header.
@@ -52,7 +52,7 @@ fn serialize_seconds<S: Serializer>(
 /// Fields that only some kinds of problems have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct ProblemExtensions {
-    /// The URL of the server that owns the session, if that is another one.
+    /// URL of the node that owns the session, if that is not the responding node.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(url)]
     pub owner: Option<String>,
@@ -112,7 +112,7 @@ impl Problem {
         Self { retry_after: Some(retry_after), ..self }
     }
 
-    /// The session is at the server of this address.
+    /// Returns the problem for a session that belongs to the node at URL `owner`.
     pub fn not_owner(detail: impl Into<String>, owner: &str) -> Self {
         Self {
             extensions: Some(Box::new(ProblemExtensions {
@@ -123,15 +123,18 @@ impl Problem {
         }
     }
 
-    /// The server of this address has the session, or may have it, and does not answer.
+    /// Returns the problem for a session whose known or presumed owner, at URL `owner`, does not
+    /// respond.
     pub fn owner_unreachable(detail: impl Into<String>, owner: &str) -> Self {
         Self { kind: ProblemKind::OwnerUnreachable, ..Self::not_owner(detail, owner) }
             .with_retry_after(Duration::from_secs(1))
     }
 
-    /// The caller lacks this right.
+    /// Returns the problem for a caller that lacks `permission`.
     pub fn forbidden(permission: Permission) -> Self {
-        let detail = format!("this key or token does not allow to `{permission}`");
+        let detail = format!(
+            "the API key or token lacks the `{permission}` permission; ask the operator to grant it"
+        );
         Self {
             extensions: Some(Box::new(ProblemExtensions {
                 required_permission: Some(permission),
@@ -141,7 +144,8 @@ impl Problem {
         }
     }
 
-    /// The problem of a text with `faults`; its kind says whose.
+    /// Returns a problem of `kind` that lists `field_errors` and summarizes the first one in
+    /// `detail`.
     pub fn from_field_errors(kind: ProblemKind, field_errors: &FieldErrors) -> Self {
         let errors: Vec<ProblemEntry> =
             field_errors.list().iter().map(ProblemEntry::from).collect();
@@ -150,7 +154,7 @@ impl Problem {
             [only] => format!("{}: {}", describe_pointer(&only.pointer), only.detail),
             [first, ..] => {
                 format!(
-                    "{total} faults; the first at {}: {}",
+                    "{total} errors; the first is at {}: {}",
                     describe_pointer(&first.pointer),
                     first.detail
                 )
@@ -160,14 +164,14 @@ impl Problem {
         Self { errors, errors_omitted: field_errors.omitted(), ..Self::new(kind, detail) }
     }
 
-    /// The document, as `application/problem+json`.
+    /// Encodes the problem as `application/problem+json`.
     pub fn to_json(&self) -> Vec<u8> {
         to_vec(self)
     }
 }
 
 fn describe_pointer(pointer: &str) -> &str {
-    if pointer.is_empty() { "the body" } else { pointer }
+    if pointer.is_empty() { "request body" } else { pointer }
 }
 
 impl From<SyntaxError> for Problem {
@@ -211,7 +215,7 @@ impl From<MethodError> for Problem {
         let (expected, found) = match rejection {
             MethodError::Option(error) => (Some(error.expected.to_owned()), Some(error.found)),
             MethodError::GuessLength { expected, found } => {
-                (Some(format!("{expected} entries")), Some(format!("{found} entries")))
+                (Some(format!("length {expected}")), Some(format!("length {found}")))
             }
             _ => (None, None),
         };
@@ -235,6 +239,6 @@ mod tests {
             alternative: MethodName::Hybrid,
         });
         let text = String::from_utf8(problem.to_json()).unwrap();
-        insta::assert_snapshot!(text, @r#"{"type":"/problems/unsuitable-method","title":"The method cannot work on this system","status":422,"detail":"cg needs a positive definite matrix, but diagonal entry 3 is -1; try hybrid","errors":[{"pointer":"/method","detail":"cg needs a positive definite matrix, but diagonal entry 3 is -1; try hybrid"}],"hint":"use method `hybrid`, which chooses for you"}"#);
+        insta::assert_snapshot!(text, @r#"{"type":"/problems/unsuitable-method","title":"Unsuitable method","status":422,"detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1; try method `hybrid`","errors":[{"pointer":"/method","detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1; try method `hybrid`"}],"hint":"use method `hybrid`, which selects a suitable method automatically"}"#);
     }
 }

@@ -1,4 +1,4 @@
-//! Frames that have been announced, shared by all who listen. Their text is rendered at most once for each format.
+//! Batches of published frames, shared by all subscribers and rendered at most once per format.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,24 +8,25 @@ use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, XPartial};
 use crate::protocol::stream_format::StreamFormat;
 use crate::protocol::verification::VerificationResult;
 
-/// Frames that are announced as one, about 15 kB of text.
+/// Maximum number of frames in a batch, about 15 kB of text.
 const MAX_BATCH_FRAMES: usize = 32;
-/// Entries of `x` that are announced as one, about 50 kB of text. An update with more is announced alone, and
-/// rendered in pieces, for each listener again.
+/// Maximum number of entries of `x` in a batch, about 50 kB of text. A larger update gets its own
+/// batch, and is rendered in chunks for each subscriber separately.
 pub const MAX_SHARED_ENTRIES: usize = 2_048;
 
-/// Frames that go the same way together, in order, and, once somebody asked for it, their text in each format.
+/// An ordered batch of frames that are delivered together, with their lazily rendered text in each
+/// format.
 #[derive(Debug)]
 pub struct PublishedFrames {
     frames: Vec<Arc<Frame>>,
-    /// Those that a slow listener may be spared.
+    /// Number of frames that may be conflated for a slow subscriber.
     conflatable: usize,
     entries: usize,
     has_solution: bool,
     cache: RenderCache,
 }
 
-/// What is made when somebody asks for it.
+/// Lazily computed forms of a batch.
 #[derive(Debug, Default)]
 struct RenderCache {
     texts: [OnceLock<Bytes>; StreamFormat::COUNT],
@@ -42,7 +43,7 @@ impl PublishedFrames {
         Self { frames, conflatable, entries, has_solution, cache: RenderCache::default() }
     }
 
-    /// All these frames, in as many as are announced as one.
+    /// Splits `frames` into batches that respect the limits on frames and entries.
     pub fn batches(mut frames: &[Arc<Frame>]) -> impl Iterator<Item = Arc<Self>> {
         std::iter::from_fn(move || {
             let mut entries = 0;
@@ -57,12 +58,13 @@ impl PublishedFrames {
         })
     }
 
-    /// Frees what was rendered. Who asks for it again has it rendered again.
+    /// Frees the cached text and conflated update. They are recomputed on demand.
     pub fn clear_cache(&mut self) {
         self.cache = RenderCache::default();
     }
 
-    /// Bytes held, at about, but for the whole of `x` in a solution and what was rendered.
+    /// Returns the approximate memory usage in bytes, excluding the cache and the `x` of solution
+    /// frames.
     pub fn memory_bytes(&self) -> usize {
         let body_bytes = |frame: &Arc<Frame>| match &frame.body {
             FrameBody::IterationUpdate(update) => {
@@ -85,23 +87,24 @@ impl PublishedFrames {
         &self.frames
     }
 
-    /// Frames that a slow listener may be spared.
+    /// Returns the number of frames that may be conflated for a slow subscriber.
     pub fn conflatable(&self) -> usize {
         self.conflatable
     }
 
-    /// Whether the whole of `x` is in it.
+    /// Returns `true` if the batch contains a `solution` or `snapshot` frame.
     pub fn has_solution(&self) -> bool {
         self.has_solution
     }
 
-    /// Entries of `x` in all updates.
+    /// Returns the total number of entries of `x` in the batch's iteration updates.
     pub fn entries(&self) -> usize {
         self.entries
     }
 
-    /// The one update that can take the place of all these frames, where they are several and nothing else than
-    /// updates. Made at most once, for all slow listeners.
+    /// Returns a single iteration update that replaces the whole batch, if the batch consists of
+    /// two or more iteration updates and nothing else. Computed once and shared by all slow
+    /// subscribers.
     pub fn conflated_update(&self) -> Option<&Frame> {
         self.cache.conflated.get_or_init(|| self.conflate().map(Box::new)).as_deref()
     }
@@ -121,8 +124,8 @@ impl PublishedFrames {
         Some(Frame { body, ..Frame::clone(latest) })
     }
 
-    /// The text of all frames; `None` where they are too long to be rendered at once. `render` runs at most once
-    /// for each format, whoever asks first.
+    /// Returns the text of the batch, or `None` if the batch is too large to render in one piece.
+    /// `render` runs at most once per format.
     pub fn text(
         &self,
         format: StreamFormat,

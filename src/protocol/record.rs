@@ -1,6 +1,8 @@
-//! What is kept of a session beyond the life of its process, as bytes: the session as it stood at some
-//! version, and the updates that were accepted since. Every record carries a digest and the name of its
-//! session, so that one which was altered, cut short or put elsewhere is noticed and never taken for true.
+//! The binary records in which sessions are persisted: a checkpoint of the session, and the updates
+//! accepted after it.
+//!
+//! Every record carries a checksum, and a session's records also carry its ID, so that corrupted,
+//! truncated or misplaced records are detected.
 
 mod feeds;
 
@@ -26,13 +28,13 @@ use crate::protocol::feeds::FeedCursor;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
 
-/// A session from which it can go on.
+/// Everything needed to restore a session.
 #[derive(Debug, Clone)]
 pub struct SessionRecord {
     pub session: SessionId,
     pub tenant: Tenant,
     pub opened_at: Timestamp,
-    /// Whether it ends when nobody listens any more.
+    /// Whether the session ends when its last subscriber disconnects.
     pub is_attached: bool,
     pub options: Options,
     pub stream: StreamOptions,
@@ -40,47 +42,50 @@ pub struct SessionRecord {
     pub checkpoint: Checkpoint,
 }
 
-/// A system at one of its versions, with an `x` of then.
+/// A system at one version, with the solution at that time.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Checkpoint {
-    /// `A`, n by n.
+    /// The matrix `A`, n × n.
     pub matrix: CsrMatrix,
-    /// `b`, length n.
+    /// The right-hand side `b`, of length n.
     pub rhs: Vec<f64>,
-    /// Length n; solves the system as well as it may.
+    /// The current iterate, of length n. It may not have converged.
     pub x: Vec<f64>,
     pub version: SystemVersion,
-    /// The updates that are in the system.
+    /// Idempotency keys of the updates applied so far.
     pub accepted: IdempotencyTable,
     pub reports: Reports,
 }
 
-/// An update that was accepted.
+/// An accepted update, as stored in the log.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UpdateRecord {
-    /// What it has changed in the system.
+    /// The edits that were applied to the system.
     pub delta: Update,
-    /// The report that was merged into that change.
+    /// The agent's report from which `delta` was derived, if any.
     pub report: Option<Box<CostReport>>,
     pub source: Option<UpdateSource>,
-    /// The version that it made.
+    /// The system version that the update produced.
     pub version: SystemVersion,
 }
 
-/// Why a record is not what was written.
+/// An error in decoding a stored record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    #[error("what follows is missing, or is not what was written")]
+    #[error("the next record is missing or corrupted")]
     Missing,
-    #[error("{bytes} bytes are too few for a record")]
+    #[error("truncated record: length {bytes} is less than the header size")]
     TooShort { bytes: usize },
-    #[error("a record of format {found}, this version reads {FORMAT_VERSION}")]
+    #[error(
+        "unsupported record format: expected {FORMAT_VERSION}, found {found}; use the version of \
+         weir that wrote the store"
+    )]
     UnsupportedFormat { found: u8 },
-    #[error("the digest does not fit: the record was altered or cut short")]
+    #[error("checksum mismatch: the record is corrupted or truncated")]
     DigestMismatch,
-    #[error("the record is of another kind or of another session")]
+    #[error("the record has the wrong kind or belongs to another session")]
     WrongKindOrSession,
-    #[error("the record cannot be read: {0}")]
+    #[error("malformed record: {0}")]
     Malformed(String),
 }
 
@@ -131,7 +136,7 @@ struct EncodedOptions<'a> {
 #[derive(Serialize, Deserialize)]
 struct EncodedStreamOptions {
     time_budget: Option<Duration>,
-    /// None for all of them.
+    /// `None` means all entries.
     max_x_partial_entries: Option<u32>,
     update_every: Option<NonZeroU64>,
     include_solution: bool,
@@ -188,7 +193,7 @@ impl Checkpoint {
 }
 
 impl SessionRecord {
-    /// O(nnz).
+    /// Encodes the session as a record. O(nnz).
     pub fn to_bytes(&self) -> Vec<u8> {
         let Self { session, tenant, opened_at, is_attached, options, stream, epochs, checkpoint } =
             self;
@@ -222,7 +227,8 @@ impl SessionRecord {
         encode_record(KIND_SESSION, &encoded, 16 * matrix.nnz() + 24 * rhs.len() + 1_024)
     }
 
-    /// Reads what [`to_bytes`](Self::to_bytes) wrote of this session. O(nnz).
+    /// Decodes a record written by [`to_bytes`](Self::to_bytes), and checks that it belongs to
+    /// `session`. O(nnz).
     ///
     /// # Errors
     /// See [`RecordError`].
@@ -237,7 +243,10 @@ impl SessionRecord {
         let matrix = matrix.map_err(|(.., error)| RecordError::Malformed(error.to_string()))?;
         let x = encoded.x.into_owned();
         if x.len() != n {
-            return Err(RecordError::Malformed(format!("{} unknowns for {n} rows", x.len())));
+            return Err(RecordError::Malformed(format!(
+                "`x` has length {}, expected {n}",
+                x.len()
+            )));
         }
         let sequences = encoded
             .sequences
@@ -265,15 +274,16 @@ impl SessionRecord {
     }
 }
 
-/// Says that a session was closed in order with this frame, so that nothing is lost of its stream.
+/// Encodes a marker that the session was closed cleanly after frame `last`, so that no frames of
+/// its stream were lost.
 pub fn close_marker_to_bytes(session: SessionId, last: FrameSequence) -> Vec<u8> {
     encode_record(KIND_CLOSE, &(session.bits(), last.0), 32)
 }
 
-/// The last frame of a session that was closed in order; an error for any other record.
+/// Decodes a close marker and returns the sequence number of the session's last frame.
 ///
 /// # Errors
-/// See [`RecordError`].
+/// Fails for any other kind of record; see [`RecordError`].
 pub fn close_marker_from_bytes(
     session: SessionId,
     bytes: &[u8],
@@ -285,12 +295,12 @@ pub fn close_marker_from_bytes(
     }
 }
 
-/// The agents of a tenant, for a store that keeps them as one record. O(agents).
+/// Encodes a tenant's roster, for stores that hold it as a single record. O(agents).
 pub fn roster_to_bytes(roster: &Roster) -> Vec<u8> {
     encode_record(KIND_ROSTER, roster, 64 * roster.0.len())
 }
 
-/// Reads what [`roster_to_bytes`] wrote. O(agents).
+/// Decodes a record written by [`roster_to_bytes`]. O(agents).
 ///
 /// # Errors
 /// See [`RecordError`].
@@ -299,7 +309,7 @@ pub fn roster_from_bytes(bytes: &[u8]) -> Result<Roster, RecordError> {
 }
 
 impl UpdateRecord {
-    /// Updates of one session that came one after the other, as one record. O(edits).
+    /// Encodes consecutive updates of a session as one record. O(edits).
     pub fn to_bytes(session: SessionId, updates: &[Self]) -> Vec<u8> {
         let edits: usize = updates.iter().map(|update| update.delta.len()).sum();
         let updates = updates.iter().map(EncodedUpdate::encode).collect();
@@ -310,7 +320,8 @@ impl UpdateRecord {
         )
     }
 
-    /// Reads what [`to_bytes`](Self::to_bytes) wrote of this session. O(edits).
+    /// Decodes a record written by [`to_bytes`](Self::to_bytes), and checks that it belongs to
+    /// `session`. O(edits).
     ///
     /// # Errors
     /// See [`RecordError`].
@@ -323,12 +334,12 @@ impl UpdateRecord {
     }
 }
 
-/// The record of a payload: format, kind, digest of all, payload.
+/// Encodes a record as its format version, kind, digest and payload.
 fn encode_record(kind: u8, payload: &impl Serialize, size_hint: usize) -> Vec<u8> {
     let mut record = Vec::with_capacity(HEADER_BYTES + size_hint);
     record.extend([FORMAT_VERSION, kind]);
     record.extend([0; DIGEST_BYTES]);
-    let mut record = postcard::to_extend(payload, record).expect("a Vec takes everything");
+    let mut record = postcard::to_extend(payload, record).expect("writing to a Vec cannot fail");
     let digest = record_digest(&record);
     record[2..HEADER_BYTES].copy_from_slice(&digest);
     record
@@ -355,11 +366,11 @@ fn decode_record<'a, T: Deserialize<'a>>(kind: u8, record: &'a [u8]) -> Result<T
         .map_err(|error| RecordError::Malformed(error.to_string()))?;
     match rest.is_empty() {
         true => Ok(value),
-        false => Err(RecordError::Malformed(format!("{} bytes too many", rest.len()))),
+        false => Err(RecordError::Malformed(format!("trailing bytes: {}", rest.len()))),
     }
 }
 
-/// Of everything but the digest itself.
+/// Returns the digest of a record, computed over all bytes except the digest field.
 fn record_digest(record: &[u8]) -> [u8; DIGEST_BYTES] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&record[..2]).update(&record[HEADER_BYTES..]);
@@ -498,8 +509,9 @@ impl<'a> EncodedUpdate<'a> {
 
     fn decode(self) -> Result<UpdateRecord, RecordError> {
         let index = |position: u64| {
-            usize::try_from(position)
-                .map_err(|_| RecordError::Malformed(format!("{position} is no index here")))
+            usize::try_from(position).map_err(|_| {
+                RecordError::Malformed(format!("index {position} is too large for this platform"))
+            })
         };
         let mut delta = Update::default();
         for EncodedEdit { position, change, old_value } in self.rhs {

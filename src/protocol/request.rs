@@ -1,8 +1,9 @@
 //! The request bodies as types, from which their JSON Schemas are derived.
 //!
-//! No request is deserialized into these types. The hand-written readers (`solve`, `costs`, `entries` and others)
-//! report several errors at once and fill arrays directly. The tests here check that both know the same fields.
-//! A schema accepts everything that its reader accepts.
+//! No request is deserialized into these types. The hand-written readers (`solve`, `costs`,
+//! `entries` and others) report several errors at once and fill arrays directly. The tests here
+//! check that the schemas and the readers have the same fields. A schema accepts everything that
+//! its reader accepts.
 
 mod costs;
 mod queries;

@@ -1,9 +1,10 @@
-//! A request as a client writes it, for those of our own that are clients: the demo and the benches.
+//! Encodes solve requests for weir's own clients: the demo and the benchmarks.
 
 use serde_json::Value;
 use weir_solver::advanced::LinearSystem;
 
-/// The system as a JSON request in compressed rows. Costs a tree of all its numbers.
+/// Encodes `system` as a JSON solve request in CSR format. Builds an intermediate JSON tree of all
+/// its numbers.
 pub fn json_request(system: &LinearSystem, method: &str, options: &Value) -> Vec<u8> {
     let rows = system.rows();
     serde_json::to_vec(&serde_json::json!({
@@ -21,7 +22,7 @@ pub fn json_request(system: &LinearSystem, method: &str, options: &Value) -> Vec
         "method": method,
         "options": options,
     }))
-    .expect("numbers and strings only")
+    .expect("a JSON value always serializes")
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Collects the derived JSON Schemas of wire types as OpenAPI components, in a form that client generators and the
-//! API page handle well.
+//! Collects the derived JSON Schemas of wire types as OpenAPI components, in a form that client
+//! generators and the API page handle well.
 //!
 //! A union whose variants differ by their field `type` can have the attribute
-//! `#[schemars(extend("x-variant-suffix" = "Frame"))]`. Each variant then becomes one flat object with its own name,
-//! such as `HeartbeatFrame`.
+//! `#[schemars(extend("x-variant-suffix" = "Frame"))]`. Each variant then becomes one flat object
+//! with its own name, such as `HeartbeatFrame`.
 
 use std::collections::BTreeSet;
 
@@ -105,12 +105,12 @@ fn definitions(mut generator: SchemaGenerator, normalize: fn(&mut Schema)) -> Ob
     all
 }
 
-/// Adds each variant of a union to `all` and returns the choice between them.
+/// Adds each variant of a union to `all`, and returns a `oneOf` schema that refers to them.
 fn split_union(union: &Value, suffix: &str, derived: &Object, all: &mut Object) -> Value {
     let (mut choices, mut mapping) = (vec![], Map::new());
     for mut variant in variants(union, derived) {
         let tag = variant["properties"]["type"]["const"].as_str();
-        let tag = tag.expect("variants have a `type`").to_owned();
+        let tag = tag.expect("every variant has a `type` tag").to_owned();
         let examples = variant.get_mut("examples").and_then(Value::as_array_mut);
         examples.into_iter().flatten().for_each(|example| example["type"] = tag.as_str().into());
         let capitalized = |word: &str| word[..1].to_ascii_uppercase() + &word[1..];
@@ -136,7 +136,7 @@ fn variants(schema: &Value, derived: &Object) -> Vec<Object> {
     } else if let Some(keyword) = ["oneOf", "anyOf"].into_iter().find(is_union) {
         shared.remove(keyword);
         shared.remove("description");
-        schema[keyword].as_array().expect("it has a first item")
+        schema[keyword].as_array().expect("`is_union` found an array")
     } else {
         return vec![shared];
     };
@@ -148,7 +148,7 @@ fn variants(schema: &Value, derived: &Object) -> Vec<Object> {
     parts.iter().flat_map(|part| variants(part, derived)).map(with_shared).collect()
 }
 
-/// Adds the fields and keywords that `schema` lacks.
+/// Copies into `schema` the properties and keywords of `other` that it lacks.
 fn merge(schema: &mut Object, other: &Object) {
     for (keyword, value) in other {
         match (schema.entry(keyword).or_insert_with(|| value.clone()), value) {
@@ -166,7 +166,8 @@ fn merge(schema: &mut Object, other: &Object) {
     }
 }
 
-/// States the range of an integer as limits, which validators check, instead of a format, which they ignore.
+/// Normalizes a request schema. Integer ranges become explicit limits, which schema validators
+/// check, instead of formats, which they ignore.
 fn normalize_request(schema: &mut Schema) {
     normalize(schema);
     let maximum = match schema.get("format").and_then(Value::as_str) {
@@ -181,7 +182,8 @@ fn normalize_request(schema: &mut Schema) {
     }
 }
 
-/// Closes objects. The server omits an optional field instead of sending `null`.
+/// Normalizes a response schema. Objects forbid additional properties, and optional fields are not
+/// nullable, because the server omits them instead of sending `null`.
 fn normalize_response(schema: &mut Schema) {
     normalize(schema);
     optional_fields(schema).for_each(non_null);
@@ -194,7 +196,8 @@ fn normalize_response(schema: &mut Schema) {
     }
 }
 
-/// Writes every choice of strings as an `enum`, and doc comments without line breaks and links.
+/// Rewrites each choice of strings as an `enum`, and removes line breaks and links from
+/// descriptions.
 fn normalize(schema: &mut Schema) {
     if let Some(names) = schema.get("oneOf").and_then(unit_variants) {
         schema.remove("oneOf");
@@ -228,7 +231,7 @@ fn optional_fields(schema: &mut Schema) -> impl Iterator<Item = &mut Schema> {
 fn schemas<'a>(
     values: impl Iterator<Item = &'a mut Value>,
 ) -> impl Iterator<Item = &'a mut Schema> {
-    values.map(|value| value.try_into().expect("schemars generates schemas"))
+    values.map(|value| value.try_into().expect("schemars generates only valid schemas"))
 }
 
 fn referenced_name(schema: &Value) -> Option<&str> {

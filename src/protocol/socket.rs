@@ -1,6 +1,7 @@
-//! Messages over a WebSocket: what a client may ask for, and how each request is answered. The bodies of
-//! `solve_request`, `cost_update` and `verify` are those of the HTTP resources and are read where those
-//! are; frames are the same as in every other stream.
+//! WebSocket messages: the requests that a client can send, and their responses.
+//!
+//! `solve_request`, `cost_update` and `verify` have the same bodies and parsers as the HTTP
+//! endpoints. Frames are the same as in other streams.
 
 mod partial_json;
 mod reply;
@@ -19,10 +20,10 @@ use crate::protocol::solve::{missing_field, read_session};
 use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
 
-/// Longest `request_id`, in bytes.
+/// Maximum length of `request_id`, in bytes.
 pub(super) const MAX_REQUEST_ID_BYTES: usize = 128;
 
-/// What a client asks for; `type` on the wire.
+/// The `type` of a WebSocket request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MessageKind {
@@ -61,7 +62,7 @@ impl MessageKind {
         Self::Ping,
     ];
 
-    /// The value of `type`.
+    /// Returns the message's `type` in JSON.
     pub fn as_str(self) -> &'static str {
         Self::NAMES[self as usize]
     }
@@ -71,7 +72,7 @@ impl MessageKind {
     }
 }
 
-/// How a client names a request, so that it knows its answer.
+/// A client-chosen ID for matching a response to its request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(untagged)]
 #[schemars(inline)]
@@ -80,24 +81,25 @@ pub enum RequestId {
     Number(u64),
 }
 
-/// A request's name for itself and its type, to be repeated in the answer.
+/// The type and ID of a request, which are echoed in its response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct RequestEnvelope {
-    /// The type of the request, if it could be read.
+    /// The type of the request, if it could be parsed.
     #[serde(rename = "in_reply_to", skip_serializing_if = "Option::is_none")]
     pub kind: Option<MessageKind>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_id: Option<RequestId>,
-    /// The version that the session of the request must contain.
+    /// The system version that the target session must contain.
     #[serde(skip)]
     pub at_least: Option<SystemVersion>,
 }
 
 impl RequestEnvelope {
-    /// Reads the envelope (`type`, `request_id` and `at_least`) and passes over the rest. Linear in the text.
+    /// Parses the envelope (`type`, `request_id` and `at_least`) and skips all other fields. Linear
+    /// in the length of `text`.
     ///
     /// # Errors
-    /// What could be read of them, and a problem that names every fault.
+    /// Returns the part of the envelope that could be parsed, and a problem that lists the errors.
     pub fn read(text: &str) -> Result<(MessageKind, Self), (Self, Box<Problem>)> {
         let mut reader = JsonReader::new(text, "");
         let mut envelope = Self::default();
@@ -140,7 +142,7 @@ impl RequestEnvelope {
 
 fn expected_kinds() -> String {
     let names = MessageKind::NAMES.map(|name| format!("\"{name}\""));
-    format!("the type of the message, one of {}", names.join(", "))
+    format!("one of the message types {}", names.join(", "))
 }
 
 fn read_kind(reader: &mut JsonReader<'_>) -> Result<Option<MessageKind>, SyntaxError> {
@@ -150,7 +152,7 @@ fn read_kind(reader: &mut JsonReader<'_>) -> Result<Option<MessageKind>, SyntaxE
     let kind = MessageKind::from_name(&name);
     if kind.is_none() {
         let expected = match closest(&name, &MessageKind::NAMES) {
-            Some(suggestion) => format!("{expected}; did you mean \"{suggestion}\"?"),
+            Some(suggestion) => format!("{expected} (did you mean \"{suggestion}\"?)"),
             None => expected,
         };
         reader.push_error(expected, found);
@@ -165,7 +167,8 @@ fn read_request_id(reader: &mut JsonReader<'_>) -> Result<Option<RequestId>, Syn
     if reader.peek()? == ValueKind::Number {
         return Ok(reader.integer(0..=u64::MAX)?.map(RequestId::Number));
     }
-    let expected = format!("a text of at most {MAX_REQUEST_ID_BYTES} bytes, or a number");
+    let expected =
+        format!("a string of at most {MAX_REQUEST_ID_BYTES} bytes or a non-negative integer");
     let Some(text) = reader.string(&expected)? else { return Ok(None) };
     if text.len() > MAX_REQUEST_ID_BYTES {
         reader.push_error(expected, format!("{} bytes", text.len()));
@@ -174,22 +177,22 @@ fn read_request_id(reader: &mut JsonReader<'_>) -> Result<Option<RequestId>, Syn
     Ok(Some(RequestId::Text(text.into_owned())))
 }
 
-/// A request that is about one session and little else.
+/// A `subscribe`, `unsubscribe` or `cancel` request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SessionRequest {
     pub session: SessionId,
-    /// Of `subscribe`: the first frame that is wanted.
+    /// For `subscribe`: the first frame to send.
     pub from_sequence: Option<FrameSequence>,
-    /// Of `subscribe`: whether the whole of `x` is sent before the end.
+    /// For `subscribe`: whether to send the complete `x` before the stream ends.
     pub include_solution: bool,
     pub warnings: Vec<Warning>,
 }
 
 impl SessionRequest {
-    /// Reads a `subscribe`, `unsubscribe` or `cancel`. Linear in the text.
+    /// Parses a `subscribe`, `unsubscribe` or `cancel` message. Linear in the length of `text`.
     ///
     /// # Errors
-    /// A problem that names every fault found, by JSON pointer.
+    /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn read(kind: MessageKind, text: &str) -> Result<Self, Problem> {
         let mut fields = Fields::default();
         let known: &[&'static str] = match kind {
@@ -215,7 +218,7 @@ impl SessionRequest {
         })?;
         reader.finish()?;
         if !fields.session_seen {
-            reader.errors.push(missing_field("", "session_id", "the id of a session, a UUID"));
+            reader.errors.push(missing_field("", "session_id", "a session ID (a UUID)"));
         }
         let Fields { session, from_sequence, include_solution, warnings, .. } = fields;
         match session {
@@ -257,12 +260,12 @@ impl Fields {
     }
 }
 
-/// Reads the token of an `authorize`. No problem repeats it.
+/// Parses the token of an `authorize` message. Errors never echo the token.
 ///
 /// # Errors
-/// A problem that names every fault found, by JSON pointer.
+/// Returns a problem that lists the invalid fields by JSON pointer.
 pub fn read_token(text: &str) -> Result<String, Problem> {
-    const EXPECTED: &str = "a key or token";
+    const EXPECTED: &str = "an API key or token";
     let mut reader = JsonReader::new(text, "");
     let mut token = None;
     reader.object("an object with `token`", |reader, name| match name {
@@ -279,8 +282,7 @@ pub fn read_token(text: &str) -> Result<String, Problem> {
     token.ok_or_else(|| Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors))
 }
 
-/// Warnings without those of the members that every message may have, which the readers of bodies do not
-/// know.
+/// Removes the warnings about envelope fields, which the body parsers report as unknown.
 pub fn drop_envelope_warnings(mut warnings: Vec<Warning>) -> Vec<Warning> {
     warnings.retain(|warning| {
         !["/type", "/request_id", "/at_least"].contains(&warning.pointer.as_str())
@@ -288,7 +290,8 @@ pub fn drop_envelope_warnings(mut warnings: Vec<Warning>) -> Vec<Warning> {
     warnings
 }
 
-/// The problem of a request for a session that this socket follows already, or does not follow.
+/// Returns the problem for subscribing to a session twice, or for unsubscribing without a
+/// subscription.
 pub fn subscription_problem(expected: &str, session: SessionId) -> Problem {
     let mut errors = FieldErrors::default();
     errors.push(FieldError {

@@ -1,6 +1,7 @@
 //! The two responses that carry a solution as one JSON document.
 //!
-//! `x` is the last field of both. The server leaves it `None` and streams it in chunks after the other fields.
+//! `x` is the last field of both. The server leaves it `None` and streams it in chunks after the
+//! other fields.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -24,7 +25,8 @@ pub struct SolutionResponse<'a> {
     pub settled_version: Option<SystemVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end_reason: Option<EndReason>,
-    /// Why the system cannot be solved until it is changed again.
+    /// The reason why the current system cannot be solved. It applies until a further update
+    /// changes the system.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unsolvable_reason: Option<&'a str>,
     pub iteration: u64,
@@ -36,7 +38,8 @@ pub struct SolutionResponse<'a> {
     /// The requested indices.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub indices: Option<Vec<u32>>,
-    /// Absent during a long setup, and if the session ended without a solution.
+    /// The solution vector, or its entries at `indices`. Absent during a long setup, and if the
+    /// session ended without a solution.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub x: Option<&'a [f64]>,
 }
@@ -44,7 +47,7 @@ pub struct SolutionResponse<'a> {
 /// The residual of a solution.
 #[derive(Serialize, JsonSchema)]
 pub struct Residual {
-    /// The true `‖b − A x‖₂` of the current system.
+    /// The true residual norm `‖b − A x‖₂` of the current system.
     #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
     #[serde(serialize_with = "finite")]
@@ -59,9 +62,9 @@ pub struct SolveResponse<'a> {
     pub session_id: SessionId,
     pub converged: bool,
     pub end_reason: EndReason,
-    /// The reason in a sentence.
+    /// Human-readable explanation of `end_reason`.
     pub detail: &'a str,
-    /// A hint on what to do if the solve has not converged.
+    /// A suggested fix, if the solve did not converge.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,7 +72,7 @@ pub struct SolveResponse<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preconditioner: Option<PreconditionerName>,
     pub iterations: u64,
-    /// The true `‖b − A x‖₂`.
+    /// The true residual norm, `‖b − A x‖₂`.
     #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
     #[serde(serialize_with = "finite")]

@@ -1,5 +1,5 @@
-//! A request to solve, from its bytes to the system that is asked about. Everything here is pure and
-//! may take hundreds of milliseconds for large systems: run it on a thread that serves nobody else.
+//! Parsing of solve requests and assembly of their linear systems. Both are pure, but can take
+//! hundreds of milliseconds for large systems, so run them on a background thread.
 
 use weir_solver::Options;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError};
@@ -12,12 +12,12 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 
-/// Members of the request that are read; `type` and those not acted on are known, too.
+/// The known fields of a solve request, including those that are accepted but ignored.
 pub(super) const FIELDS: [&str; 8] =
     ["type", "session_id", "matrix", "vector", "method", "options", "initial_guess", "flow_nexus"];
 
-/// A request whose members have the right types; whether they are a system is checked by
-/// [`assemble`](Self::assemble).
+/// A parsed solve request. Field types are checked; [`assemble`](Self::assemble) checks that the
+/// arrays form a valid system.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SolveRequest {
     pub rows: usize,
@@ -31,7 +31,7 @@ pub struct SolveRequest {
     pub pointers: MatrixPointers,
 }
 
-/// What is to be solved, and how.
+/// An assembled linear system and the options for solving it.
 #[derive(Debug)]
 pub struct PreparedSolve {
     pub system: LinearSystem,
@@ -42,19 +42,20 @@ pub struct PreparedSolve {
 }
 
 impl SolveRequest {
-    /// Reads the plan's JSON body (2.1). Linear in the body; the arrays are read straight into their
+    /// Parses a JSON body in time linear in its size. Arrays are parsed directly into their
     /// vectors.
     ///
     /// # Errors
-    /// A problem that names every fault found, by JSON pointer.
+    /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
         Self::from_json_with_options(RequestOptions::default(), body)
     }
 
-    /// The same where options came beside the body; those in the body come first.
+    /// Parses a JSON body, starting from `options` that were given elsewhere, such as in the query
+    /// string. Options in the body take precedence.
     ///
     /// # Errors
-    /// As [`from_json`](Self::from_json).
+    /// See [`from_json`](Self::from_json).
     pub fn from_json_with_options(options: RequestOptions, body: &[u8]) -> Result<Self, Problem> {
         let text = decode_utf8(body)?;
         let mut reader = JsonReader::new(text, "");
@@ -94,10 +95,10 @@ impl SolveRequest {
         })
     }
 
-    /// The system that is asked about: O(nnz).
+    /// Validates the arrays and assembles the linear system. O(nnz).
     ///
     /// # Errors
-    /// A problem that names every fault of the system.
+    /// Returns a problem that lists the errors in the system.
     pub fn assemble(self) -> Result<PreparedSolve, Problem> {
         let Self { rows, cols, arrays, vector, initial_guess, options, stream, warnings, pointers } =
             self;
@@ -107,18 +108,19 @@ impl SolveRequest {
     }
 }
 
-/// The text of a JSON body, without the byte order mark that Windows programs put before it.
+/// Decodes a body as UTF-8, removing the byte order mark that some Windows programs add.
 pub(super) fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
     let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
     std::str::from_utf8(body).map_err(|error| {
-        let detail = format!("the body is not UTF-8 from byte {} on", error.valid_up_to());
+        let detail =
+            format!("invalid UTF-8 at byte {}; encode the body as UTF-8", error.valid_up_to());
         Problem::new(ProblemKind::MalformedBody, detail)
     })
 }
 
-/// The id of a session; none, and a fault, where it is something else.
+/// Reads a session ID. If it is invalid, records a field error and returns `None`.
 pub(super) fn read_session(reader: &mut JsonReader<'_>) -> Result<Option<SessionId>, SyntaxError> {
-    const EXPECTED: &str = "the id of a session, a UUID";
+    const EXPECTED: &str = "a session ID (a UUID)";
     let found = reader.describe()?;
     let Some(text) = reader.string(EXPECTED)? else { return Ok(None) };
     let session = text.parse().ok();
@@ -128,16 +130,16 @@ pub(super) fn read_session(reader: &mut JsonReader<'_>) -> Result<Option<Session
     Ok(session)
 }
 
-/// What `vector` is expected to be.
-pub(super) const VECTOR_EXPECTED: &str = "the right-hand side, an array of numbers";
+/// The `expected` text in errors about `vector`.
+pub(super) const VECTOR_EXPECTED: &str = "the right-hand side as an array of numbers";
 
-/// The fault that a member is missing.
+/// Returns the error for the missing field `name` of the object at `parent`.
 pub(super) fn missing_field(parent: &str, name: &str, expected: &str) -> FieldError {
     let (expected, found) = (expected.to_owned(), "nothing".to_owned());
     FieldError { pointer: format!("{parent}/{name}"), expected, found }
 }
 
-/// The problem of arrays that are not a system.
+/// Returns the problem for arrays that do not form a valid linear system.
 pub fn invalid_system(pointers: &MatrixPointers, errors: Vec<SystemError>) -> Problem {
     let mut field_errors = crate::protocol::json::FieldErrors::default();
     errors.into_iter().for_each(|error| field_errors.push(pointers.locate(error)));
@@ -178,7 +180,9 @@ impl Fields {
             "session_id" => {
                 self.options.warnings.push(Warning {
                     pointer: reader.pointer().to_owned(),
-                    detail: "ignored: the server names the session, in every frame".to_owned(),
+                    detail:
+                        "ignored: the server assigns the session ID and includes it in every frame"
+                            .to_owned(),
                 });
                 reader.skip()?;
             }
@@ -195,7 +199,7 @@ impl Fields {
         Ok(())
     }
 
-    /// Reads a member of `flow_nexus`.
+    /// Reads a field of `flow_nexus`.
     fn read_flow_nexus_field(
         &mut self,
         reader: &mut JsonReader<'_>,
@@ -213,7 +217,7 @@ impl Fields {
         {
             self.options.warnings.push(Warning {
                 pointer: reader.pointer().to_owned(),
-                detail: "taken as `mesh`: costs take one hop, to the node of their session"
+                detail: "treated as `mesh`: updates are always forwarded directly to the session's owner"
                     .to_owned(),
             });
         }

@@ -1,9 +1,10 @@
-//! Finds the name that a sender may have meant.
+//! "Did you mean" suggestions for misspelled names.
 
-/// The known name closest to `found`, if it is close: at most a third of the letters differ.
+/// Returns the name in `known` that is closest to `found`, if their edit distance is at most a
+/// third of that name's length.
 pub fn closest(found: &str, known: &[&'static str]) -> Option<&'static str> {
     let found = found.to_ascii_lowercase();
-    // Longer names are none of ours, and the distance costs length squared.
+    // No known name is this long, and the edit distance takes quadratic time.
     if found.len() > 64 {
         return None;
     }

@@ -1,4 +1,4 @@
-//! Server-sent events (WHATWG HTML §9.2) around a frame's JSON line.
+//! Framing of JSON frames as server-sent events (WHATWG HTML §9.2).
 
 use schemars::JsonSchema;
 
@@ -6,10 +6,10 @@ use crate::ids::{FrameSequence, SessionId};
 use crate::protocol::frame::Frame;
 use crate::protocol::schema::reference;
 
-/// First bytes of a stream of events: how long a browser waits before it connects again.
+/// The first bytes of an event stream, which set the browser's reconnection delay.
 pub const STREAM_START: &[u8] = b"retry: 2000\n\n";
 
-/// A server-sent event. Its `id` is the value for `Last-Event-ID`.
+/// A server-sent event. To resume a stream, send the last `id` as `Last-Event-ID`.
 #[derive(JsonSchema)]
 #[schemars(extend("required" = []))]
 pub struct FrameEvent {
@@ -19,18 +19,20 @@ pub struct FrameEvent {
     #[schemars(with = "String", extend("contentMediaType" = "application/json"))]
     #[schemars(extend("contentSchema" = reference("Frame")))]
     pub data: Frame,
-    /// Only in the first event, which has no other field: milliseconds before a browser reconnects.
+    /// Reconnection delay for browsers, in milliseconds. Sent only in the first event, which has no
+    /// other fields.
     pub retry: u32,
 }
 
-/// The number in a `Last-Event-ID` that this session gave; `None` for any other text.
+/// Returns the sequence number in a `Last-Event-ID`, or `None` if the ID is malformed or belongs to
+/// another session.
 pub fn parse_last_event_id(last_event_id: &str, session: SessionId) -> Option<FrameSequence> {
     let (id, sequence) = last_event_id.split_once(':')?;
     (id.parse() == Ok(session)).then(|| sequence.parse().ok().map(FrameSequence))?
 }
 
-/// Appends what stands before the frame's JSON line. The id is the session's and the frame's, so that
-/// one session's id means nothing in another.
+/// Appends the part of an event that precedes the frame's JSON. The event ID includes the session
+/// ID, so that it cannot be used to resume a different session.
 pub fn write_event_head(out: &mut Vec<u8>, frame: &Frame) {
     out.extend_from_slice(b"event: ");
     out.extend_from_slice(frame.body.type_name().as_bytes());
@@ -42,5 +44,5 @@ pub fn write_event_head(out: &mut Vec<u8>, frame: &Frame) {
     out.extend_from_slice(b"\ndata: ");
 }
 
-/// What ends an event after its line and the line's own newline.
+/// The blank line that ends an event, after the newline of its data line.
 pub const EVENT_END: &[u8] = b"\n";

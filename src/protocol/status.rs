@@ -1,4 +1,4 @@
-//! What a session and a node say about themselves when asked.
+//! Status and health responses for sessions, servers and the cluster.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,38 +12,40 @@ use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
 use crate::protocol::timestamp::Timestamp;
 
-/// `GET /api/v1/status/{id}`.
+/// The current status of a session.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionStatus {
     pub session_id: SessionId,
-    /// Whose session it is, where the server knows several tenants.
+    /// The tenant that owns the session. Absent for the default tenant.
     #[serde(default, skip_serializing_if = "Tenant::is_default")]
     #[schemars(with = "String")]
     pub tenant: Tenant,
-    /// The server that has it, where several share a store.
+    /// The node that owns the session. Present only in a cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     pub state: SessionState,
-    /// Why it ended, once it has.
+    /// The reason why the session ended, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end_reason: Option<EndReason>,
     pub system_version: SystemVersion,
-    /// Whether `x` solves the system as it is at this version.
+    /// Whether `x` solves the system at `system_version`.
     pub settled: bool,
     /// The latest version that `x` is known to solve.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<SystemVersion>,
-    /// What keeps the system from being solved before it is changed again.
+    /// The reason why the current system cannot be solved. It applies until a further update
+    /// changes the system.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unsolvable_reason: Option<String>,
-    /// Present while this status may be stale: the lease of the session's server expired this many milliseconds ago, and
-    /// another server may have taken the session over.
+    /// Milliseconds since the lease of the session's node expired. Present only while this status
+    /// may be stale, because another node may have taken over the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated_ms: Option<u32>,
-    /// The feeds that it follows.
+    /// The feeds that the session follows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub feeds: Vec<FeedCursor>,
-    /// Whether all of it would outlast the server; absent where it is not to.
+    /// Whether all accepted updates would survive a restart. Absent if the session is not
+    /// persisted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub durability: Option<SessionDurability>,
     pub sequence: FrameSequence,
@@ -54,14 +56,14 @@ pub struct SessionStatus {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
     pub iteration: u64,
-    /// True `‖b − A x‖₂` of the last announced state.
+    /// The true residual norm `‖b − A x‖₂` of the last published state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub residual_norm: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relative_residual: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub convergence_rate: Option<f64>,
-    /// Where the residual norm went over the last states.
+    /// The trend of the residual norm over recent states.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub residual_trend: Option<ResidualTrend>,
     pub tolerance: f64,
@@ -70,12 +72,12 @@ pub struct SessionStatus {
     pub memory_usage_mb: f64,
 }
 
-/// `GET /api/v1/sessions/{id}/residuals`: the states that a session has announced last, oldest first.
+/// The residual norms of a session's most recently published states, oldest first.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct ResidualHistoryResponse {
-    /// Iterations of all methods, of each state.
+    /// The iteration count of each state, summed over all methods.
     pub iterations: Vec<u64>,
-    /// True `‖b − A x‖₂` of each state.
+    /// The true residual norm `‖b − A x‖₂` of each state.
     pub residual_norms: Vec<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trend: Option<ResidualTrend>,
@@ -91,14 +93,14 @@ impl From<&ResidualHistory> for ResidualHistoryResponse {
     }
 }
 
-/// Where a residual norm went.
+/// The recent trend of the residual norm.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ResidualTrend {
     /// `falling`, `flat` or `rising`.
     pub direction: TrendDirection,
-    /// The factor from one announced state to the next.
+    /// Factor by which the residual norm changes from one published state to the next.
     pub factor: f64,
-    /// States that it is read from.
+    /// Number of states from which the trend is computed.
     pub states: usize,
 }
 
@@ -113,9 +115,9 @@ impl From<Trend> for ResidualTrend {
 #[serde(rename_all = "snake_case")]
 pub enum SessionState {
     Running,
-    /// Its system is solved, and it takes changes.
+    /// The initial solve is complete, and the session accepts updates.
     Live,
-    /// It is in the store alone, and goes on when it is wanted.
+    /// The session exists only in the store, and is restored on the next request.
     Evicted,
     Ended,
 }
@@ -124,13 +126,13 @@ pub enum SessionState {
 #[serde(rename_all = "snake_case")]
 pub enum SessionDurability {
     Durable,
-    /// Its latest changes are on their way to the store.
+    /// The latest updates are still being written to the store.
     Pending,
-    /// The store has failed.
+    /// The store has failed, so updates are not being persisted.
     NotDurable,
 }
 
-/// What a node holds and has done since it started.
+/// A server's current load, and its counters since startup.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct NodeStatus {
     pub draining: bool,
@@ -138,27 +140,28 @@ pub struct NodeStatus {
     pub running_sessions: usize,
     pub max_running_sessions: usize,
     pub ended_sessions: usize,
-    /// Running ones that rest and are kept, and may be moved to the store where room is needed.
+    /// Number of running sessions that are idle and persisted, and can therefore be evicted to free
+    /// memory.
     pub idle_sessions: usize,
-    /// Live sessions that are in the store alone.
+    /// Number of live sessions that have been evicted to the store.
     pub evicted_sessions: usize,
     pub memory_usage_mb: f64,
     pub memory_limit_mb: f64,
     pub opened_sessions_total: u64,
     pub rejected_sessions_total: u64,
-    /// Where sessions are kept; absent where they are not.
+    /// The status of the persistent store. Absent if persistence is disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store: Option<StoreStatus>,
-    /// What the recorder counted; absent in a simulated world, where the trace has it all.
+    /// Event counters since startup. Absent in simulations, which record a full trace instead.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     pub totals: Option<NodeTotals>,
 }
 
-/// `GET /api/v1/health`.
+/// The result of a health check.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct Health {
     pub status: HealthStatus,
-    /// Of the server.
+    /// The server's software version.
     pub version: &'static str,
     pub node: NodeStatus,
 }
@@ -167,9 +170,9 @@ pub struct Health {
 #[serde(rename_all = "snake_case")]
 pub enum HealthStatus {
     Ok,
-    /// It takes sessions and cannot keep all of them.
+    /// The server accepts sessions, but the store is failing or holds unreadable sessions.
     Degraded,
-    /// It shuts down.
+    /// The server is shutting down.
     Draining,
 }
 
@@ -185,105 +188,112 @@ impl From<NodeStatus> for Health {
     }
 }
 
-/// `GET /api/v1/status`.
+/// The status of the server and its sessions.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct NodeOverview {
-    /// For callers who may read the figures of the node.
+    /// The server's status. Present if the caller has the `metrics` permission.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeStatus>,
-    /// Of this server, oldest first, then those of the others that share its store.
+    /// The sessions of this server, oldest first, followed by those of the other nodes in the
+    /// cluster.
     pub sessions: Vec<SessionStatus>,
-    /// Servers whose sessions are missing, because they have not answered.
+    /// Nodes that did not respond, and whose sessions are therefore not listed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreachable_nodes: Vec<String>,
 }
 
-/// `POST /api/v1/sessions/{id}/link`.
+/// A shareable link to one session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct SessionLink {
-    /// A page that shows the session.
+    /// URL of a page that shows the session.
     pub url: String,
-    /// What stands for a key as `?link=` in addresses of the session; absent where nobody needs a key.
+    /// A token that replaces an API key when passed as `?link=` in the session's URLs. Absent if
+    /// the server requires no authentication.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
 }
 
-/// How the keeping of sessions goes.
+/// The status of session persistence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct StoreStatus {
-    /// `sync` or `interval`.
+    /// The durability mode: `sync` or `interval`.
     pub durability: &'static str,
-    /// Whether what it was given last could not be kept.
+    /// Whether the latest write to the store failed or the node's lease has expired.
     pub failing: bool,
-    /// Sessions that were kept and cannot be gone on with. What is kept of them is left as it is.
+    /// Number of persisted sessions that could not be restored. Their data is left untouched in the
+    /// store.
     pub unreadable_sessions: usize,
     pub restored_sessions: usize,
-    /// What may cost sessions, as the store is set up.
+    /// Warnings about store settings that could cause sessions to be lost.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// `GET /api/v1/swarm`.
+/// The status of the cluster, as seen by the responding node.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct SwarmStatus {
-    /// The server that was asked first; none where no others can share its store.
+    /// The nodes of the cluster, starting with the responding node. Empty if the server has no
+    /// shared store.
     pub nodes: Vec<SwarmNode>,
-    /// Where the server was given a list of them.
+    /// The validators. Present if the server was started with a validator list.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub validators: Vec<ValidatorStatus>,
-    /// Validators that this server has caught since it started, each with its first case.
+    /// Validators that this node has caught signing contradictory votes since it started, each with
+    /// the first such case.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub contradictions: Vec<Contradiction>,
-    /// For callers who may read the figures of the node, where others can share its store.
+    /// Counts of rejected cluster connections. Present if the server has a shared store and the
+    /// caller has the `metrics` permission.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejected_links: Option<RejectedLinks>,
-    /// Present while other servers may have taken over this server's sessions: the milliseconds since its lease expired.
+    /// Milliseconds since this node's lease expired. Present only while other nodes may have taken
+    /// over its sessions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated_ms: Option<u32>,
 }
 
-/// Connections with other servers that this one has ended since it started, by the reason.
+/// Number of connections with other nodes that this node has rejected since it started, by reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct RejectedLinks {
-    /// No lease shows the key of the other side.
+    /// The peer's key does not appear in any lease.
     pub unknown_key: u64,
-    /// The other side speaks a version that is not understood.
+    /// The peer uses an unsupported protocol version.
     pub version_mismatch: u64,
-    /// A message was too long, or could not be read.
+    /// A message was too long or could not be decoded.
     pub malformed_message: u64,
 }
 
-/// A server that holds a lease.
+/// A cluster node that holds a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct SwarmNode {
     pub address: String,
-    /// The machine, as it calls itself.
+    /// The node's host name.
     pub host: String,
-    /// For callers who may read the figures of the node.
+    /// Number of sessions on the node. Present if the caller has the `metrics` permission.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sessions: Option<usize>,
-    /// How long others wait for it if it does not renew its lease, in milliseconds.
+    /// Milliseconds until the node's lease expires, unless it is renewed.
     pub lease_remaining_ms: u64,
-    /// Whether it is the server that was asked.
+    /// Whether this is the responding node.
     pub is_self: bool,
 }
 
-/// Counts since the node started.
+/// Event counters since the server started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct NodeTotals {
     pub quanta_total: u64,
     pub updates_total: u64,
-    /// Updates of costs.
+    /// Number of cost updates accepted.
     pub costs_accepted_total: u64,
     pub worker_failures_total: u64,
-    /// Sessions that had gone astray and were brought back.
+    /// Number of corrections applied to sessions.
     pub corrections_total: u64,
-    /// Whole systems that it was sent as a validator. More than one for each session means that it has missed updates, or
-    /// lacks memory.
+    /// Number of complete systems received as a validator. More than one per session indicates
+    /// missed updates or insufficient memory.
     pub replicas_fetched_total: u64,
-    /// Times that a session could not be kept any more.
+    /// Number of times that persisting a session failed.
     pub store_failures_total: u64,
     pub frames_conflated_total: u64,
     pub subscribers_stalled_total: u64,

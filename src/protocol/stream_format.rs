@@ -1,11 +1,11 @@
-//! In which text a stream is written.
+//! The wire formats of a frame stream.
 
-/// How frames are framed.
+/// How the frames of a stream are delimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamFormat {
     Ndjson,
     Sse,
-    /// A message each, by whoever sends it: nothing stands around or behind a frame.
+    /// One frame per WebSocket message, without delimiters.
     Messages,
 }
 

@@ -1,6 +1,5 @@
-//! What a listener may ask of its stream: how often, how much of `x`, how long. Owns the defaults and
-//! the ranges; reading them from a request is `solve`'s and the query string's, acting on them is the
-//! session's.
+//! Session and stream options, with their defaults and limits. `options` parses them, and the
+//! session applies them.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -12,33 +11,35 @@ use crate::policy::publish_interval::UpdateEvery;
 use crate::policy::verification;
 use crate::protocol::feeds::FeedCursor;
 
-/// How a session is announced to one listener. Build with `..Default::default()`.
+/// Options that control a session's lifetime and the frames that it publishes. Build with
+/// `..Default::default()`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamOptions {
-    /// The solve ends with `time_budget` when it has run this long; `None` leaves it to
-    /// `max_iterations`.
+    /// Time limit after which the solve ends with reason `time_budget`. If `None`, only
+    /// `max_iterations` applies.
     pub time_budget: Option<Duration>,
     pub max_x_partial_entries: PartialXLimit,
     pub update_every: UpdateEvery,
-    /// Whether the whole of `x` is sent before the end.
+    /// Whether to send the complete `x` before the stream ends.
     pub include_solution: bool,
-    /// Gathers frames this long before a write, trading latency for CPU; `None` writes at once.
+    /// Time for which frames are buffered before a write, trading latency for CPU time. `None`
+    /// writes immediately.
     pub flush_interval: Option<Duration>,
-    /// How long a session that was opened by its listener goes on when nobody listens any more; `None` ends
-    /// it then.
+    /// Time for which a session that was opened by a streaming request keeps running after its last
+    /// subscriber disconnects. `None` ends it immediately.
     pub linger: Option<Duration>,
-    /// Whether the session stays when its solve is done, to take changes of costs.
+    /// Whether the session stays open after the initial solve to accept updates.
     pub live: bool,
-    /// The feeds that a live session follows, and how far it has read each.
+    /// The feeds that a live session follows, with its position in each.
     pub feeds: Vec<FeedCursor>,
-    /// How the reports of agents are merged.
+    /// How the values reported by agents are merged.
     pub cost_aggregation: CostAggregation,
-    /// Whether validators certify its solved states. Only a live session has it.
+    /// Whether validators certify the session's solutions. Implies `live`.
     pub swarm_enabled: bool,
-    /// Whether the session checks its states unasked: the one that it calls solved in full, others by rows
-    /// that are drawn.
+    /// Whether the session verifies itself automatically: all rows of a state that it reports as
+    /// solved, and a random sample of rows otherwise.
     pub verification_enabled: bool,
-    /// Iterations between such checks, to begin with.
+    /// Initial number of iterations between automatic verifications.
     pub verification_interval: NonZeroU64,
 }
 
@@ -61,7 +62,7 @@ impl Default for StreamOptions {
     }
 }
 
-/// Longest time budget a client may ask for: the longest session there is (plan 1.4).
+/// Maximum time budget that a client may request.
 pub const MAX_TIME_BUDGET: Duration = Duration::from_secs(3_600);
-/// Longest time for which frames may be gathered.
+/// Maximum value of `flush_interval`.
 pub const MAX_FLUSH_INTERVAL: Duration = Duration::from_secs(1);

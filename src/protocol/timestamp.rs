@@ -1,4 +1,5 @@
-//! Wall time on the wire: RFC 3339 in UTC with milliseconds, for display only.
+//! Wall-clock timestamps, serialized as RFC 3339 in UTC with millisecond precision. For display
+//! only.
 
 use std::time::Duration;
 
@@ -10,13 +11,13 @@ use serde::{Deserialize, Serialize, Serializer};
 /// Microseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
 #[serde(transparent)]
-#[schemars(with = "String", description = "RFC 3339, in UTC.", extend("format" = "date-time"))]
+#[schemars(with = "String", description = "An RFC 3339 timestamp in UTC.", extend("format" = "date-time"))]
 pub struct Timestamp {
     pub unix_microseconds: i64,
 }
 
 impl Timestamp {
-    /// None where `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than `self`.
     pub fn duration_since(self, earlier: Self) -> Duration {
         let microseconds = self.unix_microseconds.saturating_sub(earlier.unix_microseconds);
         Duration::from_micros(u64::try_from(microseconds).unwrap_or(0))
@@ -31,19 +32,19 @@ impl Timestamp {
         let mut text = [0; 24];
         PRINTER
             .print_timestamp(&time, StdIoWrite(&mut text[..]))
-            .expect("a four-digit year makes 24 bytes");
+            .expect("a timestamp with a four-digit year is 24 bytes long");
         text
     }
 }
 
-/// Text for people, microseconds between nodes.
+/// Serializes as RFC 3339 text in JSON, and as microseconds in binary formats.
 impl Serialize for Timestamp {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if !serializer.is_human_readable() {
             return serializer.serialize_i64(self.unix_microseconds);
         }
         let text = self.to_rfc3339();
-        serializer.serialize_str(std::str::from_utf8(&text).expect("digits and punctuation only"))
+        serializer.serialize_str(std::str::from_utf8(&text).expect("RFC 3339 text is ASCII"))
     }
 }
 

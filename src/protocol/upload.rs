@@ -1,5 +1,6 @@
-//! A system that comes as files: a matrix of any kind that `solver::matrix_file` reads, a right-hand side
-//! beside it, in it or none, and options. Where the files stood in the request is `http`'s business.
+//! Parsing of a system that is uploaded as files: a matrix in any format that
+//! `weir_formats::matrix_file` reads, an optional right-hand side, and options. `http` extracts the
+//! files from the request.
 
 use weir_formats::matrix_file::{self, MatrixFileError};
 use weir_formats::matrix_market::{MatrixMarketError, RawMatrix, ReadLimits};
@@ -14,11 +15,12 @@ use crate::protocol::solve::{SolveRequest, invalid_system};
 use crate::protocol::warning::Warning;
 
 impl SolveRequest {
-    /// Reads a matrix file and, where there is one, the file of the right-hand side. Without one `b` is what the matrix file holds, else all ones, and a warning says
-    /// so. Linear in the files.
+    /// Parses a matrix file and an optional right-hand side file, in time linear in their size.
+    /// Without `vector`, `b` is taken from the matrix file if it has one, and otherwise defaults to
+    /// all ones with a warning.
     ///
     /// # Errors
-    /// A problem that names the file and the line.
+    /// Returns a problem that names the file and the location of the error.
     pub fn from_files(
         matrix: &[u8],
         vector: Option<&[u8]>,
@@ -28,7 +30,8 @@ impl SolveRequest {
             matrix_file::read_matrix(matrix, ReadLimits::default())
                 .map_err(|error| file_problem("matrix", &error))?;
         let pointers = MatrixPointers::for_files();
-        // A file of one line can claim any number of rows: check before `b` is made of it.
+        // A one-line file can declare any number of rows, so validate the matrix before allocating
+        // `b`.
         let errors = matrix_errors(rows, cols, &arrays);
         if !errors.is_empty() {
             return Err(invalid_system(&pointers, errors));
@@ -39,7 +42,7 @@ impl SolveRequest {
                 .map_err(|error| file_problem("vector", &error))?,
             (None, Some(rhs)) => rhs,
             (None, None) => {
-                let detail = "no right-hand side was sent: b is all ones".to_owned();
+                let detail = "no right-hand side was provided; using a vector of ones".to_owned();
                 warnings.push(Warning { pointer: String::new(), detail });
                 vec![1.0; rows]
             }
@@ -59,13 +62,17 @@ impl SolveRequest {
 }
 
 impl RequestOptions {
-    /// These options, and before them those of a JSON object, named `place` in problems.
+    /// Returns these options overridden by those in the JSON object `text`. `part` names that
+    /// object in error pointers.
     ///
     /// # Errors
-    /// A problem that names each option that cannot be used.
+    /// Returns a problem that lists the invalid options.
     pub fn with_json(self, text: &[u8], part: &str) -> Result<Self, Problem> {
         let text = std::str::from_utf8(text).map_err(|_| {
-            Problem::new(ProblemKind::MalformedBody, format!("`{part}` is not UTF-8"))
+            Problem::new(
+                ProblemKind::MalformedBody,
+                format!("part `{part}` is not valid UTF-8; send it as UTF-8 encoded JSON"),
+            )
         })?;
         let mut options = self;
         let mut reader = JsonReader::new(text, part);

@@ -1,20 +1,23 @@
-//! The list of validators: whose signatures count. It comes from a file, never from the store.
+//! The set of validators whose signatures are trusted. It is always loaded from a file, never from
+//! the store.
 
 use serde::{Deserialize, Serialize};
 
 use crate::policy::quorum::quorum_size;
 use crate::protocol::keys::{Hex, Signature, VerifyingKey};
 
-/// Each validator gets every update, so a long list makes sessions slow.
+/// Maximum number of validators. Each one receives every update, so a long list slows sessions
+/// down.
 const MAX_VALIDATORS: usize = 64;
 const MAX_NAME_BYTES: usize = 64;
 
-/// Validators with distinct names and keys, one at least.
+/// A non-empty list of validators with distinct names and keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ValidatorSet {
     validators: Vec<ValidatorInfo>,
 }
 
+/// A validator's name and public key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ValidatorInfo {
@@ -22,10 +25,10 @@ pub struct ValidatorInfo {
     pub public_key: VerifyingKey,
 }
 
-/// Why something is no list of validators.
+/// An error in a validator list.
 #[derive(Debug, thiserror::Error)]
 pub enum ValidatorSetError {
-    #[error("{0}; a list reads {{\"validators\": [{{\"name\": …, \"public_key\": …}}]}}")]
+    #[error("{0}; the expected format is {{\"validators\": [{{\"name\": …, \"public_key\": …}}]}}")]
     Malformed(#[from] serde_json::Error),
     #[error("/validators: expected 1 to {MAX_VALIDATORS} validators, found {0}")]
     InvalidCount(usize),
@@ -34,12 +37,15 @@ pub enum ValidatorSetError {
     )]
     InvalidName(usize, String),
     #[error(
-        "/validators/{index}/{field}: expected one of its own, found that of /validators/{first}"
+        "/validators/{index}/{field}: expected a unique value, found a duplicate of \
+         /validators/{first}"
     )]
     Duplicate { field: &'static str, first: usize, index: usize },
 }
 
 impl ValidatorSet {
+    /// Creates a set after checking the number of validators, their names and their uniqueness.
+    ///
     /// # Errors
     /// See [`ValidatorSetError`].
     pub fn new(validators: Vec<ValidatorInfo>) -> Result<Self, ValidatorSetError> {
@@ -65,6 +71,8 @@ impl ValidatorSet {
         Ok(Self { validators })
     }
 
+    /// Parses a validator list of the form `{"validators": [{"name": …, "public_key": …}]}`.
+    ///
     /// # Errors
     /// See [`ValidatorSetError`].
     pub fn from_json(text: &[u8]) -> Result<Self, ValidatorSetError> {
@@ -76,21 +84,23 @@ impl ValidatorSet {
         Self::new(serde_json::from_slice::<List>(text)?.validators)
     }
 
-    /// In the order of the file.
+    /// Returns the validators in file order.
     pub fn all(&self) -> &[ValidatorInfo] {
         &self.validators
     }
 
+    /// Returns the number of signatures that a certificate requires.
     pub fn quorum(&self) -> usize {
         quorum_size(self.validators.len())
     }
 
-    /// Whether the list has a validator of this name, and that one has signed the message.
+    /// Returns `true` if `name` is a validator in the set and `signature` is its signature of
+    /// `message`.
     pub fn verify(&self, name: &str, message: &[u8], signature: &Signature) -> bool {
         self.validators.iter().any(|it| it.name == name && it.public_key.verify(message, signature))
     }
 
-    /// BLAKE3 of each key with its name and a newline behind it.
+    /// Returns the BLAKE3 hash of each validator's public key, name and a newline, in list order.
     pub fn digest(&self) -> Hex<32> {
         let mut hasher = blake3::Hasher::new();
         for ValidatorInfo { name, public_key } in &self.validators {

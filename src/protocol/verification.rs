@@ -1,5 +1,4 @@
-//! A check of a session's state on the wire: the request (which session, and which of its rows are looked
-//! at) and the result.
+//! Verification requests, which select a session and the rows to check, and their results.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +21,7 @@ use crate::protocol::solve::{decode_utf8, missing_field, read_session};
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 
-/// Most rows that one request may name.
+/// Maximum length of `rows` in a request.
 pub const MAX_ROWS: usize = 10_000;
 
 pub(super) const FIELDS: [&str; 8] = [
@@ -36,22 +35,22 @@ pub(super) const FIELDS: [&str; 8] = [
     "include_solution",
 ];
 
-/// A request whose members have the right types.
+/// A parsed verification request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifyRequest {
     pub session: SessionId,
     pub selection: RowSelection,
-    /// What is wanted of the validators beside.
+    /// The certificate that is requested in addition to the check, if any.
     pub certificate: Option<CertificateRequest>,
     pub warnings: Vec<Warning>,
 }
 
-/// Which rows are to be looked at.
+/// The rows to check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowSelection {
-    /// So many probes of rows that the node draws.
+    /// This number of probes, each a random sample of rows.
     Probes(usize),
-    /// These, distinct and in ascending order.
+    /// The given rows, distinct and in ascending order.
     Rows(Vec<u32>),
     All,
 }
@@ -71,10 +70,10 @@ struct Fields {
 }
 
 impl VerifyRequest {
-    /// Reads a JSON body. Linear in it.
+    /// Parses a JSON body in time linear in its size.
     ///
     /// # Errors
-    /// A problem that names every fault found, by JSON pointer.
+    /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
         let text = decode_utf8(body)?;
         let mut reader = JsonReader::new(text, "");
@@ -83,7 +82,7 @@ impl VerifyRequest {
             .object("an object with `session_id`", |reader, name| fields.read(reader, name))?;
         reader.finish()?;
         if is_object && !fields.seen.contains(&"session_id") {
-            let expected = "the id of a live session, a UUID";
+            let expected = "the ID of a live session (a UUID)";
             reader.errors.push(missing_field("", "session_id", expected));
         }
         fields.check_single_selection(&mut reader.errors);
@@ -156,13 +155,13 @@ impl Fields {
         })
     }
 
-    /// One way to choose rows at a time.
+    /// Checks that at most one of `probe_count`, `rows` and `exhaustive` is given.
     fn check_single_selection(&self, errors: &mut FieldErrors) {
         let chosen: Vec<&str> =
             ["probe_count", "rows"].into_iter().filter(|name| self.seen.contains(name)).collect();
         let expected = match (chosen.as_slice(), self.exhaustive) {
             ([], _) | ([_], false) => return,
-            (_, true) => "nothing beside `exhaustive`, which looks at all rows",
+            (_, true) => "either this field or `exhaustive`",
             (_, false) => "either `probe_count` or `rows`",
         };
         let (pointer, found) = (format!("/{}", chosen[chosen.len() - 1]), "both".to_owned());
@@ -171,7 +170,7 @@ impl Fields {
 }
 
 fn read_nonce(reader: &mut JsonReader<'_>) -> Result<Option<String>, SyntaxError> {
-    let Some(nonce) = reader.string("a text that you have not used before")? else {
+    let Some(nonce) = reader.string("a string that has not been used as a nonce before")? else {
         return Ok(None);
     };
     let length = nonce.chars().count();
@@ -183,9 +182,9 @@ fn read_nonce(reader: &mut JsonReader<'_>) -> Result<Option<String>, SyntaxError
 
 fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, SyntaxError> {
     let (mut rows, mut count) = (vec![], 0);
-    let is_array = reader.array("an array of rows that count from 0", |reader, _| {
+    let is_array = reader.array("an array of zero-based row indices", |reader, _| {
         count += 1;
-        // Bounded before they are kept.
+        // Stop storing at the limit, so that memory stays bounded.
         if count > MAX_ROWS {
             return reader.skip();
         }
@@ -195,7 +194,7 @@ fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, SyntaxErro
         Ok(())
     })?;
     if is_array && !(1..=MAX_ROWS).contains(&count) {
-        let expected = format!("1 to {MAX_ROWS} rows; for all of them, `exhaustive`");
+        let expected = format!("1 to {MAX_ROWS} rows (use `exhaustive` to check all rows)");
         reader.push_error(expected, format!("{count}"));
     }
     Ok(is_array.then_some(rows))
@@ -204,23 +203,23 @@ fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, SyntaxErro
 /// The result of recomputing rows of the residual.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VerificationResult {
-    /// Identifies this check.
+    /// Unique ID of this check.
     pub probe_id: String,
     /// The version of the system that was checked.
     pub checked_version: SystemVersion,
     /// The iteration of the state that was checked.
     pub iteration: u64,
-    /// The state claims to meet its tolerance, and no checked row contradicts that.
+    /// Whether the state claims to meet its tolerance and no checked row contradicts that claim.
     pub verified: bool,
     /// The fraction of the checked rows that passed.
     #[schemars(range(min = 0, max = 1))]
     pub verification_score: f64,
     /// Whether the state claims to meet its tolerance.
     pub converged: bool,
-    /// The largest residual of a row, for each probe.
+    /// The largest row residual in each probe.
     #[serde(serialize_with = "finite")]
     pub residual_components: Vec<f64>,
-    /// `tolerance · ‖b‖₂`: the limit of the residual norm.
+    /// The largest acceptable residual norm: `tolerance · ‖b‖₂`.
     #[serde(serialize_with = "finite")]
     pub residual_threshold: f64,
     /// The residual norm over the checked rows.
@@ -232,20 +231,20 @@ pub struct VerificationResult {
     /// Number of distinct rows that were checked.
     pub rows_probed: usize,
     pub unknowns: usize,
-    /// All rows were checked.
+    /// Whether all rows were checked.
     pub exhaustive: bool,
-    /// The sampled or requested rows looked wrong, so all rows were checked.
+    /// Whether the check was extended to all rows because the sampled or requested rows failed.
     pub escalated: bool,
     pub faults: RowFaults,
     pub detection: Detection,
-    /// The tracked residual differs from the true one.
+    /// Whether the tracked residual differs from the true residual.
     pub drift_detected: bool,
-    /// The session is going to correct what was found.
+    /// Whether the session will apply a correction for the faults found.
     pub correction_applied: bool,
     pub verification_time_ms: f64,
 }
 
-/// How likely a check of this many rows is to find faulty ones.
+/// The probability that a check of this size detects faulty rows.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Detection {
     /// The probability of finding a single faulty row.
@@ -256,13 +255,13 @@ pub struct Detection {
     pub one_percent_of_rows: f64,
     #[schemars(range(min = 0, max = 1))]
     pub confidence: f64,
-    /// The smallest number of faulty rows that is detected with that confidence.
+    /// The smallest number of faulty rows that is detected with probability `confidence`.
     pub rows: Option<usize>,
 }
 
 impl VerificationResult {
-    /// Reports a verdict on a claim. The flags `exhaustive`, `escalated` and `correction_applied` and the time are
-    /// left for the caller to set.
+    /// Creates a result from the `verdict` on a `claim`. The caller must set `exhaustive`,
+    /// `escalated`, `correction_applied` and `verification_time_ms`.
     pub fn new(
         probe_id: ProbeId,
         checked_version: SystemVersion,
@@ -301,7 +300,7 @@ impl VerificationResult {
     }
 }
 
-/// The result of a check that a client requested.
+/// The result of a verification that a client requested.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct VerifyResponse {
     #[schemars(extend("const" = Self::TYPE))]

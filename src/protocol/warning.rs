@@ -1,12 +1,12 @@
-//! What a client should know of a request that was accepted all the same.
+//! Warnings about requests that were accepted.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Something accepted that the sender may not have meant.
+/// A non-fatal issue in a request, such as an unknown field that was ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Warning {
-    /// JSON pointer into the request, or empty where none applies.
+    /// JSON pointer to the field in the request, or an empty string if none applies.
     pub pointer: String,
     pub detail: String,
 }

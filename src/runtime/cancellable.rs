@@ -1,7 +1,7 @@
 //! An asynchronous actor response that is dropped when its caller stops waiting.
 //!
-//! actix runs a `ResponseFuture` to completion even after the caller has timed out or disconnected, so the future keeps
-//! whatever it holds, such as a slot in a bounded queue of waiters.
+//! actix runs a `ResponseFuture` to completion even after the caller has timed out or disconnected,
+//! so the future keeps whatever it holds, such as a slot in a bounded queue of waiters.
 
 use actix::dev::{MessageResponse, OneshotSender};
 use actix::{Actor, Message};
@@ -10,7 +10,8 @@ use futures_util::future::LocalBoxFuture;
 
 use crate::runtime::tasks::race;
 
-/// The result of a handler that may have to wait. A message sent with `do_send` has no caller and runs to completion.
+/// The result of a handler that may have to wait. A message sent with `do_send` has no caller and
+/// runs to completion.
 pub struct Cancellable<T>(LocalBoxFuture<'static, T>);
 
 impl<T> Cancellable<T> {

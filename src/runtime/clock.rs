@@ -1,4 +1,4 @@
-//! Time, real or virtual. The one place that reads a clock.
+//! Real and virtual time. No other module reads the system clock.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use crate::protocol::timestamp::Timestamp;
 use crate::runtime::moment::Moment;
 use crate::runtime::timeline::{Timeline, VirtualSleep};
 
-/// Tells the time and lets it pass. What waits by another clock does not wait in a simulated world.
+/// A source of the current time and of timers. Actors must use it, because other timers ignore
+/// virtual time in a simulation.
 #[derive(Debug, Clone)]
 pub struct Clock(Source);
 
@@ -20,7 +21,7 @@ enum Source {
     System {
         origin: Instant,
     },
-    /// Virtual. Wall time begins at `epoch`, and is wrong by so many microseconds.
+    /// Virtual time. Wall time starts at `epoch` and is offset by `skew` microseconds.
     Simulated {
         timeline: Timeline,
         epoch: Timestamp,
@@ -28,31 +29,31 @@ enum Source {
     },
 }
 
-/// Resolves when a delay has passed.
+/// A future that resolves after a delay.
 pub type Sleep = Either<tokio::time::Sleep, VirtualSleep>;
 
-#[allow(clippy::disallowed_methods, reason = "this is the clock that everyone else asks")]
+#[allow(clippy::disallowed_methods, reason = "this is the only wrapper around the system clock")]
 impl Clock {
-    /// The machine's clocks.
+    /// Returns a clock backed by the operating system's monotonic and wall clocks.
     pub fn system() -> Self {
         Self(Source::System { origin: Instant::now() })
     }
 
-    /// The time of a simulated world, whose wall clocks show `epoch` when it begins.
+    /// Returns a virtual clock on `timeline`, whose wall time starts at `epoch`.
     pub fn simulated(timeline: &Timeline, epoch: Timestamp) -> Self {
         let timeline = timeline.clone();
         Self(Source::Simulated { timeline, epoch, skew: Arc::default() })
     }
 
-    /// Has a scenario's wall time be wrong by so many microseconds from now on; ahead, if positive. The time
-    /// that passes stays what it is.
+    /// Sets the offset of a simulated wall clock; a positive value puts it ahead. Monotonic time
+    /// and system clocks are unaffected.
     pub fn set_skew(&self, microseconds: i64) {
         if let Source::Simulated { skew, .. } = &self.0 {
             skew.store(microseconds, Ordering::Relaxed);
         }
     }
 
-    /// By how much its wall time is wrong, in microseconds, in a scenario.
+    /// Returns the simulated wall clock offset in microseconds, or 0 for a system clock.
     pub fn skew(&self) -> i64 {
         match &self.0 {
             Source::System { .. } => 0,
@@ -60,6 +61,7 @@ impl Clock {
         }
     }
 
+    /// Returns the current monotonic time.
     pub fn now(&self) -> Moment {
         match &self.0 {
             Source::System { origin } => Moment::default().after(origin.elapsed()),
@@ -67,7 +69,8 @@ impl Clock {
         }
     }
 
-    /// Wall time, for display only.
+    /// Returns the wall clock time, which is not monotonic. Use [`now`](Self::now) to measure
+    /// durations.
     pub fn wall(&self) -> Timestamp {
         let unix_microseconds = match &self.0 {
             Source::System { .. } => std::time::SystemTime::now()
@@ -83,7 +86,7 @@ impl Clock {
         Timestamp { unix_microseconds }
     }
 
-    /// What `work` gives, unless `limit` passes before. It is dropped then.
+    /// Awaits `future` for at most `limit`. On timeout, drops it and returns `None`.
     pub async fn timeout<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
         match select(pin!(future), pin!(self.sleep(limit))).await {
             Either::Left((output, _)) => Some(output),
@@ -91,8 +94,8 @@ impl Clock {
         }
     }
 
-    /// Resolves when `delay` of this clock has passed: to the millisecond on a real one, to the nanosecond on a
-    /// simulated one.
+    /// Returns a future that resolves after `delay`. The resolution is 1 ms on a system clock and 1
+    /// ns on a simulated one.
     pub fn sleep(&self, delay: Duration) -> Sleep {
         match &self.0 {
             Source::System { .. } => Either::Left(tokio::time::sleep(delay)),

@@ -1,5 +1,4 @@
-//! The settings of a node, with the plan's figures as defaults. `cli` reads them from flags and
-//! environment; nobody else does.
+//! Node settings and their defaults. Only `cli` reads them from flags and environment variables.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,55 +6,59 @@ use std::time::Duration;
 use crate::policy::durability::Durability;
 use crate::policy::roster::Roster;
 
-/// How a node uses its machine and what it allows.
+/// The thread counts, resource limits and timeouts of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeConfig {
-    /// Workers for short quanta, one thread each.
+    /// Number of worker threads for short quanta.
     pub workers: u16,
-    /// Workers for set-ups and single steps longer than a quantum, one thread each.
+    /// Number of worker threads for setups and for single steps longer than a quantum.
     pub heavy_workers: u16,
-    /// Threads on which sessions live. With a thousand of them that change ten times a second on two cores, one
-    /// thread was at its limit while the other core rested for a third of its time.
+    /// Number of threads that run session actors. With 1,000 sessions updated ten times per second
+    /// on two cores, a single thread was saturated while the other core was idle a third of the
+    /// time.
     pub session_threads: u16,
-    /// Sessions at work at the same time (plan 1.4).
+    /// Maximum number of concurrently running sessions.
     pub max_running_sessions: usize,
-    /// Streams that are followed at the same time (plan 1.4), over whatever connection.
+    /// Maximum number of concurrent streams, across all connections.
     pub max_streams: usize,
-    /// Ended sessions whose solution can still be read.
+    /// Maximum number of ended sessions retained so that their solutions can be read.
     pub max_ended_sessions: usize,
-    /// Bytes that all sessions together may hold.
+    /// Memory limit for all sessions combined.
     pub max_memory_bytes: u64,
-    /// Bytes that a validator may hold beside that, in copies of systems.
+    /// Memory limit for a validator's replicas, in addition to `max_memory_bytes`.
     pub max_replica_bytes: u64,
-    /// Work between two looks at the mailbox: this long or one iteration, whichever is more.
+    /// Time slice for which a worker runs a solve before yielding. At least one iteration always
+    /// runs.
     pub quantum: Duration,
-    /// Silence after which a stream gets a heartbeat (plan 1.4).
+    /// Idle time after which a heartbeat is sent on a stream.
     pub heartbeat_interval: Duration,
-    /// Of the latest frames of a session, kept for listeners that come again.
+    /// Size of each session's buffer of recent frames, which are replayed to subscribers that
+    /// reconnect.
     pub max_history_bytes: usize,
-    /// A listener that takes nothing for this long is ended.
+    /// Time after which a subscriber that consumes no frames is disconnected.
     pub stall_timeout: Duration,
-    /// A session ends after this long (plan 1.4).
+    /// Maximum lifetime of a session.
     pub max_session_duration: Duration,
-    /// A live session of which nobody has wanted anything for this long ends (plan 7.4).
+    /// Idle timeout for live sessions.
     pub session_idle_timeout: Duration,
-    /// A live session that is kept, and of which nobody has wanted anything for this long, may be moved to
-    /// the store when room is needed; it comes back when it is wanted.
+    /// Idle time after which a durable live session may be evicted to the store to free capacity.
+    /// It is restored on the next request.
     pub evictable_after: Duration,
-    /// An ended session's solution stays readable for this long.
+    /// Time for which the solution of an ended session remains readable.
     pub ended_session_retention: Duration,
-    /// A session that was opened for its listener and restored waits this long for it to come back.
+    /// Time for which a restored session that was opened by its subscriber waits for that
+    /// subscriber to reconnect.
     pub linger: Duration,
-    /// With a list, only these agents may report, and they must sign.
+    /// A static roster. If set, only these agents may report, and their reports must be signed.
     pub agents: Option<Arc<Roster>>,
-    /// When accepted changes are kept, where a store was given.
+    /// When accepted updates are persisted, if a store is configured.
     pub durability: Durability,
-    /// Streams get this long to take their end frames when the node shuts down (plan 1.4).
+    /// Time allowed for subscribers to receive their end frames during shutdown.
     pub drain_timeout: Duration,
 }
 
 impl NodeConfig {
-    /// The defaults on a machine with this many cores.
+    /// Returns the default settings for a machine with `cores` cores.
     pub fn for_cores(cores: usize) -> Self {
         let cores = u16::try_from(cores.clamp(1, 256)).expect("clamped to 256");
         Self {

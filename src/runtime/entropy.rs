@@ -1,12 +1,12 @@
-//! Chance from one seed: every purpose of every node draws from a stream of its own, so that a new
-//! reader shifts nobody else's draws.
+//! Random number streams derived from one seed. Each node and purpose has its own stream, so adding
+//! a consumer does not change the numbers that others draw.
 
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use crate::ids::NodeId;
 
-/// The root of all randomness of one node.
+/// The root seed of all of a node's random number streams.
 #[derive(Debug, Clone)]
 pub struct Entropy {
     root: [u8; 32],
@@ -14,18 +14,22 @@ pub struct Entropy {
 }
 
 impl Entropy {
-    /// Reproducible: equal seeds give equal streams on every machine.
+    /// Creates a reproducible source. The same seed gives the same streams on every machine.
     pub fn seeded(seed: u64, node: NodeId) -> Self {
         Self { root: *blake3::hash(&seed.to_le_bytes()).as_bytes(), node }
     }
 
-    /// Seeded by the operating system.
-    #[allow(clippy::disallowed_methods, reason = "the root of a production node's streams")]
+    /// Creates a source seeded by the operating system.
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "seeds all random number streams of a production node"
+    )]
     pub fn system(node: NodeId) -> Self {
         Self { root: rand::random(), node }
     }
 
-    /// The root of a node that was started so many times before: it draws other numbers than it did then.
+    /// Derives the source for a node after `restarts` restarts, so that each run draws different
+    /// numbers.
     pub fn for_restart(self, restarts: u64) -> Self {
         match restarts {
             0 => self,
@@ -36,7 +40,8 @@ impl Entropy {
         }
     }
 
-    /// The stream for this purpose. Asking twice gives the same stream from its beginning.
+    /// Returns the random number stream for `purpose`. Every call restarts that stream from its
+    /// beginning.
     pub fn stream(&self, purpose: &str) -> ChaCha8Rng {
         let mut hasher = blake3::Hasher::new_keyed(&self.root);
         hasher.update(&self.node.0.to_le_bytes());

@@ -1,5 +1,5 @@
-//! Everything that an actor may learn from outside, as one value. A server and a simulated world
-//! hand the same actors a different one.
+//! The `Environment`, through which actors access time, randomness and the network. The server and
+//! the simulator run the same actors with different environments.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,25 +18,25 @@ use crate::runtime::recorder::Recorder;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::stopwatch::{Stopwatch, WorkCost};
 
-/// What befalls the insides of a node in a simulated world. Each strikes once.
+/// A source of simulated faults inside a node. Each fault is injected once.
 pub trait FaultInjector: fmt::Debug + Send + Sync {
-    /// Numbers in a session's memory that become others by `now`.
+    /// Returns the corruptions of the session's memory that are due at `now`.
     fn memory_faults(&self, session: SessionId, now: Moment) -> Vec<MemoryFault>;
 
-    /// How many times as long as usual work takes at `now`.
+    /// Returns the factor by which work is slowed down at `now`.
     fn slowdown(&self, now: Moment) -> u32;
 
-    /// Whether a worker is to fail by `now`.
+    /// Returns whether a worker failure is due at `now`.
     fn should_fail_worker(&self, now: Moment) -> bool;
 
-    /// Whether as many changes wait for each session at `now` as may.
+    /// Returns whether every session's update queue should be treated as full at `now`.
     fn should_fill_queues(&self, now: Moment) -> bool;
 
-    /// What is done wrong on purpose, to see whether it is found.
+    /// Returns the bug that this run enables to test the invariant checker, if any.
     fn seeded_bug(&self) -> Option<SeededBug>;
 }
 
-/// A node's view of the world; cheap to clone.
+/// A node's access to the outside world. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Environment {
     pub node: NodeId,
@@ -44,15 +44,16 @@ pub struct Environment {
     pub entropy: Entropy,
     pub recorder: Recorder,
     pub work_cost: WorkCost,
-    /// None where the node reaches no others.
+    /// Connector to other nodes, or `None` for a standalone server.
     pub links: Option<Arc<dyn Links>>,
-    /// None where it knows no validators.
+    /// The validators and this node's signing key, or `None` if no validators are configured.
     pub keys: Option<Arc<Keyring>>,
-    /// None outside simulated worlds.
+    /// Source of injected faults, or `None` outside simulations.
     pub fault_injector: Option<Arc<dyn FaultInjector>>,
 }
 
 impl Environment {
+    /// Starts a stopwatch that includes any injected slowdown.
     pub fn stopwatch(&self) -> Stopwatch {
         let mut slowdown =
             self.fault_injector.as_ref().map_or(1, |injector| injector.slowdown(self.clock.now()));
@@ -63,8 +64,8 @@ impl Environment {
         Stopwatch::start(&self.clock, self.work_cost.scaled(slowdown))
     }
 
-    /// Does work on a thread that serves nobody. A simulated world has one thread, and there it is done in
-    /// place: when another one is done is chance.
+    /// Runs `work` on the blocking thread pool. In a simulation it runs inline, because another
+    /// thread's timing would be nondeterministic.
     pub async fn spawn_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -75,26 +76,26 @@ impl Environment {
         }
     }
 
-    /// What is to become of a session's memory now.
+    /// Returns the injected memory corruptions that are now due for `session`.
     pub fn memory_faults(&self, session: SessionId) -> Vec<MemoryFault> {
         let injector = self.fault_injector.as_ref();
         injector.map_or_else(Vec::new, |injector| injector.memory_faults(session, self.clock.now()))
     }
 
-    /// Whether the worker that asks is to fail now.
+    /// Returns whether the calling worker should fail now because of an injected fault.
     pub fn should_fail_worker(&self) -> bool {
         let injector = self.fault_injector.as_ref();
         injector.is_some_and(|injector| injector.should_fail_worker(self.clock.now()))
     }
 
-    /// Whether the queue of whoever asks counts as full now.
+    /// Returns whether an injected fault makes the caller's queue count as full.
     pub fn should_fill_queues(&self) -> bool {
         self.fault_injector
             .as_ref()
             .is_some_and(|injector| injector.should_fill_queues(self.clock.now()))
     }
 
-    /// Whether this mistake is to be made. Never, unless weir was built to be made wrong.
+    /// Returns whether `bug` is enabled. Always false without the `seeded-bugs` feature.
     #[inline(always)]
     pub fn has_seeded_bug(&self, bug: SeededBug) -> bool {
         cfg!(feature = "seeded-bugs")
@@ -116,7 +117,8 @@ pub mod tests {
         fn accept(&self, _: Record) {}
     }
 
-    /// For an actor that is looked at alone: chance is the same every time, and nobody reads what it records.
+    /// Returns an environment for unit-testing an actor, with a fixed seed and a recorder that
+    /// discards events.
     pub fn environment(clock: Clock) -> Environment {
         let node = NodeId::default();
         Environment {

@@ -1,5 +1,5 @@
-//! The closed set of things that happen inside a node. Traces, metrics and invariant checkers are
-//! readers of this one stream; there is no second logging path.
+//! The events that a node emits. Logs, traces, metrics and invariant checkers all consume this one
+//! stream; there is no other logging path.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::ids::{SessionId, SubscriptionId, SystemVersion, WorkerId};
 use crate::policy::correction::DriftKind;
 use crate::protocol::frame::EndReason;
 
-/// Something that an actor did or saw.
+/// An action or observation recorded by an actor.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     SessionOpened {
@@ -45,7 +45,7 @@ pub enum Event {
         iteration: u64,
         updates: u64,
         elapsed: Duration,
-        /// The last of the states that it announced.
+        /// The last state that the quantum published.
         state: Option<PublishedState>,
     },
     QuantumFailed {
@@ -53,21 +53,21 @@ pub enum Event {
         worker: WorkerId,
         message: String,
     },
-    /// A set-up of a live session was begun in the background.
+    /// A background setup for a live session has started.
     SetupStarted {
         session: SessionId,
         worker: WorkerId,
         strategy: Strategy,
         waited: Duration,
     },
-    /// It is on its way home.
+    /// A background setup has completed and is being returned to its session.
     SetupDone {
         session: SessionId,
         worker: WorkerId,
         strategy: Strategy,
         elapsed: Duration,
     },
-    /// It was lost with the worker that made it.
+    /// A background setup was lost because its worker failed.
     SetupFailed {
         session: SessionId,
         worker: WorkerId,
@@ -84,11 +84,11 @@ pub enum Event {
         from: MethodName,
         to: MethodName,
     },
-    /// A session's residual is not what it should be, or rows of its state are not.
+    /// A session's residual has drifted, or faulty rows were found.
     DriftDetected {
         session: SessionId,
         kind: DriftKind,
-        /// In parts of what it should be.
+        /// Relative deviation from the expected value.
         severity: f64,
     },
     Corrected {
@@ -97,10 +97,10 @@ pub enum Event {
     },
     CostsAccepted {
         session: SessionId,
-        /// That of the last one.
+        /// Version produced by the last update of the batch.
         system_version: SystemVersion,
         updates: u64,
-        /// Since the first of them came.
+        /// Time since the first update of the batch arrived.
         waited: Duration,
     },
     FramesConflated {
@@ -111,18 +111,18 @@ pub enum Event {
     HeartbeatSent {
         session: SessionId,
     },
-    /// A session that was kept goes on.
+    /// A session was restored from the store.
     SessionRestored {
         session: SessionId,
         durable_version: SystemVersion,
         epoch: u64,
     },
-    /// A record of a session that cannot be gone on with.
+    /// A session could not be restored from its stored records.
     RestoreFailed {
         session: SessionId,
         error: String,
     },
-    /// The store has failed a session.
+    /// The store failed to persist a session.
     DurabilityLost {
         session: SessionId,
         error: String,
@@ -133,7 +133,7 @@ pub enum Event {
         iteration: u64,
         residual_norm: Option<f64>,
     },
-    /// It is in the store alone, and gave back so much memory.
+    /// A session was evicted to the store, which freed `memory_bytes`.
     SessionEvicted {
         session: SessionId,
         memory_bytes: u64,
@@ -145,61 +145,66 @@ pub enum Event {
     DrainStarted {
         sessions: usize,
     },
-    /// Another node holds a lease in the same store.
+    /// Another node has acquired a lease in the shared store.
     PeerFound {
         peer: SocketAddr,
     },
-    /// It does not any more.
+    /// A peer no longer holds a lease in the shared store.
     PeerLost {
         peer: SocketAddr,
     },
-    /// Another node has passed on a request, which has been relayed so many times by now.
+    /// A request arrived from another node after being relayed `hops` times.
     Relayed {
         session: SessionId,
         hops: u8,
     },
-    /// A connection with another node, or with a stranger, was ended because of what it has shown or sent.
+    /// A link to a peer or an unidentified node was closed because of its key or an invalid
+    /// message.
     LinkRejected {
         peer: Option<SocketAddr>,
         error: String,
     },
-    /// This validator was sent a whole system.
+    /// This validator received a full copy of a system.
     ReplicaFetched {
         session: SessionId,
         version: SystemVersion,
     },
-    /// A copy has had every update up to this version, and is not the owner's system.
+    /// A replica differs from the owner's system, although it has applied every update up to
+    /// `version`.
     ReplicaMismatch {
         session: SessionId,
         version: SystemVersion,
     },
-    /// A validator has signed what contradicts another vote of its own, or what others have found.
+    /// A validator signed a vote that contradicts its own other vote or the findings of other
+    /// validators.
     ValidatorContradicted {
         session: SessionId,
         validator: String,
     },
-    /// Too few validators have confirmed a state. It is told again only after a certificate.
+    /// Too few validators confirmed a state. Not reported again until a certificate has been
+    /// issued.
     QuorumMissed {
         session: SessionId,
         signed: usize,
         quorum: usize,
     },
-    /// A node says that it is a validator, and its signature does not fit the list of this one.
+    /// A peer claims to be a validator, but its signature does not match this node's validator
+    /// list.
     ValidatorUnverified {
         peer: SocketAddr,
     },
-    /// This validator cannot write down what it would sign.
+    /// This validator could not write to its ledger, so it cannot sign.
     LedgerFailed {
         error: String,
     },
-    /// A session is to be certified, and this node has no list of validators.
+    /// A session requires certification, but this node has no validator list.
     ValidatorsMissing {
         session: SessionId,
     },
 }
 
 impl Event {
-    /// The session that it is about.
+    /// Returns the session that the event concerns, if any.
     pub fn session(&self) -> Option<SessionId> {
         match self {
             Self::SessionOpened { session, .. }
@@ -241,36 +246,36 @@ impl Event {
     }
 }
 
-/// A state that was announced.
+/// A summary of a published solver state.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct PublishedState {
     pub version: SystemVersion,
-    /// `‖b − A x‖₂`, true.
+    /// True residual norm `‖b − A x‖₂`.
     pub residual_norm: f64,
-    /// The latest version of the system that it is known to solve.
+    /// The latest system version that the state is known to solve.
     pub solved: Option<SystemVersion>,
 }
 
-/// Why a listener is no longer served.
+/// Why a subscription ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaveReason {
-    /// It got its end frame.
+    /// The subscriber received its end frame.
     Completed,
-    /// It closed the connection before the end.
+    /// The subscriber closed the connection before the end of the stream.
     Disconnected,
-    /// It is at another node, which has lost its link or has drained. It may come back.
+    /// The node that relayed the stream lost its link or shut down. The subscriber may reconnect.
     Aborted,
-    /// It took nothing for longer than the stall limit.
+    /// The subscriber consumed no frames within the stall timeout.
     Stalled,
 }
 
-/// Why a session is no longer in the directory.
+/// Why a session was removed from the directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemovalReason {
     Deleted,
-    /// Ended long enough ago.
+    /// The session had ended, and its retention period elapsed.
     Expired,
-    /// Made room for a newer one.
+    /// The session had ended, and was removed to free capacity.
     Purged,
 }
 
@@ -313,7 +318,7 @@ impl fmt::Display for Event {
                 write!(f, "method_switched {session} {from} to {to}")
             }
             Self::DriftDetected { session, kind, severity } => {
-                write!(f, "drift_detected {session} {} of {severity:.3}", kind.as_str())
+                write!(f, "drift_detected {session} {} severity {severity:.3}", kind.as_str())
             }
             Self::Corrected { session, correction } => {
                 write!(f, "corrected {session} {}", correction.as_str())
@@ -327,7 +332,7 @@ impl fmt::Display for Event {
             Self::SessionRestored { session, durable_version, epoch } => {
                 write!(
                     f,
-                    "session_restored {session} at version {} for the {epoch}. time",
+                    "session_restored {session} at version {} epoch {epoch}",
                     durable_version.0
                 )
             }
@@ -356,7 +361,7 @@ impl fmt::Display for Event {
                 write!(f, "link_rejected {peer}: {error}")
             }
             Self::LinkRejected { peer: None, error } => {
-                write!(f, "link_rejected a stranger: {error}")
+                write!(f, "link_rejected unknown peer: {error}")
             }
             Self::ReplicaFetched { session, version } => {
                 write!(f, "replica_fetched {session} at version {}", version.0)
@@ -368,13 +373,21 @@ impl fmt::Display for Event {
                 write!(f, "contradicted {session} {validator}")
             }
             Self::QuorumMissed { session, signed, quorum } => {
-                write!(f, "quorum_missed {session}: {signed} have signed, it takes {quorum}")
+                write!(f, "quorum_missed {session}: {signed} signed, {quorum} required")
             }
             Self::ValidatorUnverified { peer } => {
-                write!(f, "validator_unverified {peer}: it has another list of validators")
+                write!(
+                    f,
+                    "validator_unverified {peer}: its validator list differs; use the same \
+                     --validators file on all nodes"
+                )
             }
             Self::ValidatorsMissing { session } => {
-                write!(f, "validators_missing {session}: nothing is certified without --validators")
+                write!(
+                    f,
+                    "validators_missing {session}: cannot certify the session; start the server \
+                     with --validators"
+                )
             }
             Self::LedgerFailed { error } => write!(f, "ledger_failed {error}"),
             Self::PeerFound { peer } => write!(f, "peer_found {peer}"),

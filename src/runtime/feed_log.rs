@@ -1,83 +1,89 @@
-//! What the log of a feed promises, wherever it is kept. What an entry says is `protocol::record`'s.
+//! The storage interface for feed logs. The format of an entry's record is defined in
+//! `protocol::record`.
 //!
-//! Positions are microseconds of the log's own clock, made to ascend. So a log that has lost entries does not give
-//! their positions to others. Each entry names the position before it, by which a reader finds every gap.
+//! Positions are strictly increasing timestamps in microseconds on the log's own clock, so a log
+//! that has lost entries never reuses their positions. Each entry stores the previous position,
+//! which lets readers detect every gap.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{FeedName, FeedPosition};
 use crate::policy::access::Tenant;
 
-/// Feeds of one tenant. A feed is forgotten when nobody has appended to it for longer than a session lasts.
+/// Maximum number of feeds per tenant. A feed expires if nothing is appended for longer than the
+/// maximum session duration.
 pub const MAX_FEEDS: usize = 32;
-/// A feed holds its newest entries, up to this size.
+/// Maximum size of a feed. The oldest entries are dropped beyond it.
 pub const MAX_FEED_BYTES: usize = 16 << 20;
-/// What an entry counts for beside its record.
+/// Bytes charged for each entry in addition to its record.
 pub const ENTRY_OVERHEAD_BYTES: usize = 192;
-/// A page ends when it has this size.
+/// Size at which a page of entries is complete. The last entry may exceed it.
 pub const PAGE_BYTES: usize = 256 << 10;
 
-/// Keeps the feeds of all tenants. Calls block, for a write to a disk or a round trip.
+/// Storage for the feeds of all tenants. Calls block on disk or network I/O.
 pub trait FeedLog: Send {
-    /// Appends these in order, but none whose name the feed still holds. Makes the feed if there is none.
+    /// Appends `entries` in order, skipping those whose idempotency key is still in the feed.
+    /// Creates the feed if necessary.
     ///
     /// # Errors
     /// See [`FeedError`].
     fn append(&mut self, feed: &FeedId, entries: Vec<NewEntry>) -> Result<AppendResult, FeedError>;
 
-    /// The first entries after a position. A feed that is missing, or ends before that position, has lost entries.
-    /// Its head is then moved beyond the position, so that all its readers find a gap.
+    /// Returns a page of the entries that follow `after`.
+    ///
+    /// If the feed is missing or ends before `after`, it has lost entries. Its head is then moved
+    /// past `after`, so that all readers detect the gap.
     ///
     /// # Errors
-    /// [`FeedError::Store`].
+    /// Returns [`FeedError::Store`] if the store fails.
     fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Page, FeedError>;
 }
 
-/// Names a feed among those of all tenants.
+/// The tenant and name that uniquely identify a feed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FeedId {
     pub tenant: Tenant,
     pub name: FeedName,
 }
 
-/// What is to be appended.
+/// An entry to append, with its idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewEntry {
     pub key: u128,
-    /// Tells it from another entry of the same name.
+    /// Digest of the update, to detect a key that is reused with different content.
     pub content_digest: u64,
     #[serde(with = "serde_bytes")]
     pub record: Vec<u8>,
 }
 
-/// What came of an append.
+/// The result of appending a batch of entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendResult {
-    /// The position that the next entry will follow.
+    /// The feed's latest position, which the next entry will follow.
     pub head: FeedPosition,
-    /// One for each entry.
+    /// The outcome of each entry, in input order.
     pub outcomes: Vec<AppendOutcome>,
 }
 
-/// What became of one entry.
+/// The result of appending one entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendOutcome {
     Accepted(FeedPosition),
-    /// It was appended before.
+    /// The entry was already appended at this position.
     Duplicate(FeedPosition),
-    /// The entry at this position has its name, and another content.
+    /// The entry at this position has the same key but different content.
     Conflict(FeedPosition),
 }
 
-/// Entries of a feed, in order.
+/// A batch of entries read from a feed, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
-    /// The position that the next new entry will follow.
+    /// The feed's latest position, which the next appended entry will follow.
     pub head: FeedPosition,
     pub entries: Vec<Entry>,
 }
 
-/// One update of a feed.
+/// One stored update of a feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub previous: FeedPosition,
@@ -85,13 +91,13 @@ pub struct Entry {
     pub record: Vec<u8>,
 }
 
-/// Why a feed was not written or read.
+/// Why a feed could not be read or written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum FeedError {
-    /// Nothing was appended.
-    #[error("a tenant may have {MAX_FEEDS} feeds, and `{0}` would be one more")]
+    /// The tenant has reached [`MAX_FEEDS`]. Nothing was appended.
+    #[error("cannot create feed `{0}`: the tenant has reached its limit of {MAX_FEEDS} feeds")]
     TooMany(FeedName),
-    /// All entries were appended, or none.
-    #[error("the store of the feed has failed: {0}")]
+    /// The store failed. Either all entries were appended or none.
+    #[error("cannot access the feed in the store: {0}")]
     Store(String),
 }

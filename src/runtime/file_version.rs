@@ -1,5 +1,7 @@
-//! Tells whether a file has changed since it was read. Keys and certificates are replaced while a server runs. It looks at
-//! their files when it needs them, which takes a microsecond, and needs neither a watcher nor a timer for that.
+//! Detects whether a file has changed since it was read.
+//!
+//! Keys and TLS certificates can be replaced while the server runs. Checking the file's metadata on
+//! each use takes a microsecond and needs no watcher or timer.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -9,18 +11,20 @@ use std::time::Duration;
 use crate::protocol::timestamp::Timestamp;
 use crate::runtime::clock::Clock;
 
-/// A file that was changed so recently may change again and look the same: some file systems count time in steps of
-/// two seconds.
+/// The coarsest timestamp resolution of supported file systems. A file changed more recently than
+/// this could change again without getting a new timestamp.
 const TIMESTAMP_GRANULARITY: Duration = Duration::from_secs(2);
 
-/// A content of a file: its device, its inode, and when it was changed last. That time cannot be set, unlike the one
-/// that `ls` shows.
+/// A fingerprint of a file: its device, inode and ctime. Unlike the mtime, the ctime cannot be set
+/// by users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileVersion(u64, u64, Timestamp);
 
 impl FileVersion {
-    /// To be asked before the file is read. None where it has to be read again each time: it is not there, or may change
-    /// and look the same.
+    /// Returns the current version of the file. Call this before reading the contents.
+    ///
+    /// Returns `None` if the contents must not be cached, because the file is missing or was
+    /// changed too recently.
     pub fn read(path: &Path, clock: &Clock) -> Option<Self> {
         let metadata = fs::metadata(path).ok()?;
         let unix_microseconds = metadata.ctime() * 1_000_000 + metadata.ctime_nsec() / 1_000;

@@ -1,4 +1,4 @@
-//! The validators that a node knows, and its own key if it is one of them.
+//! A node's validator list, and its signing key if it is a validator itself.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -7,20 +7,22 @@ use crate::protocol::keys::SigningKey;
 use crate::protocol::validators::ValidatorSet;
 use crate::runtime::ledger::Ledger;
 
+/// The validator list and this node's optional validator identity.
 #[derive(Debug)]
 pub struct Keyring {
     pub validators: ValidatorSet,
-    /// A node without it has its sessions certified, and witnesses none.
+    /// `None` if this node is not a validator. Its sessions can still be certified by others.
     pub signer: Option<Arc<Signer>>,
 }
 
-/// A node as a validator.
+/// A validator's name, signing key and ledger.
 #[derive(Debug)]
 pub struct Signer {
-    /// As the list has it.
+    /// The validator's name in the validator list.
     pub name: String,
     key: SigningKey,
-    /// Never contended: the witness alone uses it.
+    /// The record of signed statements. The lock is never contended, because only the validator
+    /// actor uses it.
     ledger: Mutex<Ledger>,
 }
 

@@ -1,8 +1,10 @@
-//! What a validator has signed: for each session the latest version, and the system that it had. So a validator signs one
-//! system for each version, and never an earlier version, also after a restart.
+//! A validator's durable record of the latest version and system digests that it has signed for
+//! each session.
 //!
-//! The ledger is on the validator's own disk, because liars may write to the store. Each session has one slot, which is
-//! overwritten in place. A slot lies within one sector.
+//! The ledger ensures that a validator signs only one system per version and never an earlier
+//! version, even after a restart. It is on the validator's own disk, because Byzantine nodes can
+//! write to the shared store. Each session has one slot, which is overwritten in place and never
+//! crosses a sector boundary.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,31 +20,34 @@ use crate::protocol::keys::Hex;
 use crate::protocol::timestamp::Timestamp;
 
 const SLOT_BYTES: usize = 128;
-/// The file has 32 MiB at most.
+/// Maximum number of slots, which limits the file to 32 MiB.
 const MAX_SLOTS: usize = 1 << 18;
 
-/// Where a ledger is written: a file, or its like in a simulated world.
+/// The ledger's backing storage: a file or a simulated disk.
 pub trait Disk: fmt::Debug + Send {
-    /// # Errors
-    /// Any part of the bytes may have been written.
-    fn write(&mut self, offset: usize, bytes: &[u8]) -> io::Result<()>;
-
-    /// Returns when all that was written would outlast the machine.
+    /// Writes `bytes` at `offset`.
     ///
     /// # Errors
-    /// Any part of it may be lost.
+    /// On failure, any part of `bytes` may have been written.
+    fn write(&mut self, offset: usize, bytes: &[u8]) -> io::Result<()>;
+
+    /// Blocks until all previous writes are durable.
+    ///
+    /// # Errors
+    /// On failure, any of those writes may be lost.
     fn sync(&mut self) -> io::Result<()>;
 }
 
+/// The latest statement that a validator has signed for each session.
 #[derive(Debug)]
 pub struct Ledger {
     disk: Box<dyn Disk>,
-    /// Each with its slot.
+    /// The slot index and entry of each session.
     entries: BTreeMap<SessionId, (usize, Entry)>,
     by_age: BTreeSet<(i64, SessionId)>,
     slots: usize,
     max_slots: usize,
-    /// Sessions whose entries the disk may not have yet.
+    /// Sessions whose entries may not be durable yet.
     dirty: BTreeSet<SessionId>,
 }
 
@@ -54,9 +59,9 @@ struct Entry {
     signed_at: Timestamp,
 }
 
-/// No slot is free, and every session in the ledger may still run.
+/// The error returned when no slot is free and every session in the ledger may still be running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the ledger is full of recent sessions")]
+#[error("the ledger is full and none of its sessions has expired; retry later")]
 pub struct LedgerFull;
 
 impl Disk for File {
@@ -70,16 +75,17 @@ impl Disk for File {
 }
 
 impl Ledger {
-    /// Opens the file, or makes it, and locks it for this process.
+    /// Opens or creates the ledger file and locks it exclusively.
     ///
     /// # Errors
-    /// It cannot be read or written, is damaged, or another process has it.
+    /// Fails if the file cannot be read or written, is corrupt, or is locked by another process.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        file.try_lock()
-            .map_err(|_| io::Error::other("another server has it, or it cannot be locked"))?;
-        // The process before may have died between its last write and the sync.
+        file.try_lock().map_err(|_| {
+            io::Error::other("cannot lock the ledger; another server may be using it")
+        })?;
+        // The previous process may have crashed between its last write and the sync.
         file.sync_all()?;
         File::open(std::path::absolute(path)?.with_file_name("."))?.sync_all()?;
         let mut contents = vec![];
@@ -87,37 +93,40 @@ impl Ledger {
         Self::from_bytes(Box::new(file), &contents)
     }
 
-    /// The ledger on a disk that holds these bytes.
+    /// Loads a ledger from `contents`, the current bytes of `disk`.
     ///
     /// # Errors
-    /// A slot is not as it was written.
+    /// Fails if a slot's checksum does not match.
     pub fn from_bytes(disk: Box<dyn Disk>, contents: &[u8]) -> io::Result<Self> {
         let (entries, by_age, dirty) = Default::default();
         let slots = contents.len().div_ceil(SLOT_BYTES);
         let mut ledger = Self { disk, entries, by_age, slots, max_slots: MAX_SLOTS, dirty };
-        // A crash may leave a file longer, and its new slots empty. Nothing was signed for those.
+        // A crash can leave the file extended with zero-filled slots. Nothing was signed for those.
         for (slot, bytes) in
             contents.chunks(SLOT_BYTES).enumerate().filter(|it| it.1 != [0; SLOT_BYTES])
         {
             let corrupt =
-                || io::Error::other(format!("it is damaged from byte {} on", slot * SLOT_BYTES));
+                || io::Error::other(format!("the ledger is corrupt at byte {}", slot * SLOT_BYTES));
             ledger.insert(slot, Entry::from_bytes(bytes).ok_or_else(corrupt)?);
         }
         Ok(ledger)
     }
 
-    /// Whether the statement contradicts nothing that was signed, and is of no earlier version.
+    /// Returns whether `statement` may be signed: it is for a later version than the recorded one,
+    /// or for the same version and system.
     pub fn allows(&self, statement: &Statement) -> bool {
         self.entries.get(&statement.session_id).is_none_or(|(_, entry)| {
             entry.version < statement.system_version || entry.matches(statement)
         })
     }
 
-    /// Notes a statement, which may be signed after the next [`commit`](Self::commit). A full ledger gives it the slot of
-    /// its oldest session, if nothing was signed of that for the `retention`.
+    /// Records `statement`, which may be signed after the next [`commit`](Self::commit).
+    ///
+    /// A full ledger reuses the slot of its oldest session, provided that nothing was signed for
+    /// that session within `retention`.
     ///
     /// # Errors
-    /// [`LedgerFull`].
+    /// Returns [`LedgerFull`] if no slot is available.
     pub fn record(
         &mut self,
         statement: &Statement,
@@ -136,10 +145,10 @@ impl Ledger {
         Ok(())
     }
 
-    /// Writes all that was noted, with one sync.
+    /// Persists all recorded statements with a single sync.
     ///
     /// # Errors
-    /// The disk has failed. The next commit writes all of it again.
+    /// Fails on a disk error. The next commit retries all pending entries.
     pub fn commit(&mut self) -> io::Result<()> {
         if self.dirty.is_empty() {
             return Ok(());
@@ -184,7 +193,7 @@ impl Entry {
         (self.version, self.system) == (statement.system_version, statement.system_digests())
     }
 
-    /// The members, then their hash.
+    /// Serializes the fields, followed by their BLAKE3 hash.
     fn to_bytes(self) -> Vec<u8> {
         let Self { session, version, system: [matrix, vector], signed_at } = self;
         let (version, signed_at) =
@@ -245,7 +254,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut ledger = Ledger::open(file.path()).unwrap();
         record(&mut ledger, 7, 5, 0).unwrap();
-        // A disk that takes nothing for a while.
+        // Simulate a temporary write failure with a read-only file.
         let disk = std::mem::replace(&mut ledger.disk, Box::new(File::open(file.path()).unwrap()));
         assert!(ledger.commit().is_err());
         ledger.disk = disk;

@@ -1,7 +1,9 @@
-//! Connections between the nodes of a swarm. Owns what any such connection promises; what is said over it is `swarm`'s.
+//! The transport interface for connections between the nodes of a cluster. The protocol on top of
+//! it is in `swarm`.
 //!
-//! Bytes arrive in order and once, until the connection breaks. What was under way is lost then. A connection may also
-//! fall silent without breaking, so its users send signs of life.
+//! Bytes are delivered in order and exactly once until the connection breaks, at which point data
+//! in flight is lost. A connection can also stall without breaking, so its users must send
+//! heartbeats.
 
 pub mod tls;
 
@@ -14,18 +16,19 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::ids::PublicKey;
 
-/// One end of a connection. Dropping it ends the connection after what was flushed.
+/// One end of a connection. Dropping it closes the connection after the flushed data.
 pub trait ByteStream: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> ByteStream for T {}
 
-/// How a node reaches others.
+/// A connector that opens authenticated connections to other nodes.
 pub trait Links: fmt::Debug + Send + Sync {
-    /// Connects to the node at `address`, which has to prove that `key` is its own. The future may never resolve.
+    /// Connects to the node at `address`, which must prove possession of `key`. There is no
+    /// timeout: the future may never resolve.
     ///
     /// # Errors
-    /// [`io::ErrorKind::ConnectionRefused`] if the machine answers and nobody listens there. Any other kind says nothing
-    /// about whether the node lives.
+    /// Returns [`io::ErrorKind::ConnectionRefused`] if the host is reachable but nothing listens on
+    /// the port. No other error implies that the node is down.
     fn connect(
         &self,
         address: SocketAddr,

@@ -1,5 +1,5 @@
-//! What a node learns from outside: time, randomness, the price of work, settings, and where events
-//! go. The same types serve a server and a simulated world.
+//! A node's interfaces to the outside world: time, randomness, work cost, settings, storage, links
+//! and event recording. The server and the simulator use the same types.
 
 pub mod cancellable;
 pub mod clock;

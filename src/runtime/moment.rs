@@ -1,4 +1,4 @@
-//! Points in time of one node.
+//! Monotonic timestamps, local to one node.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ impl Moment {
         Self(nanoseconds)
     }
 
-    /// Time from `earlier` to `self`, zero if it is the later one.
+    /// Returns the time elapsed from `earlier` to `self`, or zero if `earlier` is later.
     pub fn since(self, earlier: Moment) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }

@@ -1,5 +1,5 @@
-//! Where events go. Every actor records through the `Recorder` that it was given; traces, metrics and
-//! checkers read what arrives. Nothing flows back.
+//! Event recording. Each actor sends events through its `Recorder` to a sink that feeds traces,
+//! metrics and invariant checkers. Sinks never influence the actors.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
 
-/// An event, when and where it happened.
+/// An event with its time and node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
     pub at: Moment,
@@ -16,17 +16,17 @@ pub struct Record {
     pub event: Event,
 }
 
-/// Takes records. Must not block: it is called from actors.
+/// A consumer of event records. It is called from actors, so it must not block.
 pub trait EventSink: Send + Sync {
     fn accept(&self, record: Record);
 
-    /// Whether nothing is left that was accepted and not read.
+    /// Returns whether all accepted records have been processed.
     fn is_drained(&self) -> bool {
         true
     }
 }
 
-/// A node's handle to its sink; cheap to clone.
+/// A node's handle to its event sink. Cheap to clone.
 #[derive(Clone)]
 pub struct Recorder {
     node: NodeId,
@@ -39,7 +39,7 @@ impl Recorder {
         Self { node, clock, sink }
     }
 
-    /// Whether all that was recorded has been read.
+    /// Returns whether the sink has processed all recorded events.
     pub fn is_drained(&self) -> bool {
         self.sink.is_drained()
     }

@@ -1,5 +1,5 @@
-//! What a running server writes down of itself for a report: a line of JSON for everything that happens to a
-//! session, within a limit. Owns the lines; what is made of them is the reader's.
+//! The file format and writer for `weir serve --record`: one line of JSON per session event, up to
+//! a size limit. Reports are generated from these files.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -14,10 +14,10 @@ use crate::runtime::event::{Event, PublishedState};
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Record;
 
-/// A recording is at most as long; some hours of ordinary work, half an hour of a storm.
+/// Maximum size of a recording: several hours of typical load, or half an hour of a cost storm.
 const MAX_BYTES: u64 = 1 << 30;
 
-/// Something that happened, and when: in nanoseconds since the server's clock began.
+/// One line of a recording: an event and its time in nanoseconds since the server started.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RecordedLine {
     pub at_ns: u64,
@@ -25,11 +25,11 @@ pub struct RecordedLine {
     pub event: RecordedEvent,
 }
 
-/// What a report tells of.
+/// The subset of events that reports use.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum RecordedEvent {
-    /// The first line.
+    /// The first line of every recording.
     RecordingStarted {
         weir: String,
         wall: String,
@@ -71,12 +71,12 @@ pub enum RecordedEvent {
         session: SessionId,
         reason: String,
     },
-    /// The last line of one that has come to its limit.
+    /// The last line of a recording that has reached its size limit.
     RecordingFull,
 }
 
 impl RecordedEvent {
-    /// What a report tells of an event, if anything.
+    /// Converts `event`, or returns `None` if reports do not use it.
     pub fn from_event(event: &Event) -> Option<Self> {
         Some(match event {
             Event::SessionOpened { session, unknowns, nonzeros, method } => Self::SessionOpened {
@@ -122,7 +122,7 @@ impl RecordedLine {
     }
 }
 
-/// A file that is written to, until it is full or fails.
+/// A writer that appends events to a recording until the file is full or a write fails.
 #[derive(Debug)]
 pub struct Recording {
     file: BufWriter<File>,
@@ -130,11 +130,10 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// Begins a recording. What the file held, of an earlier server say, is kept beside it, with `.old` at
-    /// the end of its name.
+    /// Starts a recording at `path`. An existing file is first renamed by appending `.old`.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// Fails if the file cannot be renamed or written.
     pub fn create(path: &Path, wall: Timestamp) -> io::Result<Self> {
         if path.is_file() {
             let mut backup = path.as_os_str().to_owned();
@@ -151,10 +150,10 @@ impl Recording {
         Ok(recording)
     }
 
-    /// Writes what a report tells of an event; whether there is room for more.
+    /// Writes `record` if reports use its event. Returns `false` once the recording is full.
     ///
     /// # Errors
-    /// The file can no longer be written.
+    /// Fails if the file cannot be written.
     pub fn write(&mut self, record: &Record) -> io::Result<bool> {
         let Some(event) = RecordedEvent::from_event(&record.event) else { return Ok(true) };
         self.write_line(&RecordedLine { at_ns: record.at.nanoseconds(), event })?;
@@ -166,10 +165,10 @@ impl Recording {
         Ok(true)
     }
 
-    /// Gives what was written to the operating system.
+    /// Flushes buffered lines to the operating system.
     ///
     /// # Errors
-    /// The file can no longer be written.
+    /// Fails if the file cannot be written.
     pub fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
     }

@@ -1,65 +1,67 @@
-//! Mistakes that could be made in weir, to be made on purpose in a simulated world: whoever judges that world
-//! must find each of them. Only a build with the feature `seeded-bugs` makes any.
+//! Deliberate bugs that test the simulator's invariant checker. They take effect only in builds
+//! with the `seeded-bugs` feature.
 //!
-//! The judge must find each mistake in a shipped scenario within some hundred seeds, by the invariant that it
-//! breaks.
+//! The checker must detect each bug in a bundled scenario within a few hundred seeds, through the
+//! invariant that the bug violates.
 
-/// Something done wrong.
+/// A deliberate bug that a simulation can enable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SeededBug {
-    /// An update is called kept before the store has it.
+    /// An update is acknowledged as durable before it is persisted.
     AcknowledgesTooEarly,
-    /// An update that is sent again counts again.
+    /// A retried update is applied again.
     SkipsDeduplication,
-    /// Who comes back gets the frames after the first that was missed.
+    /// A reconnecting subscriber does not receive the first frame that it missed.
     ResumesOneTooLate,
-    /// Frames for a listener that is slow are left out without a word.
+    /// Frames for a slow subscriber are silently dropped.
     DropsFrames,
-    /// What comes while a worker has the solve waits for the next that comes.
+    /// Input that arrives while a worker has the solve is not processed until the next input.
     LosesWakeup,
-    /// What is kept of a session stays when it has ended.
+    /// A session's records stay in the store after it has ended.
     LeaksRecords,
-    /// The relative residual is told for the absolute one.
+    /// The relative residual is reported as the absolute residual.
     ReportsRelativeResidual,
-    /// A state that meets its tolerance is told to be proven exact.
+    /// A state that meets its tolerance is reported as proven exact.
     ReportsSolvedAsExact,
-    /// Something that no seed gives has a say in how long work takes.
+    /// The duration of work depends on state that the seed does not determine.
     NondeterministicTiming,
-    /// A state is told to be of the version before its own.
+    /// A state is reported with the preceding version.
     ReportsStaleVersion,
-    /// An update that comes while a worker has the solve is carried out and never answered.
+    /// An update that arrives while a worker has the solve is applied but never acknowledged.
     DropsReply,
-    /// A listener that was slow once is never sent anything again.
+    /// A subscriber that was slow once receives no further frames.
     StarvesSlowSubscribers,
-    /// Rows are looked at, and what is wrong with them is not seen.
+    /// Verification ignores faulty rows.
     IgnoresCorruption,
-    /// Rows are compared with those that the session was opened with.
+    /// Verification compares rows with the initial system instead of the current one.
     VerifiesAgainstInitialSystem,
-    /// Sessions are let in, and grow, whether there is memory for them or not.
+    /// Sessions are admitted and allowed to grow regardless of the memory limit.
     IgnoresMemoryLimit,
-    /// Sessions are taken up as soon as the store knows no lease of their owner, though it may have forgotten it.
+    /// Sessions are taken over as soon as the owner's lease is missing, although the store may only
+    /// have lost it.
     TakesOverFromLiveOwner,
-    /// A node that has lost its lease goes on with sessions that others have taken up.
+    /// A node that has lost its lease keeps serving sessions that other nodes have taken over.
     ContinuesWithoutLease,
-    /// What the store has forgotten is taken for kept.
+    /// Data that the store has lost is still treated as durable.
     IgnoresStoreDataLoss,
-    /// An update without a name is sent again when its answer was lost.
+    /// An update without an idempotency key is retried when its response is lost.
     RetriesUnkeyedUpdates,
-    /// A relayed stream goes on after the first frame that its listener has not had.
+    /// A relayed stream skips one frame when it resumes.
     RelaysOneTooLate,
-    /// A request that was relayed is relayed again.
+    /// A relayed request is relayed again.
     RelaysTwice,
-    /// The listeners of other nodes are told the end of a node that drains.
+    /// A draining node sends its shutdown frame to subscribers on other nodes.
     PropagatesDrain,
-    /// A witness confirms what it is shown, without a look at its copy.
+    /// A validator signs a claim without checking it against its replica.
     SignsWithoutChecking,
-    /// A vote counts once more when another witness passes it off as its own.
+    /// A vote is counted again when another validator presents it as its own.
     CountsSignerTwice,
-    /// A certificate is made of one signature less than a quorum.
+    /// A certificate is issued with one signature fewer than a quorum.
     QuorumOffByOne,
-    /// A witness signs without asking its ledger.
+    /// A validator signs without consulting its ledger.
     SkipsLedger,
-    /// A witness adds up the additions to one value before it applies them.
+    /// A validator sums the increments to an entry before applying them, which changes the
+    /// rounding.
     MergesAdditions,
 }
 

@@ -1,5 +1,5 @@
-//! The price of work: measured on a real machine, charged by the entry in a simulated world, where
-//! the clock stands still while code runs.
+//! Timing of solver work. A server measures elapsed time. A simulation charges a fixed cost per
+//! nonzero, because virtual time does not advance while code runs.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use weir_solver::advanced::{Timer, Work};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 
-/// How the time that work takes is found.
+/// How the duration of work is determined.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum WorkCost {
     Measured,
@@ -16,18 +16,19 @@ pub enum WorkCost {
 }
 
 impl WorkCost {
-    /// What it costs where everything takes so many times as long. What is measured shows by itself.
+    /// Multiplies a charged cost by a slowdown factor. A measured cost is unchanged, because it
+    /// already reflects any slowdown.
     #[must_use]
-    pub fn scaled(self, scaled: u32) -> Self {
+    pub fn scaled(self, factor: u32) -> Self {
         match self {
             Self::Measured => Self::Measured,
             Self::Charged { picoseconds_per_nonzero: base } => {
-                Self::Charged { picoseconds_per_nonzero: base.saturating_mul(u64::from(scaled)) }
+                Self::Charged { picoseconds_per_nonzero: base.saturating_mul(u64::from(factor)) }
             }
         }
     }
 
-    /// What the work is charged; zero where time is measured.
+    /// Returns the simulated duration of `work`, or zero if time is measured.
     pub fn charge(self, work: Work) -> Duration {
         match self {
             Self::Measured => Duration::ZERO,
@@ -38,7 +39,7 @@ impl WorkCost {
     }
 }
 
-/// Laps over one quantum of work.
+/// A lap timer for one quantum of work.
 #[derive(Debug)]
 pub struct Stopwatch {
     clock: Clock,
@@ -54,7 +55,7 @@ impl Stopwatch {
         Self { clock: clock.clone(), cost, started: now, lap_started: now, charged: Duration::ZERO }
     }
 
-    /// Time since the last lap, in which `work` was done.
+    /// Ends the lap in which `work` was done and returns its duration.
     pub fn lap(&mut self, work: Work) -> Duration {
         let now = self.clock.now();
         let measured = now.since(self.lap_started);
@@ -64,17 +65,19 @@ impl Stopwatch {
         measured + charged
     }
 
-    /// Time since the start, up to the last lap.
+    /// Returns the time from the start to the end of the last lap.
     pub fn elapsed(&self) -> Duration {
         self.lap_started.since(self.started) + self.charged
     }
 
-    /// Time since the start, the lap under way included; in a simulated world it stands still meanwhile.
+    /// Returns the time since the start, including the current lap. In a simulation, the current
+    /// lap adds nothing until it ends.
     pub fn elapsed_now(&self) -> Duration {
         self.clock.now().since(self.started) + self.charged
     }
 
-    /// Time that was charged but has not passed: the caller must let it pass before it answers.
+    /// Returns the simulated time charged so far. The caller must sleep for this long before
+    /// replying.
     pub fn charged_time(&self) -> Duration {
         self.charged
     }

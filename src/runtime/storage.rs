@@ -1,5 +1,5 @@
-//! Where records of sessions are kept beyond the life of a process. Owns what any such place must promise;
-//! what a record says is `protocol::record`'s.
+//! The interface to the durable store for sessions, and the guarantees that every backend must
+//! provide. The record format is defined in `protocol::record`.
 
 pub mod folder;
 pub mod local_feeds;
@@ -18,14 +18,14 @@ use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::{FeedError, FeedLog};
 
-/// A change of what is kept.
+/// A write to the stored records of one session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StorageWrite {
-    /// This record takes the place of all that is kept of the session, which was taken up `life` times.
+    /// Replaces all records of the session with a full snapshot, written in `epoch`.
     Checkpoint { session: SessionId, epoch: u64, record: Vec<u8> },
-    /// One more record of updates; numbers ascend.
+    /// Appends a record of updates. `number` must increase from record to record.
     Updates { session: SessionId, number: u64, record: Vec<u8> },
-    /// Nothing is kept of the session any more.
+    /// Deletes all records of the session.
     Delete(SessionId),
 }
 
@@ -39,34 +39,35 @@ impl StorageWrite {
     }
 }
 
-/// All that is kept of one session.
+/// The stored records of one session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredSession {
-    /// How often it was taken up, this time included.
+    /// The session's new epoch: the number of times that it has been acquired, including this time.
     pub epoch: u64,
     pub checkpoint: Vec<u8>,
-    /// In the order of their numbers.
+    /// The update records after the checkpoint, ordered by number.
     pub updates: Vec<Vec<u8>>,
-    /// Whether the last of it was not written to its end. Where the process had ended while it wrote, that was never
-    /// promised.
+    /// Whether the last record was incomplete. If a crash interrupted the write, the record was
+    /// never acknowledged as durable.
     pub is_truncated: bool,
 }
 
-/// What comes of taking a session up.
+/// The result of trying to acquire ownership of a stored session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AcquireOutcome {
-    /// This node owns it from now on, and goes on with what is kept of it.
+    /// This node now owns the session and can restore it from these records.
     Acquired(StoredSession),
-    /// Nothing is kept of it.
+    /// The session is not in the store.
     Missing,
-    /// The node of this address owns it, and holds its lease.
+    /// The node at this address owns the session and holds a valid lease.
     OwnedBy(NodeAddress),
-    /// Its owner no longer answers, but may still hold its lease, or have lost it with the storage: ask again soon.
+    /// The owner is unresponsive, but its lease may still be valid or may have been lost by the
+    /// store. Retry shortly.
     RetryLater,
 }
 
 impl AcquireOutcome {
-    /// What is kept of it, where this node goes on with it.
+    /// Returns the session's records if this node acquired it.
     pub fn acquired(self) -> Option<StoredSession> {
         match self {
             Self::Acquired(acquired) => Some(acquired),
@@ -75,11 +76,12 @@ impl AcquireOutcome {
     }
 }
 
-/// Where the clients of a node reach it. Written as they need it: `https://10.0.0.7:3000`.
+/// The address at which clients reach a node. Displayed as a URL, such as `https://10.0.0.7:3000`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeAddress {
     pub socket: SocketAddr,
-    /// Whether it speaks HTTPS there. Who came by HTTPS is not to be sent to plain HTTP with a key.
+    /// Whether the node serves HTTPS. A client that used HTTPS must not be redirected to plain HTTP
+    /// with its credentials.
     pub is_encrypted: bool,
 }
 
@@ -90,16 +92,16 @@ impl fmt::Display for NodeAddress {
     }
 }
 
-/// A node that holds a lease.
+/// A node that holds a lease in the shared store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     pub address: NodeAddress,
-    /// The machine, as it calls itself.
+    /// The node's host name.
     pub host: String,
     pub sessions: usize,
-    /// How long its lease lasts if it is not renewed.
+    /// Time until the lease expires unless it is renewed.
     pub lease_remaining: Duration,
-    /// None for a node of the version before links.
+    /// The node's link key, or `None` if it runs a version of weir that predates cluster links.
     pub key: Option<PublicKey>,
 }
 
@@ -109,155 +111,167 @@ impl Peer {
     }
 }
 
-/// How other nodes reach one run of a node.
+/// The address and public key needed to connect to one run of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Contact {
     pub address: NodeAddress,
     pub key: PublicKey,
 }
 
-/// What a node learns when it renews its lease.
+/// The cluster membership returned by a lease renewal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseRenewal {
-    /// As the others see it.
+    /// This node, as its peers see it.
     pub local: Peer,
     pub peers: Vec<Peer>,
-    /// The storage did not know the lease any more, or was connected to anew: what it was given may be gone.
+    /// Whether the store may have lost data, because the lease was missing or the connection was
+    /// reestablished.
     pub store_was_reset: bool,
 }
 
-/// Sessions of which something could not be kept, and why.
+/// The error for each session whose writes could not be persisted.
 pub type WriteFailures = BTreeMap<SessionId, StorageError>;
 
-/// Of all sessions that these changes are of.
+/// Returns `error` as the failure of every session in `writes`.
 pub fn fail_all(writes: &[StorageWrite], error: &StorageError) -> WriteFailures {
     writes.iter().map(|write| (write.session(), error.clone())).collect()
 }
 
-/// Keeps records. Calls block, for a write to a disk or a round trip.
+/// A durable store for session records. Calls block on disk or network I/O.
 pub trait Storage: Send {
-    /// Makes these changes, those of each session in their order, and returns when they would outlast the process.
+    /// Applies `writes`, in order within each session, and returns once they are durable.
     ///
     /// # Errors
-    /// Sessions of which any change may be missing, and any may have been made.
+    /// Returns the sessions that failed. Any subset of their writes may have been applied.
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures>;
 
-    /// How long the answer to the last commit is still on its way. Nothing where a call blocks until it is
-    /// there; a simulated place cannot, since time stands still while code runs.
+    /// Returns the simulated latency of the last commit, which the caller must wait out.
+    ///
+    /// It is zero for real stores, whose calls block. A simulated store cannot block, because
+    /// virtual time does not advance while code runs.
     fn commit_latency(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// The sessions of which something is kept.
+    /// Lists the stored sessions that this node should restore.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Fails if the store cannot be read.
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError>;
 
-    /// What is kept of a session, to go on with; counts that before it returns. `allow_takeover` says whether one may be
-    /// taken whose owner has no lease any more.
+    /// Takes ownership of `session`, durably increments its epoch and returns its records.
+    /// `allow_takeover` permits taking the session from an owner that no longer has a lease.
     ///
     /// # Errors
-    /// It cannot be read, or the counting would not outlast the process.
+    /// Fails if the store cannot be read or the new epoch cannot be persisted.
     fn acquire(
         &mut self,
         session: SessionId,
         allow_takeover: bool,
     ) -> Result<AcquireOutcome, StorageError>;
 
-    /// The agents of a tenant, after a change if one is given. Of two nodes that add one name, the first wins. O(agents).
+    /// Applies `change`, if any, and returns the tenant's roster. If two nodes add the same name,
+    /// the first wins. O(agents).
     ///
     /// # Errors
-    /// It cannot be read, or the change would not outlast the process.
+    /// Fails if the store cannot be read or the change cannot be persisted.
     fn roster(
         &mut self,
         tenant: &Tenant,
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError>;
 
-    /// Lets go of a session that was taken up and cannot go on here, so that another node may try.
+    /// Releases an acquired session that cannot run on this node, so that another node can acquire
+    /// it.
     ///
     /// # Errors
-    /// It cannot be reached.
+    /// Fails if the store is unreachable.
     fn release(&mut self, _session: SessionId) -> Result<(), StorageError> {
         Ok(())
     }
 
-    /// Its place for feeds, if it has one. That is not opened before it is used. Feeds that are not written for
-    /// `time_to_live` vanish.
+    /// Returns the backend's feed log, if it has one. The log is opened on first use. Feeds expire
+    /// after `time_to_live` without a write.
     fn feeds(&self, _clock: &Clock, _time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
         None
     }
 
-    /// Leaves it in order, and lets go of all sessions. It is opened again where something follows.
+    /// Closes the store cleanly and releases all sessions. A later call reopens it.
     fn close(&mut self) {}
 
-    /// Where several nodes share it: how long a lease lasts that is not renewed.
+    /// Returns the lease duration, or `None` if the store cannot be shared between nodes.
     fn lease(&self) -> Option<Duration> {
         None
     }
 
-    /// Renews this node's lease.
+    /// Renews this node's lease and returns the current cluster membership.
     ///
     /// # Errors
-    /// It cannot be reached.
+    /// Fails if the store is unreachable or does not support leases.
     fn renew_lease(&mut self) -> Result<LeaseRenewal, StorageError> {
-        Err(StorageError::new("nobody shares it"))
+        Err(StorageError::new(
+            "this store does not support leases; use a Redis `--store` to run a cluster",
+        ))
     }
 
-    /// Ends the lease of the node at `address` before its time, if it still shows this key.
+    /// Ends the lease of the node at `address` early, provided that the lease still contains `key`.
     ///
     /// # Errors
-    /// It cannot be reached.
+    /// Fails if the store is unreachable.
     fn revoke_lease(&mut self, _address: SocketAddr, _key: PublicKey) -> Result<(), StorageError> {
         Ok(())
     }
 
-    /// Sessions of this node that the storage no longer has as this node left them: [`StorageError::DataLost`] or
-    /// [`StorageError::Fenced`].
+    /// Checks this node's sessions against the store, and returns those that have changed, each
+    /// with [`StorageError::DataLost`] or [`StorageError::Fenced`].
     ///
     /// # Errors
-    /// It cannot be reached.
+    /// Fails if the store is unreachable.
     fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {
         Ok(WriteFailures::new())
     }
 
-    /// Some sessions whose owner has no lease any more, at most so many.
+    /// Returns up to `limit` sessions whose owner no longer has a lease.
     ///
     /// # Errors
-    /// It cannot be reached.
+    /// Fails if the store is unreachable.
     fn orphans(&mut self, _limit: usize) -> Result<Vec<SessionId>, StorageError> {
         Ok(vec![])
     }
 
-    /// A secret of all who share it, which outlasts them: the one that is kept, or this one if there is none yet.
+    /// Returns the persistent secret shared by all nodes that use this store. If there is none yet,
+    /// stores and returns `candidate`.
     ///
     /// # Errors
-    /// It cannot be reached.
+    /// Fails if the store is unreachable.
     fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<[u8; 32], StorageError> {
         Ok(candidate)
     }
 
-    /// What whoever runs it should know of how it is set up.
+    /// Returns warnings for the operator about the store's configuration.
     fn warnings(&self) -> Vec<String> {
         vec![]
     }
 }
 
-/// Why something is not kept.
+/// Why a store operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum StorageError {
-    /// The storage cannot be read or written.
+    /// The store could not be read or written.
     #[error("{0}")]
     Failed(String),
-    /// The same, and other nodes may go on with the session before that is over.
+    /// The store could not be read or written, and other nodes may take over the session before it
+    /// recovers.
     #[error("{0}")]
     Partitioned(String),
-    /// It has nothing of the session, or only what an earlier owner left: the session has to be written as a whole.
-    #[error("the store has forgotten the session")]
+    /// The store has no records of the session, or only those of an earlier owner. A new checkpoint
+    /// must be written.
+    #[error(
+        "the store has lost the session's records; check its persistence and eviction settings"
+    )]
     DataLost,
-    /// Another node goes on with the session, or has ended it.
-    #[error("another node has taken the session up")]
+    /// Another node has taken over or ended the session.
+    #[error("another node has taken over the session; retry the request")]
     Fenced,
 }
 

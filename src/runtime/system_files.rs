@@ -1,4 +1,5 @@
-//! Systems in files of any kind that `solver::matrix_file` reads, gzipped or not. Decides where `b` comes from when nobody says.
+//! Reads linear systems from files in any format that `weir_formats::matrix_file` supports,
+//! optionally gzipped, and locates `b` if no file is given for it.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Cursor, Read};
@@ -12,7 +13,7 @@ use weir_solver::advanced::{LinearSystem, SystemError, assemble};
 /// The first bytes of a gzip file.
 pub const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// Why a file does not make a system.
+/// Why a system or vector could not be read from a file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     #[error("{}: {source}", path.display())]
@@ -23,24 +24,28 @@ pub enum FileError {
     InvalidSystem { path: PathBuf, errors: Vec<SystemError> },
 }
 
-/// Where `b` came from.
+/// The origin of the right-hand side `b`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RhsSource {
     Explicit(PathBuf),
-    /// `NAME_b.mtx` lay beside `NAME.mtx`, or `NAME_b.npy` beside `NAME.npz`.
+    /// A file next to the matrix: `NAME_b.mtx` for `NAME.mtx`, or `NAME_b.npy` for `NAME.npz`.
     Sibling(PathBuf),
-    /// The file of the matrix held it, too.
+    /// The matrix file itself.
     Embedded,
-    /// Currents were fed into so many nodes of a network.
+    /// Current injections at this many nodes of a network.
     Injections(usize),
     Ones,
 }
 
-/// Reads `A` from `matrix` and `b` from `rhs`; without that from `NAME_b.mtx` beside `NAME.mtx` (`NAME_b.npy` beside `NAME.npz`), then from
-/// `matrix` itself; without any of these `b` is all ones.
+/// Reads `A` from `matrix`, and `b` from the first available source:
+///
+/// - the file `rhs`
+/// - `NAME_b.mtx` next to `NAME.mtx`, or `NAME_b.npy` next to `NAME.npz`
+/// - the matrix file itself
+/// - a vector of ones
 ///
 /// # Errors
-/// [`FileError`], which names the file.
+/// Returns a [`FileError`] that names the unreadable or invalid file.
 pub fn read_system(
     matrix: &Path,
     rhs: Option<&Path>,
@@ -63,17 +68,18 @@ pub fn read_system(
     Ok((system, source))
 }
 
-/// Reads `A` alone; `b` is all ones.
+/// Reads `A` from `matrix` and sets `b` to all ones.
 ///
 /// # Errors
-/// [`FileError`], which names the file.
+/// Returns a [`FileError`] if the file is unreadable or invalid.
 pub fn read_matrix_file(matrix: &Path) -> Result<LinearSystem, FileError> {
     let parsed = read_matrix(open(matrix)?, ReadLimits::default())
         .map_err(|source| FileError::Malformed { path: matrix.to_owned(), source })?;
     with_rhs(matrix, parsed, |order| Ok(vec![1.0; order]))
 }
 
-/// The right-hand side is made after the matrix, so that a size that is only claimed allocates nothing.
+/// Assembles the system. Calls `rhs` only after the matrix is validated, so that a bogus size in a
+/// file header allocates nothing.
 fn with_rhs(
     path: &Path,
     parsed: RawMatrix,
@@ -85,17 +91,17 @@ fn with_rhs(
     LinearSystem::new(matrix, rhs).map_err(invalid_system)
 }
 
-/// Reads a vector of `order` numbers: a right-hand side or an initial guess.
+/// Reads a vector of length `order`, such as a right-hand side or an initial guess.
 ///
 /// # Errors
-/// [`FileError`], which names the file.
+/// Returns a [`FileError`] if the file is unreadable or invalid.
 pub fn read_vector(path: &Path, order: usize) -> Result<Vec<f64>, FileError> {
     read_rhs(open(path)?, order)
         .map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
-/// Opens a file or, for `-`, standard input. What is gzipped is inflated as it is read, without a limit of
-/// its own: the text is never held, and [`ReadLimits`] bounds what is made of it.
+/// Opens a file, or standard input for `-`. Gzip input is decompressed as a stream and needs no
+/// size limit, because [`ReadLimits`] bounds what is parsed from it.
 fn open(path: &Path) -> Result<Box<dyn BufRead>, FileError> {
     let unreadable = |source| FileError::Unreadable { path: path.to_owned(), source };
     let input: Box<dyn Read> = match path == Path::new("-") {
@@ -119,7 +125,8 @@ fn open(path: &Path) -> Result<Box<dyn BufRead>, FileError> {
     })
 }
 
-/// `NAME_b.mtx` for `NAME.mtx`, `NAME_b.npy` for `NAME.npz`, where there is one; any may be gzipped.
+/// Returns the existing file `NAME_b.mtx` for `NAME.mtx`, or `NAME_b.npy` for `NAME.npz`. Either
+/// file may have a `.gz` suffix.
 fn sibling_rhs_path(matrix: &Path) -> Option<PathBuf> {
     let name = matrix.file_name()?.to_str()?;
     let (stem, extension) = name.strip_suffix(".gz").unwrap_or(name).rsplit_once('.')?;

@@ -1,21 +1,22 @@
-//! Work that goes on beside the actors of a node.
+//! Helpers for asynchronous tasks that run alongside a node's actors.
 
 use std::pin::pin;
 
 use actix::{Actor, Addr, Context, Handler, Message};
 use futures_util::future::select;
 
-/// What the first of two futures gives; `preferred` if both are ready. The other one is dropped.
+/// Returns the output of whichever future completes first, and drops the other. `preferred` wins if
+/// both are ready.
 pub async fn race<T>(preferred: impl Future<Output = T>, other: impl Future<Output = T>) -> T {
     select(pin!(preferred), pin!(other)).await.factor_first().0
 }
 
-/// Starts tasks beside one [`TaskHost`], from any thread.
+/// A handle for spawning tasks on the thread of a [`TaskHost`]. It can be used from any thread.
 #[derive(Debug, Clone)]
 pub struct Spawner(pub Addr<TaskHost>);
 
 impl Spawner {
-    /// The caller bounds how many tasks there are.
+    /// Spawns the future that `task` creates. The caller must bound the number of tasks.
     pub fn spawn<F: Future<Output = ()> + 'static>(
         &self,
         task: impl FnOnce() -> F + Send + 'static,
@@ -24,7 +25,8 @@ impl Spawner {
     }
 }
 
-/// The actor on whose thread tasks run. In a simulated world they stand still with its node.
+/// The actor on whose thread spawned tasks run. In a simulation, the tasks freeze when their node
+/// does.
 #[derive(Debug)]
 pub struct TaskHost;
 

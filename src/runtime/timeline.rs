@@ -1,8 +1,8 @@
-//! Virtual time: it stands still while anybody has something to do, and goes on to the next moment that somebody
-//! waits for when nobody has.
+//! Virtual time for simulations. It stands still while any task is runnable, and jumps to the next
+//! timer deadline when all are idle.
 //!
-//! tokio's paused clock was no substitute. Its grain is 1 ms, which would have to be stretched. It also lets a long
-//! wait come closer in several steps, each of which costs as much as a message.
+//! Tokio's paused clock is not a substitute. Its resolution is 1 ms, so time would have to be
+//! scaled, and it approaches a distant deadline in several steps, each as expensive as a message.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -17,35 +17,36 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::runtime::moment::Moment;
 
-/// The time of one world; clones share it. It passes on the world's own [`runtime`](Self::runtime) alone.
+/// The virtual clock of one simulation, shared by its clones. It advances only on its own
+/// [`runtime`](Self::runtime).
 #[derive(Debug, Clone, Default)]
 pub struct Timeline(Arc<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Nanoseconds since the beginning.
+    /// Nanoseconds since the simulation started.
     now: AtomicU64,
-    /// Never contended: a world has one thread.
+    /// The pending timers. The lock is never contended, because a simulation is single-threaded.
     sleepers: Mutex<Sleepers>,
 }
 
 #[derive(Debug, Default)]
 struct Sleepers {
-    /// By when they are to be woken, and those of one moment by who began first.
+    /// Wakers ordered by deadline, then by registration order.
     waiting: BTreeMap<(Moment, u64), Waker>,
     last_id: u64,
-    /// A task that has the runtime look around again when time has passed. Who is woken may be kept from his turn,
-    /// as on a node that is frozen, and then nothing else would.
+    /// Waker of a dummy task that keeps the runtime from parking after time advances. The other
+    /// woken tasks may not get scheduled, for example on a frozen node.
     driver_waker: Option<Waker>,
 }
 
 impl Timeline {
-    /// A runtime of one thread on which this time passes.
+    /// Builds a single-threaded runtime that advances this timeline whenever it is idle.
     ///
     /// # Errors
-    /// When the system has nothing left for one.
+    /// Fails if the operating system is out of resources.
     pub fn runtime(&self) -> io::Result<Runtime> {
-        // The runtime lives as long as a waker of it is kept here, and must not keep this in turn.
+        // Use a weak reference to avoid a cycle: the stored wakers keep the runtime alive.
         let (state, timeline) = (Arc::downgrade(&self.0), self.clone());
         let advance = move || state.upgrade().into_iter().for_each(|state| Self(state).advance());
         let runtime = Builder::new_current_thread().on_thread_park(advance).build()?;
@@ -60,12 +61,13 @@ impl Timeline {
         Moment::from_nanoseconds(self.0.now.load(Ordering::Relaxed))
     }
 
-    /// Resolves when `delay` has passed, to the nanosecond.
+    /// Returns a future that resolves after `delay` of virtual time, with nanosecond resolution.
     pub fn sleep(&self, delay: Duration) -> VirtualSleep {
         VirtualSleep { timeline: self.clone(), until: self.now().after(delay), waiting: None }
     }
 
-    /// Everybody waits: wakes those whose moment comes next.
+    /// Jumps to the earliest deadline and wakes the tasks that wait for it. Called when the runtime
+    /// is idle.
     fn advance(&self) {
         let Some(&(next, _)) = self.sleepers().waiting.keys().next() else { return };
         self.0.now.store(next.nanoseconds(), Ordering::Relaxed);
@@ -78,7 +80,8 @@ impl Timeline {
         }
     }
 
-    /// The lock is given back before anybody is woken, who may have sleepers of his own to drop.
+    /// Removes one waker that is due. The lock is released before the caller wakes it, because
+    /// waking may drop other timers.
     fn take_due(&self, now: Moment) -> Option<Waker> {
         let mut sleepers = self.sleepers();
         let first = sleepers.waiting.first_entry()?;
@@ -86,17 +89,17 @@ impl Timeline {
     }
 
     fn sleepers(&self) -> MutexGuard<'_, Sleepers> {
-        // Nothing that could panic leaves them half changed.
+        // Ignoring poison is safe, because no panic can leave the timers partially updated.
         self.0.sleepers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A wait for a moment of a [`Timeline`].
+/// A future that resolves at a deadline on a [`Timeline`].
 #[derive(Debug)]
 pub struct VirtualSleep {
     timeline: Timeline,
     until: Moment,
-    /// The number under which it is to be woken, and who.
+    /// The timer ID and waker, once registered.
     waiting: Option<(u64, Waker)>,
 }
 
@@ -156,7 +159,7 @@ mod tests {
                 woken.borrow_mut().push((id, timeline.now().since(Moment::default())));
             }
         });
-        timeline.runtime().expect("a runtime").block_on(join_all(sleepers));
+        timeline.runtime().expect("failed to build the runtime").block_on(join_all(sleepers));
         let [last, soon, immediate, _] = delays;
         assert_eq!(woken.take(), [(2, immediate), (1, soon), (3, soon), (0, last)]);
     }
@@ -167,14 +170,17 @@ mod tests {
         let second = Duration::from_secs(1);
         let mut unpolled = Box::pin(timeline.sleep(second));
         assert!(unpolled.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-        timeline.runtime().expect("a runtime").block_on(timeline.sleep(2 * second));
+        timeline
+            .runtime()
+            .expect("failed to build the runtime")
+            .block_on(timeline.sleep(2 * second));
         assert_eq!(timeline.now().since(Moment::default()), 2 * second);
     }
 
     #[test]
     fn dropped_sleep_is_deregistered() {
         let timeline = Timeline::default();
-        timeline.runtime().expect("a runtime").block_on(async {
+        timeline.runtime().expect("failed to build the runtime").block_on(async {
             let (long, short) = (Duration::from_secs(9), Duration::from_secs(1));
             let (long, short) = (timeline.sleep(long), timeline.sleep(short));
             drop(select(long, short).await);

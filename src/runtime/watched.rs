@@ -1,10 +1,13 @@
-//! A value that others wait for. Those who wait are woken in the order in which they began, which tokio's `watch`
-//! leaves to a draw of its own. With that draw a simulated world would not repeat.
+//! A shared value whose changes can be awaited.
+//!
+//! Waiters are woken in FIFO order. Tokio's `watch` channel wakes them in a random order, which
+//! would make simulations nondeterministic.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
+/// A value that wakes its waiters in FIFO order when it is replaced.
 #[derive(Debug, Default)]
 pub struct Watched<T> {
     value: Mutex<T>,
@@ -13,21 +16,21 @@ pub struct Watched<T> {
 
 impl<T> Watched<T> {
     pub fn borrow(&self) -> MutexGuard<'_, T> {
-        // The value is only ever replaced as a whole.
+        // Ignoring poison is safe, because the value is only ever replaced as a whole.
         self.value.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives the former value.
+    /// Replaces the value, wakes all waiters and returns the previous value.
     pub fn replace(&self, value: T) -> T {
         let previous = std::mem::replace(&mut *self.borrow(), value);
         self.changed.notify_waiters();
         previous
     }
 
-    /// Resolves as soon as there is what `look` looks for in the value.
+    /// Waits until `check` returns `Some` for the current value, and returns that result.
     pub async fn wait_for<U>(&self, check: impl Fn(&T) -> Option<U>) -> U {
         loop {
-            // Hears of every change from now on.
+            // Subscribe before checking, so that no change is missed.
             let changed = self.changed.notified();
             let found = check(&self.borrow());
             match found {

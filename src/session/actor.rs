@@ -1,4 +1,5 @@
-//! The actor of a session: gives `state` what it is told, and carries out what that wants done, in its order.
+//! The session actor: passes messages to the state machine in `state` and performs the resulting
+//! effects in order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -36,9 +37,9 @@ use crate::session::update_log::MAX_PENDING_EDITS;
 use crate::session::watchdog::SubscriberWatchdog;
 use crate::stream::publisher::{CatchUp, Publisher};
 
-/// What `node` connects a session to.
+/// A session's connections to the other actors of its node.
 pub struct SessionLinks {
-    /// For inline runs, on the session's thread.
+    /// Runs inline quanta on the session's own thread.
     pub inline: InlineDispatcher,
     pub queue: Recipient<RunQuantum>,
     pub setups: Recipient<RunSetup>,
@@ -47,15 +48,16 @@ pub struct SessionLinks {
     pub idle_changed: Recipient<SessionIdleChanged>,
     pub verify: Recipient<Verify>,
     pub observe: Recipient<Observe>,
-    /// None where nothing is kept.
+    /// `None` if the session is not persisted.
     pub store: Option<StoreLink>,
-    /// None where nobody certifies the session.
+    /// `None` if the session is not certified.
     pub coordinator: Option<Recipient<ToCoordinator>>,
-    /// As in its [`SessionHandle`](crate::session::messages::SessionHandle).
+    /// The flag shared with the session's
+    /// [`SessionHandle`](crate::session::messages::SessionHandle).
     pub has_departed: Arc<AtomicBool>,
 }
 
-/// How a session reaches the store.
+/// A session's connection to the store.
 pub struct StoreLink {
     pub persist: Recipient<Persist>,
     pub delete: Recipient<DeleteStored>,
@@ -63,7 +65,7 @@ pub struct StoreLink {
     pub store_activity: StoreActivity,
 }
 
-/// The actor that owns one `x`.
+/// The actor that owns one session's state, timers and frame stream.
 pub struct Session {
     id: SessionId,
     environment: Environment,
@@ -117,7 +119,8 @@ impl Session {
         }
     }
 
-    /// Gives the state an input and does what it wants done.
+    /// Feeds an input to the state machine and performs its effects, then does the same for any
+    /// follow-up inputs.
     fn dispatch(&mut self, input: Input, ctx: &mut Context<Self>) {
         let (mut first, mut inputs) = (Some(input), VecDeque::new());
         if cfg!(feature = "seeded-bugs") {
@@ -137,7 +140,8 @@ impl Session {
         }
     }
 
-    /// Does what is to be done; the state may have to hear of it when all has been done that it wanted before.
+    /// Performs one effect. Returns a follow-up input, if any, to be handled after the remaining
+    /// effects.
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) -> Option<Input> {
         let session = self.id;
         match effect {
@@ -250,7 +254,7 @@ impl Session {
                     ctx.cancel_future(handle);
                 }
             }
-            // Who has gone by now needs no answer.
+            // A failed send only means that the caller has disconnected.
             Effect::ReplyToUpdates(reply_to, result) => drop(reply_to.send(result)),
             Effect::ReplyToQuery(reply_to, result) => drop(reply_to.send(result)),
             Effect::ReplyToRead(reply_to, result) => drop(reply_to.send(*result)),
@@ -260,7 +264,8 @@ impl Session {
         None
     }
 
-    /// The answer to a question when there is one; `extract` takes it for what was asked for.
+    /// Submits a query and returns its future result. `extract` selects the expected variant of
+    /// `QueryResult`.
     fn query<T: 'static>(
         &mut self,
         query: Query,
@@ -293,7 +298,7 @@ impl Handler<ApplyUpdates> for Session {
         if self.environment.should_fill_queues() && self.state.update_rejection().is_none() {
             let (pending, max_pending) = (MAX_PENDING_EDITS, MAX_PENDING_EDITS);
             let full = SessionError::TooManyPending { pending, max_pending };
-            // Who has gone by now needs no answer.
+            // A failed send only means that the caller has disconnected.
             return drop(reply_to.send(Err(full)));
         }
         self.dispatch(Input::Updates { updates, reply_to }, ctx);
@@ -361,13 +366,13 @@ impl Handler<StopSession> for Session {
         let (reply_to, stopped) = oneshot::channel();
         self.dispatch(Input::Stop { reason: stop.0, reply_to }, ctx);
         Cancellable::new(async move {
-            // The sender is dropped unanswered only when the session itself is gone.
+            // The sender is dropped without a reply only if the session itself is gone.
             let _ = stopped.await;
         })
     }
 }
 
-/// Messages that are inputs as they are.
+/// Implements `Handler` for messages that map directly to an `Input`.
 macro_rules! inputs {
     ($($message:ident: $pattern:pat => $input:expr;)*) => {$(
         impl Handler<$message> for Session {

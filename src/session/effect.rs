@@ -1,4 +1,5 @@
-//! What a session is told, and what is to be done for it: all that `state` has to do with the world.
+//! The inputs and effects of the session state machine, which are its only interface to the
+//! outside.
 
 use std::time::Duration;
 
@@ -22,10 +23,10 @@ use crate::session::solve::{
     FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, WorkerFailure,
 };
 
-/// What a session is told.
+/// An event that the session state machine handles.
 pub enum Input {
     Started,
-    /// Changes to be worked in, each as a whole or not at all.
+    /// Updates to apply, each one atomically.
     Updates {
         updates: Vec<SourcedUpdate>,
         reply_to: oneshot::Sender<UpdateReply>,
@@ -34,102 +35,106 @@ pub enum Input {
         query: Query,
         reply_to: oneshot::Sender<QueryReply>,
     },
-    /// Changes from a feed.
+    /// Updates read from a feed.
     Feed(ApplyFeed),
-    /// Somebody reads `x`, when it solves this version if one is named.
+    /// A request to read `x`. With `min_version`, it waits until that version is solved.
     Read {
         min_version: Option<SystemVersion>,
         reply_to: oneshot::Sender<ReadReply>,
     },
-    /// The solve is back from a worker, unless it was lost.
+    /// A worker returned the solve, or lost it in a panic.
     QuantumDone(Result<(Box<Solve>, QuantumReport), WorkerFailure>),
-    /// What a quantum came to has been told. The session goes on, or ends for a reason that it was given meanwhile.
+    /// The results of a quantum have been published. The session now continues, or ends if that was
+    /// requested during the quantum.
     QuantumPublished {
         outcome: Option<Outcome>,
         end_reason: Option<EndReason>,
-        /// How long the quantum took.
+        /// Duration of the quantum.
         elapsed: Duration,
     },
-    /// A set-up is back; none where nobody wanted it any more.
+    /// A background setup completed; `None` if it was cancelled.
     SetupDone(Option<FinishedSetup>),
-    /// What the store has made of everything up to this ticket.
+    /// The result of all store writes up to and including `ticket`.
     PersistDone {
         ticket: u64,
         result: Result<(), StorageError>,
     },
-    /// What a check came to that the session had asked for; none where there was no answer.
+    /// The result of a verification that the session requested itself; `None` if it could not be
+    /// run.
     Verified(Option<Verification>),
     DriftDetected(Drift),
     Certificate(RequestCertificate),
     Coordinator(FromCoordinator),
     Subscribe(Subscribe),
-    /// A listener that came late is there.
+    /// A late subscriber has been added and may need a snapshot or a `gap` frame.
     LateJoin(LateJoiner),
     SubscriberGone(SubscriptionId, LeaveReason),
     Stop {
         reason: EndReason,
-        /// Is told when every listener has had the end.
+        /// Notified once every subscriber has received the `end` frame or left.
         reply_to: oneshot::Sender<()>,
     },
     Evict,
     /// See [`Outdated`](crate::session::messages::Outdated).
     Outdated(Option<u32>),
-    /// The time of an alarm has come.
+    /// A timer expired.
     TimerFired(Timer),
 }
 
-/// What is to be done for a session.
+/// An action that the state machine asks the actor to perform.
 pub enum Effect {
-    /// Tells all who listen, under the next numbers.
+    /// Sends frames to all subscribers, with the next sequence numbers.
     Publish {
         system_version: SystemVersion,
         bodies: Vec<FrameBody>,
     },
-    /// Tells one listener what only it needs.
+    /// Sends catch-up frames to one subscriber.
     PublishTo {
         subscription: SubscriptionId,
         system_version: SystemVersion,
         bodies: Vec<FrameBody>,
     },
-    /// Lets a listener in. One that is late and has missed frames for good, or needs the state, is to be told of by
-    /// [`Input::LateJoin`].
+    /// Adds a subscriber. [`Input::LateJoin`] follows if it is late and a replay cannot bring it up
+    /// to date.
     Subscribe {
         subscription: SubscriptionId,
         subscribe: Subscribe,
         is_late: bool,
     },
     Unsubscribe(SubscriptionId),
-    /// Gives the solve to a worker; it comes back with [`Input::QuantumDone`].
+    /// Sends the solve to a worker, which returns it in [`Input::QuantumDone`].
     RunQuantum(Box<Quantum>),
-    /// Has a set-up made while the solve goes on, until [`Input::SetupDone`].
+    /// Runs a setup in the background. [`Input::SetupDone`] follows.
     RunSetup(Box<SetupJob>, CancelToken),
-    /// Gives something to the store, until [`Input::PersistDone`].
+    /// Writes a record to the store. [`Input::PersistDone`] follows.
     Persist {
         ticket: u64,
         record: StoreWrite,
     },
-    /// Nothing of the session need be kept any more.
+    /// Deletes the session from the store.
     DeleteStored,
-    /// Has a state of its own checked, until [`Input::Verified`].
+    /// Requests a verification of the session's current state. [`Input::Verified`] follows.
     Verify {
         challenge: Challenge,
         unknowns: usize,
     },
-    /// Has states looked at for drift.
+    /// Sends residual samples to the drift detector.
     Observe(ResidualSamples),
-    /// Tells its coordinator.
+    /// Sends a message to the session's consensus coordinator.
     Certify(ToCoordinator),
-    /// Tells the directory how much memory it holds.
+    /// Reports the session's memory usage to the directory, in bytes.
     MemoryChanged(u64),
-    /// Tells the directory whether it may be parked.
+    /// Reports to the directory whether the session may be evicted.
     IdleChanged {
         is_idle: bool,
     },
-    /// It goes to the store without being told to. Comes before all that anybody hears of it.
+    /// Marks the session as leaving this node on its own initiative. Precedes every effect that
+    /// would reveal the departure.
     MarkDeparted,
     Ended(SessionEnded),
     Record(Event),
-    /// Asks for [`Input::TimerFired`] after so long, in the place of an earlier alarm of this kind.
+    /// Schedules [`Input::TimerFired`] after the delay, replacing any pending timer of the same
+    /// kind.
     SetTimer(Timer, Duration),
     CancelTimer(Timer),
     CancelAllTimers,
@@ -137,47 +142,47 @@ pub enum Effect {
     ReplyToQuery(oneshot::Sender<QueryReply>, QueryReply),
     ReplyToRead(oneshot::Sender<ReadReply>, Box<ReadReply>),
     ReplyToStop(oneshot::Sender<()>),
-    /// Tells the session this when all has been done that was wanted before.
+    /// Feeds an input back to the state machine after all earlier effects have been performed.
     Enqueue(Box<Input>),
 }
 
-/// What a sender of changes is told.
+/// The reply to a batch of updates.
 pub type UpdateReply = Result<UpdateVerdicts, SessionError>;
-/// What somebody is told who asked for entries or a check.
+/// The reply to a query for entries, row probes or the matrix.
 pub type QueryReply = Result<QueryResult, QueryError>;
-/// What a reader is told.
+/// The reply to a read of the solution.
 pub type ReadReply = Result<ReadResult, SolutionError>;
 
-/// What a session waits for. One of each at most.
+/// The kinds of session timer. At most one of each kind is pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// It may not last longer.
+    /// The session's time budget or maximum duration has elapsed.
     Deadline,
     Heartbeat,
     IdleCheck,
-    /// Nobody has come to listen.
+    /// The linger period has elapsed without a new subscriber.
     Linger,
-    /// The store may be back.
+    /// The backoff after a store failure has elapsed.
     StoreRetry,
 }
 
-/// A listener that came late.
+/// A subscriber that joined after the session opened and has yet to catch up.
 #[derive(Debug)]
 pub struct LateJoiner {
     pub subscription: SubscriptionId,
     pub include_solution: bool,
-    /// What it has missed for good.
+    /// The frames that the subscriber missed and that cannot be replayed.
     pub gap: Option<Gap>,
 }
 
-/// States that were announced, to be looked at for drift.
+/// Residual norms of published states, for drift detection.
 #[derive(Debug)]
 pub struct ResidualSamples {
     pub states: Vec<Observation>,
-    /// Whether a norm that grows means drift.
+    /// Whether a growing residual norm indicates divergence for the current method.
     pub growth_means_divergence: bool,
-    /// How far the residual kept was off, in parts of what it should be.
+    /// Largest relative gap between the tracked and the measured residual.
     pub residual_gap: f64,
-    /// Whether what came before says nothing of the method in force.
+    /// Whether the method was switched or restarted, which makes earlier samples irrelevant.
     pub is_new_run: bool,
 }

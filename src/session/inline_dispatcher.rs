@@ -1,28 +1,30 @@
-//! The way of inline runs: to a worker on the session's own thread, past the queue of the others, while few of them
-//! wait.
+//! Dispatch of inline quanta to a worker on the session's own thread, bypassing the shared work
+//! queue while few are waiting.
 //!
-//! Working a change into a small settled system takes less time than waking a worker for it. What counts as inline,
-//! and how many runs may wait, is decided by `policy::scheduling`.
+//! Applying an update to a small settled system is faster than waking another thread.
+//! `policy::scheduling` decides which quanta run inline and how many may wait.
 
 use actix::Recipient;
 
 use crate::policy::scheduling::{QueueLength, max_inline_waiting};
 use crate::session::messages::RunQuantum;
 
-/// The way from the sessions of a thread to the worker for inline runs, which is on that thread, too, and in whose
-/// mailbox they wait.
+/// Routes the inline quanta of a thread's sessions to the worker on that thread, in whose mailbox
+/// they wait.
 #[derive(Clone)]
 pub struct InlineDispatcher {
     worker: Recipient<RunQuantum>,
     waiting: QueueLength,
     max_waiting: usize,
-    /// Takes what is too much.
+    /// The shared work queue, which takes the overflow.
     queue: Recipient<RunQuantum>,
 }
 
 impl InlineDispatcher {
-    /// To a `worker` that takes those that it begins off what is `waiting`, on a node with so many workers in the short
-    /// lane, to whose `queue` goes what is too much.
+    /// Creates a dispatcher for `worker`, which must decrement `waiting` whenever it starts a
+    /// quantum.
+    ///
+    /// `workers` is the number of short-lane workers on the node. Overflow goes to `queue`.
     pub fn new(
         worker: Recipient<RunQuantum>,
         waiting: QueueLength,
@@ -32,8 +34,9 @@ impl InlineDispatcher {
         Self { worker, waiting, max_waiting: max_inline_waiting(workers), queue }
     }
 
+    /// Sends a quantum to the inline worker, or to the shared queue if too many are waiting.
     pub fn send(&self, quantum: RunQuantum) {
-        // The first does not wait: its worker is on this thread, and at rest.
+        // `<=` because the first quantum does not wait: its worker shares this thread and is idle.
         match self.waiting.count() <= self.max_waiting {
             true => {
                 self.waiting.increment();
@@ -62,7 +65,7 @@ pub(crate) mod tests {
     use crate::session::solve::{Quantum, QuantumInput, Solve};
     use weir_solver::CancelToken;
 
-    /// Tells who it is and of which session a run is that it gets.
+    /// A worker that reports its own name and the session of each quantum that it receives.
     struct FakeWorker(&'static str, mpsc::UnboundedSender<(&'static str, u128)>);
 
     impl Actor for FakeWorker {
@@ -73,7 +76,9 @@ pub(crate) mod tests {
         type Result = ();
 
         fn handle(&mut self, quantum: RunQuantum, _: &mut Self::Context) {
-            self.1.send((self.0, quantum.quantum.session.bits())).expect("the test listens");
+            self.1
+                .send((self.0, quantum.quantum.session.bits()))
+                .expect("the test holds the receiver");
         }
     }
 
@@ -89,11 +94,11 @@ pub(crate) mod tests {
         fn handle(&mut self, _: QuantumDone, _: &mut Self::Context) {}
     }
 
-    /// A quantum of a small solve.
+    /// Builds an inline quantum for a small system.
     pub fn small_quantum(session: u128, reply_to: Recipient<QuantumDone>) -> RunQuantum {
         let (a, b) = gallery::poisson_2d(4, 1).expect("the size is in range").into_parts();
         let solver = Solver::new(a, b, Options::default());
-        let solver = solver.expect("options that fit");
+        let solver = solver.expect("the default options are valid");
         let quantum = Quantum {
             session: SessionId::from_bits(session),
             solve: Box::new(Solve::new(solver, PartialXLimit::All, UpdateEvery::Auto)),
@@ -112,8 +117,8 @@ pub(crate) mod tests {
         actix::System::new().block_on(async {
             let (sender, mut receiver) = mpsc::unbounded_channel();
             let [inline, overflow] =
-                ["beside", "elsewhere"].map(|name| FakeWorker(name, sender.clone()).start());
-            // Two may wait.
+                ["inline", "overflow"].map(|name| FakeWorker(name, sender.clone()).start());
+            // With 16 workers, two quanta may wait.
             let waiting = QueueLength::default();
             let worker = inline.clone().recipient();
             let dispatcher =
@@ -125,10 +130,10 @@ pub(crate) mod tests {
             (4..6).for_each(send);
             let mut received = vec![];
             while received.len() < 6 {
-                received.push(receiver.recv().await.expect("a run"));
+                received.push(receiver.recv().await.expect("every quantum reaches a worker"));
             }
             let (inlined, overflowed): (Vec<_>, Vec<_>) =
-                received.iter().partition(|(worker_name, _)| *worker_name == "beside");
+                received.iter().partition(|(worker_name, _)| *worker_name == "inline");
             let sessions =
                 |dispatcher: Vec<(_, u128)>| dispatcher.into_iter().map(|(_, session)| session);
             assert!(sessions(inlined).eq([0, 1, 2, 4]) && sessions(overflowed).eq([3, 5]));

@@ -1,5 +1,7 @@
-//! Messages to and from sessions, grouped by conversation, each headed by its route. Those between the other actors of a
-//! node are in `node/messages.rs`.
+//! Messages to and from sessions, grouped by topic. Each message's comment starts with its route
+//! (sender → receiver).
+//!
+//! Messages between a node's other actors are in `node/messages.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -40,36 +42,37 @@ use crate::stream::frame_channel::FrameSender;
 
 // ---- opening and finding sessions -------------------------------------------------------------
 
-/// A session that was kept and goes on. Its engine begins with the system as it was kept.
+/// The state of a session restored from the store, apart from its system and `x`.
 #[derive(Debug)]
 pub struct RestoredState {
     pub session: SessionId,
     pub tenant: Tenant,
-    /// The number of its life, the first restored one being 1.
+    /// The session's new epoch, which is 1 after the first restore.
     pub epoch: u64,
-    /// The version of its system, as it was counted before.
+    /// The last persisted system version, in the numbering of the previous epoch.
     pub durable_version: SystemVersion,
     pub epochs: EpochHistory,
     pub accepted: IdempotencyTable,
     pub reports: Reports,
-    /// Its last frame, where it was closed in order: then nobody has missed any.
+    /// Sequence number of the last frame, if the previous epoch ended cleanly. Subscribers can then
+    /// resume without a gap.
     pub final_sequence: Option<FrameSequence>,
     pub opened_at: Timestamp,
-    /// How long ago that was.
+    /// Time elapsed since `opened_at`.
     pub age: Duration,
     pub is_attached: bool,
 }
 
-/// Why a session was not started.
+/// The reason why a session could not be opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OpenError {
     #[error(transparent)]
     Overloaded(#[from] Overload),
-    #[error("the node is shutting down")]
+    #[error("the server is shutting down; retry later or use another server")]
     Draining,
 }
 
-/// How to reach one session.
+/// The mailboxes and fixed properties of one session.
 #[derive(Debug)]
 pub struct SessionHandle {
     pub session: SessionId,
@@ -88,17 +91,18 @@ pub struct SessionHandle {
     pub certificate: Recipient<RequestCertificate>,
     pub residuals: Recipient<GetResiduals>,
     pub clear_residuals: Recipient<ClearResiduals>,
-    /// n.
+    /// The order n of the system.
     pub unknowns: usize,
     pub stop: Recipient<StopSession>,
     pub evict: Recipient<Evict>,
-    /// None if it follows no feed.
+    /// The session's progress in its feeds; `None` if it follows no feed.
     pub feeds: Option<watch::Receiver<FeedProgress>>,
-    /// It leaves for the store without being told to. Set before anybody hears of it: the directory knows more.
+    /// Whether the session is leaving this node on its own initiative. Set before the departure
+    /// becomes visible, so that lookups fall back to the directory.
     pub has_departed: Arc<AtomicBool>,
 }
 
-/// SessionDirectory → the factory that `node` gave it: what a new session is made of.
+/// SessionDirectory → session factory: everything needed to create a session.
 pub struct SessionSeed {
     pub session: SessionId,
     pub tenant: Tenant,
@@ -108,7 +112,7 @@ pub struct SessionSeed {
     pub subscriber: Option<FrameSender>,
     pub restored: Option<Box<RestoredState>>,
     pub checkpoint: Option<Box<Checkpoint>>,
-    /// What this node leaves to its factors and preconditioners. It holds for this life only.
+    /// This node's memory limit for the session's factors and preconditioners. It is not persisted.
     pub max_solver_bytes: u64,
 }
 
@@ -118,77 +122,86 @@ impl SessionSeed {
     }
 }
 
-// ---- a session and those who ask it -----------------------------------------------------------
+// ---- client requests --------------------------------------------------------------------------
 
-/// Node → Session: one more listener. It gets the facts so far, or the frames it has missed, then what
-/// follows.
+/// Node → Session: adds a subscriber, which receives the retained or missed frames and then the
+/// live stream.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Subscribe {
     pub subscriber: FrameSender,
     pub include_solution: bool,
-    /// The first frame that it has not had, where it had some before.
+    /// Sequence number from which a reconnecting subscriber resumes.
     pub from: Option<FrameSequence>,
 }
 
-/// Node → Session.
+/// Node → Session: requests the session's status.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "SessionStatus")]
 pub struct GetSessionStatus;
 
-/// Node → Session: what it has come to. A short quantum that is out is waited for.
+/// Node → Session: reads the solution. Waits for a short quantum that is in flight.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<ReadResult, SolutionError>")]
 pub struct ReadSolution {
-    /// The version to wait for; `None` reads the present state. The answer comes when `x` solves this version or a
-    /// later one, when the session ends, or when the version is there and cannot be solved before the next change.
+    /// The version to wait for; `None` reads the current state.
+    ///
+    /// The reply is sent when `x` solves this version or a later one, when the session ends, or
+    /// when the version has been reached but cannot be solved without another update.
     pub min_version: Option<SystemVersion>,
 }
 
-/// What a session has come to.
+/// A session's status and solution, as returned by a read.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ReadResult {
     pub status: SessionStatus,
-    /// `None` while the solve is away in a long set-up, and where a session has ended without a state.
+    /// `None` while a worker holds the solve for a long setup, or if the session ended without a
+    /// solution.
     pub state: Option<SolutionState>,
 }
 
 impl ReadResult {
-    /// Whether its `x` solves this version of the system or a later one; without a version the present one.
+    /// Returns whether `x` solves `version` or a later one. `None` stands for the current version.
     pub fn solves(&self, version: Option<SystemVersion>) -> bool {
         let version = version.unwrap_or(self.status.system_version);
         self.state.is_some() && self.status.settled_version >= Some(version)
     }
 }
 
-/// A state of `x` with the residual that was measured for it.
+/// A snapshot of `x` with its measured residual.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SolutionState {
     pub system_version: SystemVersion,
     pub iteration: u64,
-    /// `‖b − A x‖₂`, true.
+    /// The true residual norm `‖b − A x‖₂`.
     pub residual_norm: f64,
     pub relative_residual: f64,
     pub converged: bool,
-    /// How good `x` is; none while a first solve is on its way.
+    /// The accuracy of `x`; `None` while the cold solve is still running.
     pub accuracy: Option<Accuracy>,
     pub x: Arc<Vec<f64>>,
 }
 
+/// The reason why a session's solution cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SolutionError {
-    #[error("the session has no state that can be read, or is in a long set-up")]
+    #[error(
+        "no solution is available: the session is in a long setup or ended without one; check its \
+         status and retry if it is still running"
+    )]
     NoState,
-    #[error("{waiting} readers already wait for this session's state")]
+    #[error("too many requests are waiting for this session's solution ({waiting}); retry later")]
     TooManyReaders { waiting: usize },
-    /// To be asked again when it has come back from there.
-    #[error("the session is on its way to the store")]
+    /// The read can be retried once the session has been restored.
+    #[error("the session is being evicted to the store; retry shortly")]
     Evicted,
 }
 
-/// Node → Session: work these changes in, in order, each of them as a whole or not at all. Answered when
-/// all have been applied to the system and, where the setting asks for it, kept, which is the sender's
-/// backpressure. The answer goes over a channel of its own: as the result of the message it would take a task.
+/// Node → Session: applies updates in order, each one atomically.
+///
+/// The reply is sent once all of them have been applied and, if the durability setting requires it,
+/// persisted. This gives the sender backpressure. It uses its own channel because a message result
+/// would need a task.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ApplyUpdates {
@@ -197,76 +210,80 @@ pub struct ApplyUpdates {
 }
 
 impl ApplyUpdates {
-    /// Has a session work these changes in.
+    /// Sends updates to a session and waits for their verdicts.
     ///
     /// # Errors
-    /// It takes none, or not that many at a time; none was applied then.
+    /// Fails without applying anything if the session accepts no updates or has too many pending.
+    /// After [`SessionError::InDoubt`] the outcome is unknown.
     pub async fn send(
         updates: Vec<SourcedUpdate>,
         session: &Recipient<Self>,
     ) -> Result<UpdateVerdicts, SessionError> {
         let (reply_to, reply) = oneshot::channel();
-        // Whoever sends waits for the answer, and what is not waited for any more is passed over.
+        // The mailbox stays bounded: each sender awaits its reply, and abandoned requests are
+        // skipped.
         session.do_send(Self { updates, reply_to });
         reply.await.unwrap_or(Err(SessionError::Stopped))
     }
 }
 
-/// Follower → Session: the next steps of a feed. Answered as [`ApplyUpdates`] is; the follower waits for that.
+/// Follower → Session: applies the next steps of a feed. The follower waits for the reply, which is
+/// the same as for [`ApplyUpdates`].
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ApplyFeed {
-    /// The index of the feed among those of the session.
+    /// Index of the feed in the session's list of feeds.
     pub cursor: usize,
     pub steps: Vec<FeedStep>,
     pub reply_to: oneshot::Sender<Result<UpdateVerdicts, SessionError>>,
 }
 
-/// From one position of a feed to the next.
+/// One entry of a feed, with the positions before and after it.
 #[derive(Debug, Clone)]
 pub struct FeedStep {
     pub previous: FeedPosition,
     pub position: FeedPosition,
-    /// None where the feed has lost something, or its entry is damaged.
+    /// `None` if the entry was lost or is corrupt.
     pub update: Option<SourcedUpdate>,
 }
 
-/// Follower → Node: up to where a session has decided on the updates of its feeds.
+/// Follower → Node: the positions up to which a session has applied or rejected the updates of its
+/// feeds.
 #[derive(Debug)]
 pub struct FeedProgress {
     pub positions: Vec<(FeedId, FeedPosition)>,
-    /// Why the session takes no more.
+    /// The reason why the session accepts no more updates, if it has stopped.
     pub stopped: Option<SessionError>,
 }
 
-/// What became of changes, in their order.
+/// The verdicts on a batch of updates, in request order.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct UpdateVerdicts {
     pub verdicts: Vec<UpdateVerdict>,
-    /// Whether those that were accepted would outlast the process; none where nothing is kept.
+    /// Whether the accepted updates are durable; `None` if there was nothing to persist.
     pub persistence: Option<Persistence>,
 }
 
-/// Node → Session: some entries of the solution of the system as it is then, changes that were sent before
-/// included. Answered by the next quantum that begins after those changes.
+/// Node → Session: computes selected entries of the solution. Runs in the first quantum after all
+/// earlier updates have been applied.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<EntriesResult, QueryError>")]
 pub struct QueryEntries(pub EntriesQuery);
 
-/// Verifier → Session: look at these rows afresh and judge the state by them, changes that were sent before
-/// included. Answered by the next quantum that begins after those changes.
+/// Verifier → Session: recomputes the residuals of the given rows and checks the state against
+/// them. Runs in the first quantum after all earlier updates have been applied.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<ProbeResult, QueryError>")]
 pub struct ProbeRows(pub RowSample);
 
-/// Node → Session: a copy of `A`, changes that were sent before included. Answered by the next quantum that begins after
-/// those changes.
+/// Node → Session: copies `A`. Runs in the first quantum after all earlier updates have been
+/// applied.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<MatrixSnapshot, QueryError>")]
 pub struct QueryMatrix;
 
-/// Node → Verifier: check a session's state. Rows are drawn unless they are named; where what they show asks
-/// for it, all of them are looked at.
+/// Node → Verifier: verifies a session's state on random or specified rows, and escalates to all
+/// rows if that sample calls for it.
 #[derive(Message)]
 #[rtype(result = "Result<Verification, QueryError>")]
 pub struct Verify {
@@ -275,101 +292,109 @@ pub struct Verify {
     pub challenge: Challenge,
 }
 
-/// How a state is to be checked.
+/// The rows that a verification checks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Challenge {
-    /// So many probes of rows that the node draws.
+    /// The given number of probes, each on rows sampled by the node.
     Random {
         probes: usize,
     },
-    /// Rows that the asker has chosen, distinct.
+    /// Distinct rows chosen by the caller.
     Rows(Vec<u32>),
     Exhaustive,
 }
 
-/// What a check came to.
+/// The result of a verification.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verification {
     pub probe_id: ProbeId,
     pub probe: ProbeResult,
-    /// Whether the state was judged by all of its rows.
+    /// Whether every row was checked.
     pub is_exhaustive: bool,
-    /// It was because rows that were drawn or named asked for it.
+    /// Whether a sampled check was escalated to all rows.
     pub escalated: bool,
 }
 
+/// The reason why a query or a certificate request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum QueryError {
-    /// It takes no changes either.
+    /// An error that also applies to updates.
     #[error(transparent)]
     Session(#[from] SessionError),
-    #[error("the session has {unknowns} unknowns")]
+    #[error("index out of range: expected an index below {unknowns}, the number of unknowns")]
     OutOfRange { unknowns: usize },
-    #[error("{waiting} questions already wait for this session")]
+    #[error("too many queries are waiting for this session ({waiting}); retry later")]
     TooManyWaiting { waiting: usize },
-    #[error("the session is in a long set-up")]
+    #[error("the session is busy with a long setup; retry later")]
     InSetup,
     #[error(
-        "the session was not opened with `swarm_enabled`, or its server has no list of validators"
+        "the session is not certified: it was opened without `swarm_enabled`, or its server has \
+         no validator list"
     )]
     NotCertified,
-    #[error("the version that was asked for was not solved and put to the validators in time")]
+    #[error("timed out before the requested version was solved and submitted to the validators")]
     NotCertifiedYet,
 }
 
+/// The reason why a session cannot accept a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SessionError {
-    #[error("there is no session {0}")]
+    #[error("session {0} not found; check the session ID, or open a new session")]
     UnknownSession(SessionId),
-    #[error("the caller may not `{0}`")]
+    #[error("the `{0}` permission is required; use an API key or token that grants it")]
     Forbidden(Permission),
     #[error("the session was not opened with `live`")]
     NotLive,
-    #[error("the session has ended")]
+    #[error("the session has ended; open a new session")]
     Ended,
-    #[error("the node is shutting down, and the session goes on when it is back")]
+    #[error("the server is shutting down and will restore the session on restart; retry later")]
     Draining,
-    /// To be asked again when it has come back from there.
-    #[error("the session is on its way to the store")]
+    /// The request can be retried once the session has been restored.
+    #[error("the session is being evicted to the store; retry shortly")]
     Evicted,
     #[error(transparent)]
     Rejected(#[from] OpenError),
-    #[error("the store in which the session is does not answer")]
+    #[error("the store that holds the session is unavailable; retry later")]
     StoreUnavailable,
-    /// The store has failed, and another node may go on with the session without them.
-    #[error("the store does not answer, so nobody knows yet whether these changes count")]
+    /// The store failed, and another node may take over the session without these updates.
+    #[error("the store is unavailable, so the outcome of these updates is unknown")]
     InDoubt,
-    #[error("session {0} is at the node {1}")]
+    #[error("session {0} is owned by node {1}; send the request to that node")]
     OwnedElsewhere(SessionId, NodeAddress),
-    #[error("the node {0} may have the session, and cannot be reached from this one")]
-    Unreachable(NodeAddress),
-    #[error("what is kept of session {0} cannot be gone on with")]
-    Unreadable(SessionId),
     #[error(
-        "the lease of the session's server has expired, so another server may have taken the session over"
+        "node {0} may own the session but is unreachable from this node; retry later or send the \
+         request to that node"
     )]
+    Unreachable(NodeAddress),
+    #[error("session {0} cannot be restored from the store; open a new session")]
+    Unreadable(SessionId),
+    #[error("the server's lease has expired, so another server may have taken over the session")]
     LeaseExpired,
     #[error(transparent)]
     Version(#[from] VersionError),
-    #[error("{pending} edits already wait for this session, at most {max_pending} may")]
+    #[error(
+        "too many edits are pending for this session ({pending}, limit {max_pending}); wait for \
+         acknowledgements, then retry"
+    )]
     TooManyPending { pending: usize, max_pending: usize },
-    #[error("the node has stopped")]
+    #[error("the server has stopped; retry later or use another server")]
     Stopped,
 }
 
-/// Node → Session: for how many milliseconds another node may have owned the session; `None` once ownership is
-/// confirmed again.
+/// Node → Session: for how many milliseconds another node may have owned the session; `None` once
+/// ownership is confirmed again.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct Outdated(pub Option<u32>);
 
-/// SessionDirectory → Session: end now. Answered when every listener has got its end frame or gone.
+/// SessionDirectory → Session: ends the session. The reply is sent once every subscriber has
+/// received the `end` frame or left.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct StopSession(pub EndReason);
 
-/// Session → SessionDirectory: it rests, is kept, and nobody has wanted anything of it for a while; or no
-/// longer so. A session that was to be parked declines by the latter.
+/// Session → SessionDirectory: the session has become idle and evictable, or is active again. A
+/// session declines an eviction by sending `is_idle: false`.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct SessionIdleChanged {
@@ -377,37 +402,40 @@ pub struct SessionIdleChanged {
     pub is_idle: bool,
 }
 
-/// SessionDirectory → Session: leave for the store, if you still rest. Answered by [`SessionEnded`] or
-/// [`SessionIdleChanged`].
+/// SessionDirectory → Session: evicts the session if it is still idle. The reply is
+/// [`SessionEnded`] or [`SessionIdleChanged`].
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct Evict;
 
-/// What is known of a session that is in the store alone.
+/// The metadata that stays in memory for an evicted session.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EvictedSession {
     pub status: SessionStatus,
-    /// How long it may still be asked for.
+    /// Time until the evicted session expires.
     pub expires_after: Duration,
 }
 
-/// Session → SessionDirectory: it has ended; its solution can be read until it is removed. While its
-/// solve is still out, the memory of that counts; [`SessionMemoryChanged`] follows when it is back.
+/// Session → SessionDirectory: the session has ended. Its solution remains readable until it is
+/// purged.
+///
+/// A solve that is still on a worker counts toward `memory_bytes`; [`SessionMemoryChanged`] follows
+/// when it returns.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct SessionEnded {
     pub session: SessionId,
     pub memory_bytes: u64,
-    /// Whether nothing of it is out any more.
+    /// Whether no quantum or setup is still in flight.
     pub is_released: bool,
-    /// It has ended here to go on from the store.
+    /// Set if the session was evicted and can be restored from the store.
     pub evicted: Option<Box<EvictedSession>>,
-    /// Another node goes on with it.
+    /// Whether another node has taken over the session.
     pub has_moved: bool,
 }
 
-/// Session → SessionDirectory: it holds more or less memory than it did, or will as soon as its next
-/// step begins. An ended session says it once, when what was out is back.
+/// Session → SessionDirectory: the session's memory usage has changed, or will with its next step.
+/// An ended session sends this once, when its in-flight work has returned.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct SessionMemoryChanged {
@@ -415,31 +443,31 @@ pub struct SessionMemoryChanged {
     pub memory_bytes: u64,
 }
 
-// ---- keeping sessions -------------------------------------------------------------------------
+// ---- persistence ------------------------------------------------------------------------------
 
-/// Session → SessionStore: keep this beside what was kept before, or in its place. Answered by
+/// Session → SessionStore: appends a record or replaces the checkpoint. The reply is
 /// [`PersistDone`].
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Persist {
     pub session: SessionId,
     pub record: StoreWrite,
-    /// Counts what the session has sent.
+    /// Sequence number of this write within the session.
     pub ticket: u64,
     pub reply_to: Recipient<PersistDone>,
 }
 
-/// What is to be kept.
+/// A record to persist.
 pub enum StoreWrite {
-    /// In the place of all before it.
+    /// A checkpoint, which replaces all earlier records.
     Checkpoint(Box<SessionRecord>),
-    /// With all cursors after them, if one has moved.
+    /// Accepted updates, followed by all feed cursors if any of them moved.
     Updates(Vec<UpdateRecord>, Vec<FeedCursor>),
-    /// That the session has ended with its node, in order, with this frame.
+    /// A marker that the epoch ended cleanly with the given frame.
     Close(FrameSequence),
 }
 
-/// SessionStore → Session: what became of everything up to this ticket that was not answered yet.
+/// SessionStore → Session: the result of all unacknowledged writes up to and including `ticket`.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct PersistDone {
@@ -447,14 +475,15 @@ pub struct PersistDone {
     pub result: Result<(), StorageError>,
 }
 
-/// Session → SessionStore: it has ended, and nothing of it need be kept.
+/// Session → SessionStore: deletes the records of an ended session.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct DeleteStored(pub SessionId);
 
 // ---- certificates -----------------------------------------------------------------------------
 
-/// Node → Session → ConsensusCoordinator, behind all updates that were acknowledged before.
+/// Node → Session → ConsensusCoordinator: requests a certificate. Passing through the session
+/// orders it after all acknowledged updates.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct RequestCertificate {
@@ -464,70 +493,75 @@ pub struct RequestCertificate {
     pub cancelled: oneshot::Receiver<()>,
 }
 
-/// Session → ConsensusCoordinator.
+/// Session → ConsensusCoordinator: the events from which the coordinator certifies the session's
+/// states.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub enum ToCoordinator {
-    /// The system that it begins with.
+    /// The initial system and its version.
     Opened(SystemVersion, Replica),
-    /// Each has made one version.
+    /// Accepted updates, each of which produced one version.
     Accepted(Vec<Update>),
-    /// An `x` that solves the present version.
+    /// An `x` that solves the current version.
     Settled(Arc<Vec<f64>>),
-    /// The session counts as read while the token is held.
+    /// A certificate request. The session counts as having a reader while the token is held.
     Request(RequestCertificate, Arc<()>),
-    /// With what those are told who still want something.
+    /// The session has ended. Pending requests fail with this error.
     Ended(SessionError),
 }
 
-/// ConsensusCoordinator → Session.
+/// ConsensusCoordinator → Session: requests for a state to certify, and ballot results.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub enum FromCoordinator {
-    /// Answered by [`ToCoordinator::Settled`] as soon as the system is solved.
+    /// Requests [`ToCoordinator::Settled`] as soon as the system is solved.
     WantsState,
-    /// The same, but not before the solve has worked again.
+    /// Like `WantsState`, but waits for another quantum if the current state was already sent.
     WantsNextState,
-    /// Witnesses would sign the state under a later version. A busy session ignores this until the next ballot.
+    /// Requests a new epoch, because validators would sign the state only under a later version. A
+    /// busy session ignores this until the next ballot.
     WantsNewEpoch,
     Decided(SwarmConsensus),
 }
 
 // ---- drift ------------------------------------------------------------------------------------
 
-/// Session → DriftDetector: the states that it has announced, and how far the residual kept was off.
+/// Session → DriftDetector: the residual norms of published states, and the error of the tracked
+/// residual.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Observe {
     pub session: SessionId,
     pub states: Vec<Observation>,
-    /// Whether a norm that grows means drift.
+    /// Whether a growing residual norm indicates divergence for the current method.
     pub growth_means_divergence: bool,
-    /// In parts of what it should be.
+    /// Largest relative gap between the tracked and the measured residual.
     pub residual_gap: f64,
-    /// Whether what came before says nothing of the method in force.
+    /// Whether the method was switched or restarted, which makes earlier samples irrelevant.
     pub is_new_run: bool,
     pub reply_to: Recipient<DriftDetected>,
 }
 
-/// DriftDetector → Session: it drifts.
+/// DriftDetector → Session: the session's residual is drifting.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct DriftDetected(pub Drift);
 
-/// Node → DriftDetector: how the norm of a session has gone; empty for one that is not known.
+/// Node → DriftDetector: requests a session's residual history, which is empty for an unknown
+/// session.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "ResidualHistory")]
 pub struct GetResiduals(pub SessionId);
 
-/// SessionDirectory → DriftDetector: a session is no more.
+/// SessionDirectory → DriftDetector: discards the residual history of a removed session.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct ClearResiduals(pub SessionId);
 
 // ---- solving ----------------------------------------------------------------------------------
 
-/// Session → WorkQueue → SolverWorker, or straight to one for what is brief. Answered by [`QuantumDone`].
+/// Session → WorkQueue → SolverWorker: runs one quantum. Inline quanta bypass the queue. The reply
+/// is [`QuantumDone`].
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct RunQuantum {
@@ -535,37 +569,37 @@ pub struct RunQuantum {
     pub reply_to: Recipient<QuantumDone>,
 }
 
-/// SolverWorker → Session: the solve comes home, unless it failed on the way.
+/// SolverWorker → Session: returns the solve and its report, unless the worker panicked.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct QuantumDone {
     pub result: Result<(Box<Solve>, QuantumReport), WorkerFailure>,
 }
 
-/// Session → WorkQueue → SolverWorker: make this set-up of a live session, whose solve stays at home and
-/// goes on. Always of the heavy lane.
+/// Session → WorkQueue → SolverWorker: runs a live session's setup in the background while its
+/// solve continues. Always uses the heavy lane.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct RunSetup {
     pub session: SessionId,
     pub job: Box<SetupJob>,
     pub requested_at: Moment,
-    /// Set by the session when it has ended: what was not begun yet need not be.
+    /// Cancelled when the session ends, so that the worker can skip the remaining work.
     pub cancel: CancelToken,
     pub reply_to: Recipient<SetupDone>,
 }
 
-/// SolverWorker → Session: what came of a set-up; nothing of it is out any more.
+/// SolverWorker → Session: a background setup has completed and is no longer in flight.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SetupDone {
-    /// None where nobody wanted it any more.
+    /// `None` if the setup was cancelled.
     pub finished: Option<FinishedSetup>,
 }
 
-// ---- listening --------------------------------------------------------------------------------
+// ---- subscribers ------------------------------------------------------------------------------
 
-/// Watch of a listener → Session: this listener needs nothing more.
+/// SubscriberWatchdog → Session: a subscriber has finished, disconnected or stalled.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct SubscriberGone {

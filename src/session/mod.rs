@@ -1,5 +1,8 @@
-//! One session. `state` is what it does, without a runtime; `log` is the life of its changes; `solve` is what travels to
-//! workers; `actor` carries out what `state` wants done.
+//! A single session.
+//!
+//! `state` is its state machine, which needs no runtime, and `actor` performs the effects.
+//! `update_log` orders and persists updates. `solve` is the part that moves to a worker for each
+//! quantum.
 
 pub(crate) mod actor;
 mod effect;

@@ -1,5 +1,5 @@
-//! A session is opened from a system and options here: for requests, after restarts, in simulated worlds and from the
-//! command line.
+//! Builds the solver for a new session from a system and options. Requests, restores, simulations
+//! and the CLI all go through this module.
 
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Diagnosis, LinearSystem, Mode, SolverExt};
@@ -10,7 +10,7 @@ use crate::protocol::solve::PreparedSolve;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 
-/// A session that only needs to be opened.
+/// A solver and stream options, ready to be opened as a session.
 #[derive(Debug)]
 pub struct PreparedSession {
     pub solver: Box<Solver>,
@@ -19,10 +19,11 @@ pub struct PreparedSession {
 }
 
 impl PreparedSession {
-    /// Chooses a method for a system. O(nnz) at most.
+    /// Selects a method for the system and builds its solver. At most O(nnz).
     ///
     /// # Errors
-    /// The method that was asked for cannot work on it, or it cannot be kept solved while it changes.
+    /// Fails if the requested method is unsuitable for the system, or if the system cannot be
+    /// solved in live mode.
     pub fn new(
         system: LinearSystem,
         analysis: Analysis,
@@ -35,11 +36,12 @@ impl PreparedSession {
         Ok(Self { solver: Box::new(solver), stream, warnings: vec![] })
     }
 
-    /// The same for a live session that goes on with this `x`: its system may have changed so much that the method asked
-    /// for no longer works on it.
+    /// Builds the solver for a restored live session, starting from `x`.
+    ///
+    /// If updates have made the requested method unsuitable, falls back to `hybrid` with a warning.
     ///
     /// # Errors
-    /// No method does.
+    /// Fails if `hybrid` cannot handle the system either.
     pub fn for_restore(
         system: LinearSystem,
         x: Vec<f64>,
@@ -55,7 +57,7 @@ impl PreparedSession {
             Err(error) => error,
         };
         let pointer = "/method".to_owned();
-        let detail = format!("`hybrid` takes over, because {error}");
+        let detail = format!("falling back to `hybrid`: {error}");
         let options = Options { method: MethodName::Hybrid, preconditioner: None, ..options };
         let solver = open(system, analysis, x, options)?;
         Ok(Self { solver, stream, warnings: vec![Warning { pointer, detail }] })
@@ -72,7 +74,7 @@ impl TryFrom<PreparedSolve> for PreparedSession {
         let prepared = prepared.map_err(|error| match error.diagnosis() {
             Diagnosis::Rejected(reason) => reason.clone().into(),
             _ => Problem::new(ProblemKind::InvalidSystem, error.to_string())
-                .with_hint("leave `live` out: the system is then solved once"),
+                .with_hint("omit `live` to solve the system once"),
         })?;
         Ok(Self { warnings, ..prepared })
     }

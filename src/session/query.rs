@@ -1,4 +1,4 @@
-//! What may be asked of a state of a session, and the answers.
+//! Queries on a session's state, and their results.
 
 use std::time::Duration;
 
@@ -11,31 +11,31 @@ use crate::layout::picture::Picture;
 use crate::policy::verification::{Claim, Verdict};
 use crate::protocol::entries::EntriesOptions;
 
-/// What may be asked of a state.
+/// A query on a session's current state.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Query {
     Entries(EntriesQuery),
     Probes(RowSample),
-    /// The whole of `A`.
+    /// A copy of `A`.
     Matrix,
 }
 
-/// Which entries, how close, and how dear they may be.
+/// A request for selected entries of the solution, with the required accuracy and a work limit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct EntriesQuery {
     pub entries: Vec<usize>,
     pub options: EntriesOptions,
 }
 
-/// Which rows are looked at.
+/// The rows that a verification checks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowSample {
-    /// Distinct within each probe.
+    /// One list of distinct rows per probe.
     Probes(Vec<Vec<u32>>),
     All,
 }
 
-/// The answer to a [`Query`] of its kind.
+/// The result of a [`Query`], in the matching variant.
 #[derive(Debug, Clone, PartialEq)]
 pub enum QueryResult {
     Entries(EntriesResult),
@@ -43,44 +43,44 @@ pub enum QueryResult {
     Matrix(MatrixSnapshot),
 }
 
-/// Entries of one state of a live session.
+/// Selected entries of a live session's solution, all for one system version.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct EntriesResult {
     pub system_version: SystemVersion,
     pub unknowns: usize,
     pub nonzeros: usize,
-    /// Whether the kept `x` meets the session's tolerance.
+    /// Whether the session's current `x` meets its tolerance.
     pub converged: bool,
-    /// In the order in which they were asked for, each with the time it took.
+    /// The results in request order, each with its computation time.
     pub entries: Vec<(EntryResult, Duration)>,
     pub touched_entries: u64,
     pub elapsed: Duration,
 }
 
-/// A copy of `A` as it is at one version.
+/// A copy of `A` at one system version.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MatrixSnapshot {
     pub system_version: SystemVersion,
     pub matrix: CsrMatrix,
 }
 
-/// What a look at some rows of a state came to.
+/// The result of checking a sample of rows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ProbeResult {
     pub system_version: SystemVersion,
     pub iteration: u64,
     pub claim: Claim,
     pub verdict: Verdict,
-    /// Rows are not as they should be, and the session is going to mend that.
+    /// Whether faulty rows were found and the session will correct them.
     pub is_being_corrected: bool,
     pub elapsed: Duration,
 }
 
-/// How `x` of a session may be drawn.
+/// The layout for drawing a session's `x`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SessionPicture {
     pub system_version: SystemVersion,
     pub unknowns: usize,
-    /// None where the structure of the matrix is not worth one.
+    /// `None` if the structure of the matrix gives no useful layout.
     pub picture: Option<Picture>,
 }

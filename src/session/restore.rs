@@ -1,9 +1,9 @@
-//! A session made again of what was kept of it: records are checked and read, updates made in their order,
-//! and an engine begins with what comes of it. Pure; whoever calls it provides the thread.
+//! Restores a session from its stored records: validates and decodes them, replays the updates in
+//! order, and builds a solver for the result. It does no I/O and runs on the caller's thread.
 //!
-//! The store counts how often a session was taken up before the session announces anything. Each life has its own
-//! range of numbers for frames and versions (`policy::durability`). So a number that was ever announced never names
-//! anything else, even if what it named was not kept.
+//! The store increments the epoch before a restored session publishes anything. Each epoch has its
+//! own range of sequence numbers and versions (`policy::durability`), so a published number is
+//! never reused, even if the state that it referred to was not persisted.
 
 use weir_solver::advanced::{LinearSystem, replay};
 
@@ -20,33 +20,35 @@ use crate::runtime::storage::StoredSession;
 use crate::session::messages::RestoredState;
 use crate::session::prepared::PreparedSession;
 
-/// A session that can go on.
+/// A session rebuilt from the store and ready to open.
 pub struct RestoredSession {
     pub prepared: PreparedSession,
     pub restored: Box<RestoredState>,
-    /// As the engine begins, to take the place of what was kept.
+    /// A checkpoint of the restored system, which replaces the stored records.
     pub checkpoint: Box<Checkpoint>,
 }
 
-/// Why a session cannot go on.
+/// The reason why a stored session cannot be restored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryError {
-    #[error("its record: {0}")]
+    #[error("invalid checkpoint: {0}")]
     Session(RecordError),
-    #[error("record {index} of its updates: {error}")]
+    #[error("invalid update record {index}: {error}")]
     Updates { index: usize, error: RecordError },
-    #[error("the updates after version {after} are missing, the next makes version {next}")]
+    #[error("the update log has a gap: version {after} is followed by version {next}")]
     Missing { after: u64, next: u64 },
-    #[error("its system: {0}")]
+    #[error("invalid stored system: {0}")]
     System(String),
-    #[error("no engine takes its system: {0}")]
+    #[error("no method can solve the stored system: {0}")]
     Solver(String),
 }
 
-/// O(nnz) beside the analysis; `now` is the present wall time.
+/// Rebuilds a session from its checkpoint and update log. `now` is the current wall-clock time.
+///
+/// O(nnz), plus the matrix analysis.
 ///
 /// # Errors
-/// What was kept is not all there, or not what was written, or does not fit together.
+/// Fails if the records are incomplete, corrupt or inconsistent.
 pub fn restore(
     session: SessionId,
     stored: &StoredSession,
@@ -99,7 +101,8 @@ pub fn restore(
     let prepared = PreparedSession::for_restore(system, x, options, stream);
     let mut prepared = prepared.map_err(|error| RecoveryError::Solver(error.to_string()))?;
     if stored.is_truncated {
-        let detail = "what was written last before the restart is not whole and was left out";
+        let detail =
+            "the last record written before the restart was incomplete and has been discarded";
         prepared.warnings.push(Warning { pointer: String::new(), detail: detail.to_owned() });
     }
     let age = now.duration_since(opened_at);
@@ -119,7 +122,8 @@ pub fn restore(
     Ok(RestoredSession { prepared, restored: Box::new(restored), checkpoint })
 }
 
-/// All updates after this version, without a gap. The `cursors` become those after the last of them.
+/// Decodes the updates that follow `version` and checks that none is missing. Sets `cursors` to the
+/// last recorded feed cursors.
 fn decode_updates(
     session: SessionId,
     version: SystemVersion,

@@ -1,5 +1,5 @@
-//! Mistakes that are made on purpose in simulated worlds, each a filter over what a session is told or wants done. Only
-//! a build with the feature `seeded-bugs` makes any.
+//! Seeded bugs that the simulator must detect, implemented as filters on a session's inputs and
+//! effects. They are active only in builds with the `seeded-bugs` feature.
 
 use std::mem;
 
@@ -14,14 +14,14 @@ use crate::session::effect::{Effect, Input};
 use crate::session::messages::{SolutionState, StoreWrite};
 use crate::session::query::{ProbeResult, QueryResult};
 
-/// Makes at most one mistake.
+/// Injects at most one seeded bug into a session.
 pub struct SeededBugs {
     bug: Option<SeededBug>,
     /// Whether a worker has the solve.
     is_on_worker: bool,
-    /// What waits for the next that comes.
+    /// Requests held back until the next one arrives, to simulate a lost wakeup.
     delayed: Vec<Input>,
-    /// What the store is said to have done.
+    /// Fake store acknowledgements for writes that have not completed.
     premature: Vec<Input>,
 }
 
@@ -31,7 +31,7 @@ impl SeededBugs {
         Self { bug, is_on_worker: false, delayed: vec![], premature: vec![] }
     }
 
-    /// What the session is told in the place of this.
+    /// Returns the inputs that the session receives instead of `input`.
     pub fn filter_input(&mut self, mut input: Input) -> Vec<Input> {
         let Some(bug) = self.bug else { return vec![input] };
         match (&mut input, bug) {
@@ -60,12 +60,12 @@ impl SeededBugs {
         }
     }
 
-    /// What the session is told beside.
+    /// Takes the next fake store acknowledgement, if any.
     pub fn pop_premature(&mut self) -> Option<Input> {
         self.premature.pop()
     }
 
-    /// What is done in the place of this.
+    /// Returns the effects to perform instead of `effects`.
     pub fn filter_effects(&mut self, mut effects: Vec<Effect>) -> Vec<Effect> {
         let Some(bug) = self.bug else { return effects };
         effects.retain_mut(|effect| {
@@ -96,7 +96,7 @@ impl SeededBugs {
     }
 }
 
-/// What rows say is not seen, or not so.
+/// Hides faulty rows in a probe result, or invents one.
 fn corrupt_query_result(result: &mut QueryResult, bug: SeededBug) {
     let QueryResult::Probes(ProbeResult { verdict, system_version, .. }) = result else { return };
     match bug {

@@ -1,5 +1,5 @@
-//! The part of a session that moves between the session and a worker: its solver, the record of accepted updates, and
-//! the state of its announcements. This file decides what is stepped and when a quantum ends.
+//! The part of a session that moves between the session and a worker: its solver, its idempotency
+//! keys and its publishing state. This file contains the step loop and decides when a quantum ends.
 //!
 //! Because the value moves, numeric state needs no lock, and a quantum needs no copy of `x`.
 
@@ -33,13 +33,13 @@ pub use quantum::{
 use report::LastPublished;
 pub use report::{LiveReport, QuantumReport, Report, StateReport};
 
-/// A solver, and what has been announced to its subscribers.
+/// A session's solver, together with a record of what has been published to subscribers.
 pub struct Solve {
     solver: Solver,
     /// The idempotency keys of the updates in the system.
     accepted: IdempotencyTable,
     reports: Reports,
-    /// Whether the state that it comes to is looked at in full before it is announced.
+    /// Whether every row of the final state is verified before it is published.
     verifies_result: bool,
     changes: ChangeTracker,
     update_every: UpdateEvery,
@@ -48,39 +48,39 @@ pub struct Solve {
     flops: u64,
     last_published: Option<LastPublished>,
     stage: Stage,
-    /// Whether a live session has a state that it has not announced.
+    /// Whether a live session's state has changed since it was last published.
     has_unpublished_state: bool,
-    /// A set-up that is to be made in the background, until the session sends it out.
+    /// A background setup that the session has yet to dispatch.
     setup_job: Option<Box<SetupJob>>,
-    /// Why the solve ended without a solution.
+    /// The error with which the solve ended, if it found no solution.
     error: Option<Error>,
-    /// Does no more than answer what is asked of its state.
+    /// Whether the solve only serves queries and takes no more steps.
     is_retired: bool,
 }
 
-/// What the next step will be.
+/// The kind of a solve's next step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// A set-up, whose length only the system bounds.
+    /// A setup, whose duration is bounded only by the size of the system.
     Setup,
     Iterating,
 }
 
-/// What one step came to.
+/// The result of one solver step.
 #[derive(Debug, Clone, PartialEq)]
 enum StepOutcome {
     Continue,
-    /// A live session is settled and has not said so.
+    /// A live session has settled, and that state is not published yet.
     Settled,
     Ended(Outcome),
 }
 
-/// A quantum ends when it has this much to announce, so that a listener's queue can hold it.
+/// Number of reports at which a quantum ends, so that its frames fit in a subscriber's queue.
 const MAX_REPORTS: usize = 128;
 
 impl Solve {
-    /// Starts from the opening `x` that every listener knows: zero, or the guess, even where the engine
-    /// replaced it.
+    /// Wraps a new solver. Changes are tracked from the initial `x` that subscribers assume: zero
+    /// or the initial guess, even if the solver has replaced that guess.
     pub fn new(mut solver: Solver, x_partial: PartialXLimit, update_every: UpdateEvery) -> Self {
         let initial_x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
         Self {
@@ -113,7 +113,7 @@ impl Solve {
         (self.accepted, self.reports) = (accepted, reports);
     }
 
-    /// Frees everything that only further work needs. From now on the solve only answers questions.
+    /// Frees everything that only further steps need. Afterward the solve only serves queries.
     pub fn retire(&mut self) {
         self.solver.release_workspace();
         self.changes = ChangeTracker::new(vec![], PartialXLimit::AtMost(0));
@@ -124,7 +124,7 @@ impl Solve {
         self.is_retired
     }
 
-    /// Verifies every row of the final state before it is announced. O(nnz), once.
+    /// Enables verification of every row of the final state before it is published. O(nnz), once.
     pub fn with_verification(self) -> Self {
         Self { verifies_result: true, ..self }
     }
@@ -159,7 +159,8 @@ impl Solve {
         }
     }
 
-    /// Returns the measured `‖b − A x‖₂`, and the accuracy of `x` unless a cold solve is still running.
+    /// Returns the measured `‖b − A x‖₂`, and the accuracy of `x` unless a cold solve is still
+    /// running.
     pub fn residual_and_accuracy(&mut self) -> (f64, Option<Accuracy>) {
         (self.solver.residual_norm(), self.solver.accuracy())
     }
@@ -187,25 +188,28 @@ impl Solve {
         }
     }
 
-    /// Returns whether there is something to do before the next update.
+    /// Returns whether any work remains before the next update.
     pub fn has_work(&self) -> bool {
         self.has_unpublished_state && self.solver.is_live() || self.solver.next().is_some()
     }
 
-    /// Operations since the session opened.
+    /// Returns the number of floating-point operations since the session opened.
     pub fn flops(&self) -> u64 {
         self.flops
     }
 
-    /// The queue for the next quantum.
+    /// Returns the scheduling lane for the next quantum.
     pub fn lane(&self) -> Lane {
         self.solver.next().map_or(Lane::Short, |next| scheduling::lane_for_step(next.work))
     }
 
-    /// Works changes into the system, takes over what was set up for it, corrects what has gone astray and
-    /// answers questions, then steps until the `budget` is spent, the engine has nothing more to do, the next step belongs into
-    /// another lane, there is enough to announce, a set-up is to be sent out, or nobody wants it any more.
-    /// Does at least one step, if there is one and the changes have not made it longer than this lane is for.
+    /// Runs one quantum: applies the updates, installs a finished setup, applies a correction, runs
+    /// the queries, and then steps the solver.
+    ///
+    /// Stepping stops when `budget` is exhausted, no work remains, the next step belongs in another
+    /// lane, `MAX_REPORTS` is reached, a background setup is ready to dispatch, or `cancel` is
+    /// triggered. At least one step is taken, unless there is none or the updates have made it too
+    /// long for this lane.
     pub fn run(
         &mut self,
         input: QuantumInput,
@@ -242,7 +246,7 @@ impl Solve {
         let outcome = match corrected {
             _ if ended.is_some() => ended,
             Some(reason) => Some(Outcome::Stopped(reason)),
-            // The changes ask for a longer step, with which this worker must not be kept.
+            // The updates made the next step too long for this worker's lane.
             None if (lane, self.lane()) == (Lane::Short, Lane::Heavy)
                 || !self.fits_budget(budget) =>
             {
@@ -267,7 +271,7 @@ impl Solve {
         }
     }
 
-    /// Steps until the quantum is over; how the solve ended, if it did.
+    /// Steps the solver until the quantum ends. Returns the outcome if the solve has ended.
     fn step_loop(
         &mut self,
         (lane, has_output): (Lane, bool),
@@ -279,7 +283,7 @@ impl Solve {
         loop {
             let mut step = self.step(stopwatch, reports);
             if step == StepOutcome::Settled && budget.edits.count() == 0 {
-                // Nobody waits who would join it.
+                // No pending update would supersede this state, so publish it now.
                 self.publish(None, stopwatch, reports);
                 step = StepOutcome::Continue;
             }
@@ -299,13 +303,13 @@ impl Solve {
         }
     }
 
-    /// Whether the next step is one for the worker that is at it.
+    /// Returns whether the next step is short enough for the current worker.
     fn fits_budget(&self, budget: &QuantumBudget) -> bool {
         self.solver.next().is_none_or(|next| budget.allows(next.work, next.is_setup))
     }
 
     fn go_live(&mut self) {
-        self.solver.go_live().expect("a live session was admitted as such");
+        self.solver.go_live().expect("live mode was validated when the session was opened");
     }
 
     fn step(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) -> StepOutcome {
@@ -316,8 +320,8 @@ impl Solve {
         self.record_step(step, stopwatch, reports).map_or(StepOutcome::Continue, StepOutcome::Ended)
     }
 
-    /// Does one piece of work of a live session. A settled state that is not yet due is announced by the caller, or
-    /// left to the next quantum if updates are waiting.
+    /// Takes one step of a live solve. A settled state that is not yet due is published by the
+    /// caller, or left to the next quantum if updates are pending.
     fn step_live(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) -> StepOutcome {
         if self.has_unpublished_state && self.solver.is_settled() {
             self.publish(None, stopwatch, reports);
@@ -357,7 +361,7 @@ impl Solve {
         self.record_step(step, stopwatch, reports)
     }
 
-    /// Accounts for one piece of work and reports it. Returns the outcome if the solve has ended.
+    /// Accounts for one step and appends its reports. Returns the outcome if the solve has ended.
     fn record_step(
         &mut self,
         step: StepReport,
@@ -404,7 +408,8 @@ impl Solve {
         None
     }
 
-    /// Verifies and announces the end of the cold solve. A live session continues if an update could fix a failure.
+    /// Verifies and publishes the result of the cold solve. A live session continues after a
+    /// failure that an update could fix.
     fn finish(
         &mut self,
         outcome: Outcome,
@@ -444,7 +449,7 @@ mod tests {
     use crate::runtime::stopwatch::WorkCost;
     use crate::runtime::timeline::Timeline;
 
-    /// A quantum of a millisecond, at a nanosecond an entry, while nobody else waits.
+    /// Runs an uncontended quantum of 1 ms, charging 1 ns per nonzero.
     fn run_quantum(
         clock: &Clock,
         solve: &mut Solve,
@@ -458,9 +463,10 @@ mod tests {
         solve.run(input, &budget, &mut stopwatch, &CancelToken::new())
     }
 
-    /// Has a worker of `lane` take up a change that makes the next step too long for it, which `next` does.
+    /// Asserts that a worker in `lane` applies an update but leaves the resulting long step to the
+    /// lane `next`.
     fn assert_deferred_to(next: Lane, lane: Lane, side: usize) {
-        // Few sweeps solve it from a guess near `x = 1`.
+        // A few sweeps suffice from a guess near the solution `x = 1`.
         let (matrix, _) = gallery::poisson_2d(side, 1).unwrap().into_parts();
         let n = matrix.rows();
         let mut rhs = vec![0.0; n];
@@ -492,11 +498,11 @@ mod tests {
         assert_eq!(
             (solve.solver().iteration(), &report.reports),
             (before, &vec![]),
-            "nothing was stepped"
+            "the first lane takes no step"
         );
         assert_eq!((solve.lane(), solve.solver().is_settled()), (next, false));
         run(&mut solve, vec![], next);
-        assert!(solve.solver().iteration() > before, "that lane steps");
+        assert!(solve.solver().iteration() > before, "the next lane takes the step");
     }
 
     #[test]
@@ -516,7 +522,7 @@ mod tests {
         let clock = Clock::simulated(&Timeline::default(), Timestamp { unix_microseconds: 0 });
         let charged = WorkCost::Charged { picoseconds_per_nonzero: 1_000 };
         let cancel = CancelToken::new();
-        // A quantum is one piece of work: less than a whole run.
+        // Each quantum takes a single step, which is less than a full run.
         let (queue, edits) = (QueueLength::default(), QueueLength::default());
         queue.set(1);
         let budget =
@@ -529,16 +535,16 @@ mod tests {
         while solve.has_work() {
             run(&mut solve, vec![]);
         }
-        assert!(!solve.solver().should_defer(1_000), "nothing is under way");
+        assert!(!solve.solver().should_defer(1_000), "no run is in progress");
         let mut update = Update::default();
         (0..n).for_each(|row| update.edit_rhs(row, Change::Add(1e-3), None));
         run(&mut solve, vec![SourcedUpdate::new(update, None)]);
-        assert!(!solve.solver().is_settled(), "one piece of work does not settle it");
+        assert!(!solve.solver().is_settled(), "one step does not settle the system");
         assert!(solve.solver().should_defer(8) && !solve.solver().should_defer(7));
         while !solve.solver().is_settled() {
             run(&mut solve, vec![]);
         }
-        assert!(!solve.solver().should_defer(1_000), "it is settled");
+        assert!(!solve.solver().should_defer(1_000), "a settled system defers nothing");
     }
 
     #[tokio::test]
@@ -558,7 +564,7 @@ mod tests {
             )
         };
         run(&mut solve, vec![]);
-        assert!(solve.take_setup_job().is_some(), "the ordering is made in the background");
+        assert!(solve.take_setup_job().is_some(), "the ordering is computed in the background");
         assert!(!solve.has_work());
         for row in 0..2 {
             assert_eq!((solve.lane(), solve.stage()), (Lane::Short, Stage::Iterating));
@@ -569,8 +575,8 @@ mod tests {
         }
     }
 
-    /// Entry by entry: what a live session holds that has no factor and no hierarchy, in a storm of changes
-    /// with new entries among them and at rest.
+    /// Checks the memory of a live session without a factor or multigrid hierarchy, during a cost
+    /// storm that also inserts matrix entries.
     #[tokio::test]
     async fn live_session_uses_at_most_40_bytes_per_nonzero_and_68_per_row() {
         const ORDER: usize = 20_000;
@@ -584,7 +590,7 @@ mod tests {
             let solver =
                 Solver::with_analysis(system, analysis, None, options, Mode::Live).unwrap();
             let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
-            // Until nothing is left to do and no set-up is out.
+            // Runs until no work remains and no setup is in flight.
             let run_until_idle = |solve: &mut Solve| loop {
                 let setup = solve.take_setup_job().map(|setup_job| {
                     let result = Ok(Box::new(setup_job.run()));
@@ -623,7 +629,7 @@ mod tests {
                     (solve.memory_bytes(), (40 * nonzeros + 68 * ORDER) as u64);
                 assert!(
                     bytes <= max_bytes,
-                    "{bytes} bytes for {nonzeros} entries, at most {max_bytes}"
+                    "{bytes} bytes for {nonzeros} nonzeros, expected at most {max_bytes}"
                 );
             }
         }

@@ -1,8 +1,10 @@
-//! What a session does. [`State::handle`] takes an input and gives effects, which the actor carries out in their order.
-//! It knows no clock, no actor and no I/O: each input comes with its moment.
+//! The session state machine. [`State::handle`] maps an input to effects, which the actor performs
+//! in order.
 //!
-//! The life of a session is [`Lifecycle`]: its solve is here, or with a worker, or it has ended. The life of a change is told
-//! in `log`.
+//! It uses no clock, actor or I/O: the current time is passed in with each input.
+//!
+//! [`Lifecycle`] records whether the solve is local, on a worker, or ended. `update_log` describes
+//! how an update is processed.
 
 mod certification;
 mod corrections;
@@ -58,23 +60,24 @@ use setup::PendingSetup;
 use summary::Summary;
 use verification::VerificationState;
 
-/// Memory that a session may have given back without telling, where that is less than a quarter of it.
+/// Maximum freed memory that a session may leave unreported, provided that it is at most a quarter
+/// of the reported usage.
 const MAX_UNREPORTED_FREED_BYTES: u64 = 1 << 20;
-/// States in a row below the threshold that count as converged.
+/// Number of consecutive states below the threshold required for convergence.
 const CONSECUTIVE_STATES: u64 = 1;
 
-/// A session without its surroundings.
+/// The state machine of one session.
 pub struct State {
     id: SessionId,
     tenant: Tenant,
     epochs: EpochHistory,
     limits: Limits,
     stream: StreamOptions,
-    /// That of the present input.
+    /// The time of the input being handled.
     now: Moment,
     opened: Moment,
     opened_at: Timestamp,
-    /// How old it was when it was opened here.
+    /// The session's age when it was opened or restored on this node.
     age: Duration,
     ended_after: Option<Duration>,
     lifecycle: Lifecycle,
@@ -83,11 +86,11 @@ pub struct State {
     summary: Summary,
     progress: Progress,
     convergence: ConvergenceTracker,
-    /// What keeps the present system from being solved, as it was told.
+    /// The last published reason why the current system cannot be solved.
     stuck_reason: Option<String>,
-    /// Since it was opened or has come back from the store.
+    /// Whether the system has been solved since the session was opened or restored.
     has_solved: bool,
-    /// The node has no memory for it. It leaves for the store when its solve is back.
+    /// Whether the node is out of memory, so the session must be evicted when its solve returns.
     must_evict: bool,
     run_costs: RunCostEstimator,
     setup: PendingSetup,
@@ -102,12 +105,13 @@ pub struct State {
     late_joiners: Vec<LateJoiner>,
     x_cache: XCache,
     stop_waiters: Vec<oneshot::Sender<()>>,
-    /// A session that was opened for a listener ends when the last one leaves.
+    /// Whether the session was opened for a subscriber, in which case it ends when the last one
+    /// leaves.
     is_attached: bool,
     memory_bytes: u64,
-    /// As the directory has it.
+    /// The memory usage last reported to the directory.
     reported_bytes: u64,
-    /// Tells workers that nobody wants what they make any more.
+    /// Cancels in-flight work when the session ends.
     cancel: CancelToken,
     init: Option<Box<InitialState>>,
 }
@@ -116,12 +120,12 @@ struct Limits {
     heartbeat_interval: Duration,
     quantum: Duration,
     max_duration: Duration,
-    /// How long it stays when its last listener has gone, and when it was restored.
+    /// How long the session waits for a subscriber: after the last one leaves, and after a restore.
     linger: Duration,
     restart_linger: Duration,
 }
 
-/// What its listeners were told.
+/// The session's position in its stream, and its subscriber counts.
 #[derive(Debug, Default)]
 struct StreamState {
     sequence: FrameSequence,
@@ -129,9 +133,9 @@ struct StreamState {
     published_at: Moment,
     subscribers: usize,
     subscriptions: u64,
-    /// One was cut off, and nobody has come since.
+    /// Whether a subscriber's connection broke and no subscriber has joined since.
     awaits_reconnect: bool,
-    /// The staleness marker of heartbeats.
+    /// The staleness marker to include in heartbeats.
     outdated_ms: Option<u32>,
 }
 
@@ -144,26 +148,26 @@ struct Progress {
     flops: u64,
 }
 
-/// What it begins with.
+/// Data that is consumed when the session starts.
 struct InitialState {
     warnings: Vec<Warning>,
     subscriber: Option<Subscribe>,
-    /// To be kept as soon as it starts.
+    /// The initial checkpoint, persisted at startup.
     checkpoint: Option<Box<Checkpoint>>,
     restored: Option<RestoredState>,
 }
 
-/// What a session may learn of its surroundings when it opens.
+/// The time, configuration and randomness that a session receives from its node when it opens.
 pub struct SessionContext<'a> {
     pub now: Moment,
     pub wall: Timestamp,
     pub config: &'a NodeConfig,
-    /// How much is kept of a live session; none where nothing is.
+    /// The durability setting for live sessions; `None` if there is no store.
     pub durability: Option<Durability>,
     pub store_activity: StoreActivity,
-    /// How many certify it; none where it has no coordinator.
+    /// Number of validators; `None` if the session has no coordinator.
     pub validators: Option<usize>,
-    /// Draws for its checks.
+    /// The source of randomness for the session's verifications.
     pub rng: ChaCha8Rng,
 }
 
@@ -186,7 +190,8 @@ impl State {
         let durability = durability.filter(|_| stream.live);
         let log = UpdateLog::new(durability, store_activity, solver.options().clone());
         let log = if restored.is_some() { log.restored() } else { log };
-        // After the log has the options: the next node may have more room.
+        // The log has already copied the options, so this limit is not persisted: the next owner
+        // may have more memory.
         solver.limit_memory(max_solver_bytes);
         let summary = Summary::new(&solver);
         let mut solver = *solver;
@@ -263,7 +268,7 @@ impl State {
         }
     }
 
-    /// What is to be done about an input, in this order.
+    /// Handles one input and returns the effects to perform, in order.
     pub fn handle(&mut self, input: Input, now: Moment) -> Vec<Effect> {
         self.now = now;
         match input {
@@ -321,7 +326,7 @@ impl State {
             self.publish_restored(&restored);
         }
         if let Some(first) = subscriber {
-            // It is there from the opening state on and needs no snapshot.
+            // The first subscriber sees the stream from the start and needs no snapshot.
             self.on_subscribe(first, false);
         }
         let remaining = self.duration_limit().0.saturating_sub(self.age);
@@ -331,7 +336,7 @@ impl State {
         self.request_quantum();
     }
 
-    /// The solve is back: what came of it is told.
+    /// Takes the solve back from a worker and publishes the results of the quantum.
     fn on_quantum_done(&mut self, result: Result<(Box<Solve>, QuantumReport), WorkerFailure>) {
         if self.has_ended() {
             return self.on_quantum_done_after_end(result);
@@ -349,7 +354,7 @@ impl State {
         };
         let (outcome, elapsed) = (report.outcome.take(), report.elapsed);
         self.apply_quantum_report(solve, report, end_reason.is_some());
-        // Reading `x` for others may take long, and nobody is to wait for that who waits for what was done.
+        // Copying `x` for readers can be slow, so send the acknowledgements and frames first.
         self.effects.push(Effect::Enqueue(Box::new(Input::QuantumPublished {
             outcome,
             end_reason,
@@ -371,7 +376,8 @@ impl State {
                 self.publish_solved();
                 self.advance();
             }
-            // Solved is no end for it: it ends for the reason that it was given meanwhile.
+            // Convergence does not end a live session, so use the end reason requested during the
+            // quantum.
             (Some(Outcome::Converged { .. }), Some(reason)) if self.stream.live => self.end(reason),
             (Some(outcome), _) => self.end_with_outcome(outcome),
             (None, Some(reason)) => self.end(reason),
@@ -398,7 +404,7 @@ impl State {
         self.progress.settled_version = solve.settled_version();
         self.run_costs.record(solve.flops() - self.progress.flops, solve.solver().is_settled());
         self.progress.flops = solve.flops();
-        // A change that came early has it live before its first solve was over.
+        // An early update can make the solver live before its cold solve has finished.
         self.has_solved |= solve.solver().is_settled();
         let growth_means_divergence = solve.solver().growth_means_divergence();
         self.lifecycle = Lifecycle::Local(solve);
@@ -421,7 +427,8 @@ impl State {
         self.publish(bodies);
     }
 
-    /// Sends the solve to a worker, if it is here, with all that waits for it.
+    /// Sends the solve to a worker with the pending updates, queries, setup and correction. Does
+    /// nothing unless the solve is local.
     fn request_quantum(&mut self) {
         self.x_cache.invalidate();
         let Some(solve) = self.lifecycle.take_solve() else { return };
@@ -452,7 +459,7 @@ impl State {
                 WorkerTask::Iterations
             }
         });
-        // One quantum is out per session, so a queue holds at most one of ours.
+        // The queue stays bounded: each session has at most one quantum in flight.
         self.effects.push(Effect::RunQuantum(Box::new(Quantum {
             session: self.id,
             solve,
@@ -476,7 +483,7 @@ impl State {
         })));
     }
 
-    /// Answers who waits, and asks for the next quantum if there is anything to do.
+    /// Serves waiting readers and requests another quantum if any work remains.
     fn advance(&mut self) {
         self.serve_readers();
         self.advance_certification();
@@ -489,12 +496,12 @@ impl State {
         }
     }
 
-    /// Time since the session opened, up to its end.
+    /// Returns the time since the session opened, which stops advancing when it ends.
     fn uptime(&self) -> Duration {
         self.ended_after.unwrap_or_else(|| self.age + self.now.since(self.opened))
     }
 
-    /// How long it may last, and why no longer.
+    /// Returns the session's maximum duration and the end reason that applies when it is reached.
     fn duration_limit(&self) -> (Duration, EndReason) {
         let max_duration = self.limits.max_duration;
         match self.stream.time_budget.filter(|&budget| budget <= max_duration) {
@@ -507,13 +514,14 @@ impl State {
         self.memory_bytes as f64 / 1e6
     }
 
-    /// Held for the session beside its solve.
+    /// Returns the memory used apart from the solve: setups, checkpoints in flight and the
+    /// coordinator's replica.
     fn auxiliary_bytes(&self) -> u64 {
         self.setup.bytes() + self.log.memory_bytes() + self.coordinator_bytes()
     }
 
-    /// Tells the directory what is held from now on, before it is taken and after it was given back. What
-    /// little comes and goes with every quantum stays on the books.
+    /// Reports memory usage to the directory, before an allocation and after a release. Small
+    /// decreases are not reported, because they occur with every quantum.
     fn report_memory(&mut self, memory_bytes: u64) {
         self.memory_bytes = memory_bytes;
         let freed = self.reported_bytes.saturating_sub(memory_bytes);
@@ -524,7 +532,7 @@ impl State {
         }
     }
 
-    /// The same for a solve that is here.
+    /// Recomputes and reports memory usage if the solve is local.
     fn refresh_memory(&mut self) {
         if let Lifecycle::Local(solve) = &self.lifecycle {
             self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
@@ -546,9 +554,9 @@ impl State {
     }
 }
 
-/// What a quantum has to do that brings changes alone.
+/// Classifies the workload of a quantum whose only input is `updates`.
 fn update_workload(solve: &Solve, updates: &[SourcedUpdate]) -> Workload {
-    // A withdrawal does not show how many entries it changes.
+    // The number of entries that a withdrawal changes is not known in advance.
     let withdraws = |update: &SourcedUpdate| update.report.as_ref().is_some_and(|it| it.withdraws);
     if solve.has_work() || updates.iter().any(withdraws) {
         return Workload::Other;

@@ -1,4 +1,5 @@
-//! Has an actor do something later, by the clock of its environment: actix's own timers know no simulated time.
+//! Actor timers driven by the environment's clock, because actix's own timers do not support
+//! simulated time.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use actix::{Actor, AsyncContext, Context, SpawnHandle};
 
 use crate::runtime::clock::Clock;
 
-/// Calls `then` when `delay` has passed, unless the actor has stopped or the handle was cancelled.
+/// Calls `callback` after `delay`, unless the actor has stopped or the returned handle was
+/// cancelled.
 pub fn run_later<A: Actor<Context = Context<A>>>(
     ctx: &mut Context<A>,
     clock: &Clock,

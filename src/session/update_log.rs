@@ -1,14 +1,17 @@
-//! The changes of a live session, in the order in which they count. The life of a change:
+//! A live session's update log: orders updates, persists them and acknowledges them. An update goes
+//! through four stages:
 //!
-//! 1. It arrives and **waits** while a worker has the solve.
-//! 2. It **goes out** with the next quantum, unless a run is nearly done that would have to begin anew. There it is
-//!    decided whether it counts, by the system and the names of earlier changes; if so, it makes the next version
-//!    (`solve/live.rs`). Whoever applies what counted, in the same order, holds the same `A` and `b`, to the bit.
-//! 3. It comes back **decided**. What counts goes to the store under a ticket.
-//! 4. Its sender is **answered**: at once, or with `sync` when the store has it.
+//! 1. It is **pending** while a worker holds the solve.
+//! 2. It is **dispatched** with the next quantum, unless that would restart a nearly finished run.
+//!    The worker checks it against the system and earlier idempotency keys; if accepted, it
+//!    produces the next version (`solve/updates.rs`). Replaying the accepted updates in order
+//!    reproduces `A` and `b` bit for bit.
+//! 3. It returns with a **verdict**. An accepted update is sent to the store under a ticket.
+//! 4. It is **acknowledged**: immediately, or with `sync` durability once it is persisted.
 //!
-//! A store that has failed has missed something, so it is given the whole session again. Where other nodes could go on
-//! with the session meanwhile, answers wait for that, for some seconds at most.
+//! After a failure the store has missed records, so it is sent a full checkpoint. If another node
+//! could take over the session in the meantime, acknowledgements wait for that checkpoint, for a few
+//! seconds at most.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -30,33 +33,34 @@ use crate::session::effect::{Effect, UpdateReply};
 use crate::session::messages::{SessionError, StoreWrite, UpdateVerdicts};
 use crate::session::solve::{RecordOptions, SourcedUpdate, UpdateVerdict};
 
-/// Edits that may wait for one session: a million costs at a time, about 50 MB.
+/// Maximum number of pending edits per session (about 50 MB).
 pub const MAX_PENDING_EDITS: usize = 1 << 20;
 
-/// Edits that go with one quantum, unless one batch holds more.
+/// Maximum number of edits per quantum, unless a single batch is larger.
 const MAX_QUANTUM_EDITS: usize = 1 << 17;
 
-/// Edits that are answered for and not kept yet, where that may come later.
+/// Maximum number of edits that may be acknowledged but not yet persisted under interval
+/// durability.
 const MAX_UNPERSISTED_EDITS: usize = 1 << 20;
 
-/// When a store that others share has failed, who has waited for longer than this does not wait for another try: so that
-/// everybody is answered within ten seconds.
+/// When a write to a shared store fails, senders that have waited this long get an error instead of
+/// waiting for another retry. Every sender thus gets a reply within ten seconds.
 const STORE_WAIT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What is known here of the changes of one session.
+/// The pending, in-flight and unacknowledged updates of one session, and their persistence state.
 pub struct UpdateLog {
     pending: VecDeque<Batch>,
     pending_edits: usize,
-    /// The same number, for the worker that has the solve.
+    /// A copy of `pending_edits` that the worker holding the solve can read.
     pending_edits_gauge: QueueLength,
-    /// Batches that ever arrived, and those that have gone out.
+    /// Total numbers of batches received and dispatched.
     received: u64,
     dispatched: u64,
-    /// Senders whose changes are out, in order, and how many each sent.
+    /// The update count and reply channel of each batch in flight, in order.
     in_flight: Vec<(usize, oneshot::Sender<UpdateReply>)>,
-    /// When the first of them came.
+    /// Arrival time of the oldest batch in flight.
     in_flight_since: Moment,
-    /// Answers that wait for the store.
+    /// Replies that are waiting for a store acknowledgement.
     awaiting_store: VecDeque<DeferredReply>,
     store: StoreState,
 }
@@ -75,33 +79,37 @@ struct DeferredReply {
     reply_to: oneshot::Sender<UpdateReply>,
 }
 
-/// What the store has of the session, and what is on its way there.
+/// The progress of a session's writes to the store.
 struct StoreState {
-    /// None where nothing is kept.
+    /// `None` if the session is not persisted.
     durability: Option<Durability>,
     store_activity: StoreActivity,
-    /// As the client asked for them.
+    /// The solver options as the client requested them, without this node's memory limit.
     options: Options,
     wants_checkpoint: bool,
-    /// The ticket of the last whole session that it was given; none since it failed. It has had everything after that.
+    /// Ticket of the last checkpoint sent; every later record has been sent too. `None` after a
+    /// store failure.
     checkpoint_ticket: Option<u64>,
-    /// A checkpoint has been kept.
+    /// Whether any checkpoint has been persisted.
     has_checkpoint: bool,
     sent_ticket: u64,
     acked_ticket: u64,
-    /// The last ticket with cursors of feeds. These have to be kept even if no update was accepted.
+    /// The last ticket that includes feed cursors, which must be persisted even if no update was
+    /// accepted.
     cursor_ticket: u64,
-    /// Bytes of the last checkpoint, of the updates after it, and of what is not done yet.
+    /// Estimated sizes of the last checkpoint, of the updates logged after it, and of the
+    /// checkpoints in flight.
     checkpoint_bytes: u64,
     logged_bytes: u64,
     bytes_in_flight: u64,
-    /// What was sent and is not done yet.
+    /// Writes that the store has not acknowledged yet.
     in_flight: VecDeque<PendingWrite>,
     unpersisted_edits: usize,
-    /// In a row.
+    /// Number of consecutive store failures.
     failures: u32,
     is_retrying: bool,
-    /// It has nothing to go on from, and what counts meanwhile waits for the next whole session.
+    /// Whether acknowledgements wait for the next checkpoint, because a shared store failed or lost
+    /// the session.
     defers_replies: bool,
 }
 
@@ -112,7 +120,7 @@ struct PendingWrite {
 }
 
 impl UpdateLog {
-    /// Nothing is kept without a durability.
+    /// Creates an empty log. If `durability` is `None`, nothing is persisted.
     pub fn new(
         durability: Option<Durability>,
         store_activity: StoreActivity,
@@ -149,13 +157,13 @@ impl UpdateLog {
         }
     }
 
-    /// The same for a session that has come from the store.
+    /// Marks the log as belonging to a restored session, which already has a stored checkpoint.
     pub fn restored(mut self) -> Self {
         self.store.has_checkpoint = true;
         self
     }
 
-    /// Whether no change waits.
+    /// Returns whether no updates are waiting to be dispatched.
     pub fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
@@ -164,7 +172,7 @@ impl UpdateLog {
         self.pending_edits
     }
 
-    /// The same, to be read by others at any time.
+    /// Returns a gauge of the pending edits that other threads can read.
     pub fn pending_edits_gauge(&self) -> QueueLength {
         self.pending_edits_gauge.clone()
     }
@@ -177,7 +185,8 @@ impl UpdateLog {
         self.dispatched
     }
 
-    /// Changes arrive, and wait, unless too many do already.
+    /// Queues a batch of updates. If too many edits are pending, rejects the batch and returns
+    /// `false`.
     pub fn enqueue(
         &mut self,
         updates: Vec<SourcedUpdate>,
@@ -185,7 +194,7 @@ impl UpdateLog {
         received_at: Moment,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        // An update without edits waits as long as any other.
+        // An empty update still takes a slot, so it counts as one edit.
         let edits: usize = updates.iter().map(|update| update.edits().max(1)).sum();
         let (pending, max_pending) = (self.pending_edits, MAX_PENDING_EDITS);
         if pending > 0 && pending + edits > max_pending {
@@ -200,7 +209,7 @@ impl UpdateLog {
         true
     }
 
-    /// What goes with the next quantum.
+    /// Takes the updates for the next quantum: whole batches, up to `MAX_QUANTUM_EDITS`.
     pub fn dispatch(&mut self) -> Vec<SourcedUpdate> {
         let mut taken = vec![];
         let mut edits = 0;
@@ -223,7 +232,8 @@ impl UpdateLog {
         taken
     }
 
-    /// Those of a quantum's verdicts that belong to the batch with this number; none unless it was decided there.
+    /// Returns the part of a quantum's `verdicts` that belongs to batch number `batch`, or `None`
+    /// if that quantum did not process it.
     pub fn batch_verdicts<'v>(
         &self,
         batch: u64,
@@ -232,12 +242,12 @@ impl UpdateLog {
         let behind = self.dispatched.checked_sub(batch)? as usize;
         let index = self.in_flight.len().checked_sub(behind + 1)?;
         let before: usize = self.in_flight[..index].iter().map(|(count, _)| count).sum();
-        // As in `on_verdicts`, an empty batch is decided even by a quantum that was not begun.
+        // As in `on_verdicts`, an empty batch completes even if the quantum never started.
         verdicts.get(before..).unwrap_or_default().get(..self.in_flight[index].0)
     }
 
-    /// It is decided which of the changes that were out count: answers their senders, when what they sent is kept where
-    /// it is to be.
+    /// Replies to the in-flight batches with their verdicts, or defers each reply until its batch
+    /// is persisted if the durability setting requires that.
     pub fn on_verdicts(
         &mut self,
         verdicts: Vec<UpdateVerdict>,
@@ -247,7 +257,7 @@ impl UpdateLog {
         let mut verdicts = verdicts.into_iter();
         for (count, reply_to) in mem::take(&mut self.in_flight) {
             let batch_verdicts: Vec<UpdateVerdict> = verdicts.by_ref().take(count).collect();
-            // A quantum that was not begun any more applied nothing.
+            // The quantum was cancelled before it started and applied nothing.
             if batch_verdicts.len() < count {
                 effects.push(Effect::ReplyToUpdates(reply_to, Err(SessionError::Ended)));
                 continue;
@@ -263,7 +273,7 @@ impl UpdateLog {
         }
     }
 
-    /// Answers those who waited for the store up to this ticket.
+    /// Sends the deferred replies up to and including `ticket`.
     fn reply_through(&mut self, ticket: u64, persistence: Persistence, effects: &mut Vec<Effect>) {
         while let Some(deferred) =
             self.awaiting_store.pop_front_if(|deferred| deferred.ticket <= ticket)
@@ -272,7 +282,7 @@ impl UpdateLog {
         }
     }
 
-    /// Answers those who have waited so long for the store that nobody knows whether their changes will last.
+    /// Fails the deferred replies that have waited for at least `timeout` with `InDoubt`.
     fn fail_in_doubt(&mut self, timeout: Duration, now: Moment, effects: &mut Vec<Effect>) {
         let has_timed_out = |deferred: &mut DeferredReply| now.since(deferred.since) >= timeout;
         while let Some(deferred) = self.awaiting_store.pop_front_if(has_timed_out) {
@@ -281,7 +291,7 @@ impl UpdateLog {
         }
     }
 
-    /// Answers everybody whose changes are undecided that nothing of theirs was applied, and why.
+    /// Fails all pending and in-flight batches with `error`.
     pub fn reject_all(&mut self, error: SessionError, effects: &mut Vec<Effect>) {
         let pending = self.pending.drain(..).map(|batch| batch.reply_to);
         let undecided = self.in_flight.drain(..).map(|(_, reply_to)| reply_to).chain(pending);
@@ -290,34 +300,35 @@ impl UpdateLog {
         self.pending_edits_gauge.set(0);
     }
 
-    /// When the first of the changes came that were out last.
+    /// Returns the arrival time of the oldest batch in the last dispatch.
     pub fn in_flight_since(&self) -> Moment {
         self.in_flight_since
     }
 
-    /// What the next quantum is to write down.
+    /// Returns the records that the next quantum must produce.
     pub fn recording(&self) -> RecordOptions {
         let StoreState { checkpoint_ticket, wants_checkpoint, .. } = &self.store;
         RecordOptions { updates: checkpoint_ticket.is_some(), checkpoint: *wants_checkpoint }
     }
 
-    /// Whether a quantum is to be asked for to that end.
+    /// Returns whether a quantum is needed to take a checkpoint.
     pub fn needs_checkpoint(&self) -> bool {
         self.store.wants_checkpoint
     }
 
-    /// Has the next quantum take a checkpoint.
+    /// Makes the next quantum take a checkpoint.
     pub fn request_checkpoint(&mut self) {
         self.store.wants_checkpoint = true;
     }
 
-    /// Whether the store has all of the session.
+    /// Returns whether the store has acknowledged the session's entire state.
     pub fn is_fully_persisted(&self) -> bool {
         let StoreState { checkpoint_ticket, acked_ticket, sent_ticket, failures, .. } = &self.store;
         checkpoint_ticket.is_some() && acked_ticket == sent_ticket && *failures == 0
     }
 
-    /// Whether all of the session would outlast the process; none where nothing is kept.
+    /// Returns whether the session's entire state would survive a restart, or `None` if it is not
+    /// persisted.
     pub fn durability(&self) -> Option<SessionDurability> {
         self.store.durability?;
         Some(match self.store.failures {
@@ -327,34 +338,35 @@ impl UpdateLog {
         })
     }
 
-    /// Whether the store has anything to go on from, or is about to; what it has missed since it failed is not
-    /// in that.
+    /// Returns whether the store has, or is about to have, a checkpoint to restore from. Updates
+    /// applied since a store failure may be missing from it.
     pub fn is_stored(&self) -> bool {
         self.store.has_checkpoint
             || self.store.checkpoint_ticket.is_some() && self.store.failures == 0
     }
 
-    /// Whether the session goes on after a stop with all that counted. A store that fails may have lost it.
+    /// Returns whether a restart would restore the session with every applied update. This is false
+    /// while the store is failing.
     pub fn survives_restart(&self) -> bool {
         self.is_stored() && self.store.failures == 0
     }
 
-    /// Bytes of checkpoints on their way to the store.
+    /// Returns the estimated size of the checkpoints in flight, in bytes.
     pub fn memory_bytes(&self) -> u64 {
         self.store.bytes_in_flight
     }
 
-    /// As the client asked for them, where the session is kept.
+    /// Returns the solver options to persist, or `None` if the session is not persisted.
     pub fn stored_options(&self) -> Option<&Options> {
         self.store.durability.map(|_| &self.store.options)
     }
 
-    /// Whether the store has failed, and has not been given the session since.
+    /// Returns whether the store has failed and has not been sent a checkpoint since.
     pub fn has_gap(&self) -> bool {
         self.store.durability.is_some() && self.store.checkpoint_ticket.is_none()
     }
 
-    /// Gives the store the whole session, in the place of all before it.
+    /// Sends a checkpoint to the store, which replaces all earlier records.
     pub fn persist_checkpoint(
         &mut self,
         record: SessionRecord,
@@ -372,11 +384,13 @@ impl UpdateLog {
         if !record.stream.feeds.is_empty() {
             store.cursor_ticket = ticket;
         }
-        // What is out is bounded: one checkpoint at a time, and answers wait for the rest.
+        // In-flight writes are bounded: one checkpoint at a time, and deferred replies apply
+        // backpressure to updates.
         effects.push(Effect::Persist { ticket, record: StoreWrite::Checkpoint(Box::new(record)) });
     }
 
-    /// Gives the store the updates that count since it had the whole, and the cursors if one has moved.
+    /// Appends accepted updates and moved feed cursors to the stored log. Does nothing after a
+    /// failure, until the next checkpoint.
     pub fn persist_updates(
         &mut self,
         updates: Vec<UpdateRecord>,
@@ -397,7 +411,7 @@ impl UpdateLog {
             reports.map(|it| (REPORT_BYTES + EDIT_BYTES * it.costs.len()) as u64).sum::<u64>();
         let is_checkpoint_due =
             durability::needs_checkpoint(store.logged_bytes, store.checkpoint_bytes);
-        // Not before the last one has been written.
+        // Wait until the previous checkpoint has been written.
         store.wants_checkpoint |= is_checkpoint_due && store.bytes_in_flight == 0;
         let ticket = store.next_ticket(edits, now);
         if !cursors.is_empty() {
@@ -406,7 +420,7 @@ impl UpdateLog {
         effects.push(Effect::Persist { ticket, record: StoreWrite::Updates(updates, cursors) });
     }
 
-    /// Says with which frame the session is closed, where it is to go on from the store.
+    /// Writes the close marker with the last sequence number, for a session that will be restored.
     pub fn persist_close(&mut self, last: FrameSequence, now: Moment, effects: &mut Vec<Effect>) {
         if self.store.checkpoint_ticket.is_some() {
             let ticket = self.store.next_ticket(0, now);
@@ -414,7 +428,8 @@ impl UpdateLog {
         }
     }
 
-    /// The session has ended: nothing of it is kept, unless it ended with its node.
+    /// Finalizes the log of an ended session. Its stored records are deleted unless it will resume
+    /// here or on another node.
     pub fn close(
         &mut self,
         reason: EndReason,
@@ -427,20 +442,22 @@ impl UpdateLog {
         match reason {
             _ if self.store.durability.is_none() => {}
             EndReason::Draining => self.persist_close(last, now, effects),
-            // That was done before, or is another node's now.
+            // Eviction has already written the close marker, and a moved session belongs to another
+            // node.
             EndReason::Evicted | EndReason::Moved => {}
             _ => effects.push(Effect::DeleteStored),
         }
     }
 
-    /// Answers those who wait for the next checkpoint of a session that has ended: it does not come any more.
+    /// Fails the replies that are waiting for another checkpoint, which an ended session will never
+    /// write.
     pub fn fail_stranded(&mut self, now: Moment, effects: &mut Vec<Effect>) {
         if self.store.defers_replies && self.store.checkpoint_ticket.is_none() {
             self.fail_in_doubt(Duration::ZERO, now, effects);
         }
     }
 
-    /// The store has done, or not, everything up to this ticket.
+    /// Handles the store's result for all writes up to and including `ticket`.
     pub fn on_persist_done(
         &mut self,
         ticket: u64,
@@ -453,7 +470,8 @@ impl UpdateLog {
         while let Some(write) = store.in_flight.pop_front_if(|write| write.ticket <= ticket) {
             store.unpersisted_edits -= write.edits;
         }
-        // Before its base is done, an answer is about what came before that.
+        // A result for a ticket before the latest checkpoint concerns records that the checkpoint
+        // supersedes.
         let is_current =
             store.checkpoint_ticket.is_some_and(|checkpoint_ticket| checkpoint_ticket <= ticket);
         if is_current {
@@ -478,12 +496,12 @@ impl UpdateLog {
             && store.defers_replies
             && error == StorageError::DataLost
         {
-            // It is back.
+            // The store is reachable again.
             store.wants_checkpoint = true;
             return StoreEvent::DataLost;
         }
         if !is_current {
-            // Whoever waits waits for the base.
+            // With a shared store, deferred replies wait for the next checkpoint instead.
             if !is_shared {
                 self.reply_through(ticket, Persistence::NotDurable, effects);
             }
@@ -504,7 +522,8 @@ impl UpdateLog {
         StoreEvent::Failed(error)
     }
 
-    /// The store has failed once more: whether that is new, and when it is to be tried again, unless that is known.
+    /// Counts a store failure. Returns whether it is the first in a row, and the retry delay unless
+    /// a retry is already scheduled.
     pub fn record_failure(&mut self) -> (bool, Option<Duration>) {
         let store = &mut self.store;
         let is_first_failure = store.failures == 0;
@@ -517,27 +536,28 @@ impl UpdateLog {
         (is_first_failure, (!was_retrying).then_some(backoff))
     }
 
-    /// The store may be back.
+    /// Retries the store after a failure by requesting a checkpoint.
     pub fn retry_store(&mut self) {
         self.store.is_retrying = false;
         self.store.wants_checkpoint |= self.store.checkpoint_ticket.is_none();
     }
 }
 
-/// What is to be said of the store.
+/// A change in the store's state that the session must act on.
 pub enum StoreEvent {
     None,
-    /// It had failed, and has all of the session again.
+    /// The store has recovered from a failure and has the entire session again.
     Recovered,
     Failed(StorageError),
-    /// It has to be given the whole session, at once.
+    /// The store has lost the session and needs a checkpoint immediately.
     DataLost,
-    /// Another node goes on with the session.
+    /// Another node has taken over the session.
     Fenced,
 }
 
 impl StoreState {
-    /// What senders are told of the durability of these changes now, or the ticket that they have to wait for.
+    /// Returns the persistence status to report for these verdicts now, or `Err` with the ticket
+    /// that the reply must wait for.
     fn persistence_or_ticket(
         &self,
         verdicts: &[UpdateVerdict],
@@ -551,7 +571,7 @@ impl StoreState {
             _ if !verdicts.iter().any(is_accepted) && self.cursor_ticket <= self.acked_ticket => {
                 Ok(None)
             }
-            // The next ticket will be that of the whole session.
+            // The next ticket will be the checkpoint's.
             _ if self.checkpoint_ticket.is_none() && self.defers_replies => {
                 Err(self.sent_ticket + 1)
             }
@@ -567,7 +587,7 @@ impl StoreState {
         }
     }
 
-    /// Whether it has done all that it should have by now.
+    /// Returns whether the store is healthy and no write has taken longer than `within`.
     fn is_keeping_up(&self, within: Duration, now: Moment) -> bool {
         let is_slow = self.store_activity.exceeds(within, now.since(Moment::default()));
         let is_overdue = |write: &PendingWrite| now.since(write.since) > within;

@@ -1,5 +1,5 @@
-//! Watches one listener of a session: tells the session when it has gone, and gives it up when it takes
-//! nothing for too long.
+//! A watchdog for one subscriber: notifies the session when the subscriber leaves, and disconnects
+//! it if it stalls.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::runtime::event::{Event, LeaveReason};
 use crate::session::messages::SubscriberGone;
 use crate::stream::frame_channel::SubscriberMonitor;
 
-/// Who is watched, and who wants to know.
+/// Monitors one subscriber on behalf of its session.
 pub struct SubscriberWatchdog {
     pub session: SessionId,
     pub subscription: SubscriptionId,
@@ -22,7 +22,7 @@ pub struct SubscriberWatchdog {
 }
 
 impl SubscriberWatchdog {
-    /// Resolves when there is nothing left to watch and the session knows it.
+    /// Runs until the subscriber leaves or stalls, then notifies the session.
     pub async fn run(self, environment: Environment, stall_timeout: Duration) {
         let Self { session, subscription, monitor, gone } = self;
         let recorder = &environment.recorder;
@@ -37,7 +37,8 @@ impl SubscriberWatchdog {
     }
 }
 
-/// Resolves when a listener has left, or has taken nothing for `stall_timeout`; it is cut off then.
+/// Resolves when a subscriber leaves, or aborts it once it has made no progress for
+/// `stall_timeout`.
 pub async fn wait_for_disconnect(
     monitor: &SubscriberMonitor,
     environment: &Environment,
@@ -47,7 +48,7 @@ pub async fn wait_for_disconnect(
     let (mut last_writes, mut last_progress) = (0, clock.now());
     let mut closed = pin!(monitor.closed());
     loop {
-        // Four looks per limit, so that a listener is ended at most a quarter late.
+        // Check four times per timeout, so that a stall is detected at most 25% late.
         let next_check = pin!(clock.sleep(stall_timeout / 4));
         match select(closed.as_mut(), next_check).await {
             Either::Left((true, _)) => return LeaveReason::Completed,

@@ -1,5 +1,7 @@
-//! Agents that report the same entries of `b` to a session, some of them falsely. After each report the judge reads `x`,
-//! finds `b` as `A x`, and holds it against what the honest agents have said.
+//! Simulated agents, honest and Byzantine, that report the same entries of `b` to a session.
+//!
+//! After each report the checker reads `x`, recovers the aggregated `b` as `A x`, and checks that
+//! it lies within the range of the honest reports.
 
 use std::time::Duration;
 
@@ -21,14 +23,14 @@ use crate::simulation::findings::{CheckFailure, SharedFindings};
 use crate::simulation::pool::MachinePool;
 use crate::simulation::trace::Trace;
 
-/// The first so many entries of `b` are reported.
+/// Number of leading entries of `b` that the agents report.
 const REPORTED_ROWS: usize = 3;
-/// An agent that has no verdict tries again after this time.
+/// Delay before an agent retries a report that got no verdict.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
-/// How long the judge waits until a report is solved.
+/// How long the checker waits for a report's version to be solved.
 const SOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The agents of one session, and their judge.
+/// The simulated agents of one session, and the checker of their aggregated reports.
 pub struct Agents {
     pub label: String,
     pub rng: ChaCha8Rng,
@@ -36,13 +38,13 @@ pub struct Agents {
     pub trace: Trace,
     pub machines: MachinePool,
     pub session: SessionId,
-    /// n.
+    /// Number of unknowns.
     pub order: usize,
     pub model: ReferenceModel,
     pub findings: SharedFindings,
 }
 
-/// A report that has counted.
+/// A report that the session has applied.
 struct AppliedReport {
     costs: Vec<(u32, f64)>,
     version: SystemVersion,
@@ -50,9 +52,9 @@ struct AppliedReport {
 }
 
 impl Agents {
-    /// Sends all reports, unless the session is gone before.
+    /// Sends all planned reports, stopping early if the session disappears.
     pub async fn run(mut self, plan: AgentsPlan) {
-        // The judge's `b` is 0 in the reported rows, so its residual there is `−A x`.
+        // Set the model's `b` to 0 in the reported rows, so that its residual there is `−A x`.
         let mut zero_rows = Update::default();
         (0..REPORTED_ROWS.min(self.order))
             .for_each(|row| zero_rows.edit_rhs(row, Change::Set(0.0), None));
@@ -69,7 +71,7 @@ impl Agents {
                 let (kind, center, confidence) = if agent < plan.honest {
                     ("honest", true_value, 0.5)
                 } else {
-                    ("liar", false_value, 1.0)
+                    ("byzantine", false_value, 1.0)
                 };
                 let rows = 0..REPORTED_ROWS.min(self.order) as u32;
                 let agent_report = CostReport {
@@ -91,7 +93,8 @@ impl Agents {
         }
     }
 
-    /// Sends a report until it counts; none if it never will. Its agent joins whenever it is taken for a stranger.
+    /// Retries a report until it is applied, registering its agent whenever the node does not know
+    /// it. Returns `None` if the session is gone or rejects the report.
     async fn deliver(&self, report: CostReport) -> Option<AppliedReport> {
         loop {
             let process = self.machines.process().await;
@@ -111,7 +114,7 @@ impl Agents {
                     | SessionError::Unreadable(_)
                     | SessionError::Ended,
                 )) => {
-                    log("finds the session gone");
+                    log("session not found");
                     return None;
                 }
                 Some(Err(_)) | None => (None, None),
@@ -121,7 +124,7 @@ impl Agents {
                     UpdateVerdict::Accepted { system_version }
                     | UpdateVerdict::Duplicate { system_version },
                 ) => {
-                    log(&format!("report counts from version {}", system_version.0));
+                    log(&format!("report applied at version {}", system_version.0));
                     let is_durable = persistence == Some(Persistence::Durable);
                     return Some(AppliedReport {
                         costs: report.costs,
@@ -135,19 +138,19 @@ impl Agents {
                         .machines
                         .call(&process, process.node.register_agent(&report.agent, key))
                         .await;
-                    log(if joined == Some(Ok(())) { "joins" } else { "cannot join" });
+                    log(if joined == Some(Ok(())) { "joined" } else { "failed to join" });
                 }
                 Some(
                     UpdateVerdict::OutcomeUnknown | UpdateVerdict::Report(ReportError::Unchecked),
                 )
                 | None => {
-                    log("report has no verdict");
+                    log("report got no verdict");
                     self.machines.rotate();
                 }
                 Some(rejection) => {
                     let failure = (
                         Invariant::ClientsAreServed,
-                        format!("a sound report is refused: {rejection:?}"),
+                        format!("a valid report was rejected: {rejection:?}"),
                     );
                     self.findings.borrow_mut().record(&[], &report.agent, Some(failure));
                     return None;
@@ -157,7 +160,8 @@ impl Agents {
         }
     }
 
-    /// Looks at the state that solves this version, if the latest reports of all honest agents must be in it.
+    /// Checks that false reports are masked in the solved state for `version`. Skips the check
+    /// unless that state must include the latest report of every honest agent.
     async fn check_masking(
         &self,
         honest: &mut [Option<AppliedReport>],
@@ -190,7 +194,7 @@ impl Agents {
         honest: &[&AppliedReport],
     ) -> Option<CheckFailure> {
         if !state.converged {
-            let detail = format!("version {} is not solved", state.system_version.0);
+            let detail = format!("version {} did not converge", state.system_version.0);
             return Some((Invariant::FalseReportsAreMasked, detail));
         }
         let slack = state.residual_norm + 1e-9;
@@ -201,7 +205,7 @@ impl Agents {
                     (reported.clone().fold(f64::MAX, f64::min), reported.fold(f64::MIN, f64::max));
                 (!(min - slack..=max + slack).contains(&merged)).then(|| {
                     let detail =
-                        format!("b[{row}] is {merged:e}, honest agents say {min:e} to {max:e}");
+                        format!("b[{row}] is {merged:e}, but the honest reports range from {min:e} to {max:e}");
                     (Invariant::FalseReportsAreMasked, detail)
                 })
             },

@@ -1,4 +1,4 @@
-//! What a scenario says of the agents of a session. `agents` brings them to life.
+//! The `agents` section of a scenario's session. The `agents` module runs it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,26 +11,28 @@ use crate::simulation::duration::ScenarioDuration;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AgentsPlan {
+    /// Number of honest agents.
     pub honest: u8,
-    /// They send false reports with full confidence. In each round they agree on a direction.
+    /// Number of Byzantine agents. They send false reports with full confidence, and collude on one
+    /// direction in each round.
     pub byzantine: u8,
     /// The session's `cost_aggregation`.
     pub aggregation: String,
-    /// Each agent reports once in a round.
+    /// Number of rounds. Each agent reports once per round.
     pub rounds: u16,
-    /// Time between an answer and the next report.
+    /// Delay between a response and the next report.
     pub every: ScenarioDuration,
 }
 
 impl AgentsPlan {
-    /// What it must have and has not.
+    /// Describes the first requirement that the plan does not meet, for an error message.
     pub(super) fn unmet_requirement(&self) -> Option<&'static str> {
         match () {
             () if self.honest == 0 || self.rounds == 0 => {
                 Some("at least one honest agent and one round")
             }
             () if usize::from(self.honest.saturating_add(self.byzantine)) > MAX_AGENTS => {
-                Some("at most 64 members")
+                Some("at most 64 agents in total")
             }
             () if self.aggregation().is_none() => Some("an `aggregation` such as `median`"),
             () => None,

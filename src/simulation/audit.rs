@@ -1,7 +1,11 @@
-//! Judges what the validators of a world have signed. It gathers the votes that clients and liars have seen, and holds them
-//! against its own account of each system when the world ends. It has its own quorum, digests and residuals.
+//! The invariant checker for certificates.
 //!
-//! A statement counts as certified if the liars could complete a quorum with their keys, whether anybody has or not.
+//! The auditor collects the votes that clients and Byzantine nodes have seen. At the end of the run
+//! it checks them against its own history of each system, with an independent implementation of
+//! quorums, digests and residuals.
+//!
+//! A statement is treated as certified if the Byzantine nodes could complete a quorum with their
+//! keys, whether or not a certificate was actually assembled.
 
 mod history;
 
@@ -28,7 +32,8 @@ use crate::simulation::trace::{TraceEntry, TraceLog};
 
 use self::history::SystemHistory;
 
-/// Clones are the same one. The lock is never contended: a world has one thread.
+/// Collects and checks the validators' votes. Clones share state. The lock is never contended,
+/// because a run is single-threaded.
 #[derive(Debug, Clone)]
 pub struct Auditor(Arc<Mutex<AuditState>>);
 
@@ -38,18 +43,18 @@ type VersionKey = (SessionId, SystemVersion);
 struct AuditState {
     validators: ValidatorSet,
     byzantine: BTreeSet<String>,
-    /// Each with the name of its client.
+    /// The client's label and the system history of each session.
     histories: BTreeMap<SessionId, (String, SystemHistory)>,
     confirmed: BTreeMap<VersionKey, Vec<Confirmation>>,
     solutions: BTreeMap<Digest, Arc<Vec<f64>>>,
     forged: BTreeMap<VersionKey, ReferenceModel>,
-    /// Versions that were proposed only to witnesses that had signed in a later life.
+    /// Versions that were proposed only to validators that had already signed in a later epoch.
     stale_epoch_versions: BTreeSet<VersionKey>,
-    /// When the owner of a session has lied last, in each life.
+    /// Time of the owner's last Byzantine fault, by session and epoch.
     last_owner_fault: BTreeMap<(SessionId, u64), Moment>,
 }
 
-/// A statement, and the honest validators that have confirmed it.
+/// A statement and the honest validators that have confirmed it.
 #[derive(Debug)]
 struct Confirmation {
     statement: Statement,
@@ -77,12 +82,20 @@ impl Auditor {
         self.state().histories.insert(session, (label.to_owned(), SystemHistory::new(initial)));
     }
 
-    /// Writes to the account of a session, which was opened before.
+    /// Calls `write` on the history of a registered session.
     pub fn with_history(&self, session: SessionId, write: impl FnOnce(&mut SystemHistory)) {
-        write(&mut self.state().histories.get_mut(&session).expect("it was opened").1);
+        write(
+            &mut self
+                .state()
+                .histories
+                .get_mut(&session)
+                .expect("the session was registered when it was opened")
+                .1,
+        );
     }
 
-    /// Takes the votes of a certificate, and says why they are no quorum.
+    /// Records the votes of a certificate. Returns a failure if any signature is invalid or
+    /// repeated, or if the signers do not form a quorum.
     pub fn observe_certificate(
         &self,
         Certificate { statement, signatures, x }: &Certificate,
@@ -93,7 +106,8 @@ impl Auditor {
         let signers = valid.map(|signed| &signed.validator).collect::<BTreeSet<_>>().len();
         let (signature_count, validator_count) = (signatures.len(), state.validators.all().len());
         (signers < signature_count || !state.is_quorum(signers)).then(|| {
-            (QuorumsAreValid, format!("a certificate has {signature_count} signatures, and {signers} of {validator_count} validators have signed it"))
+            (QuorumsAreValid, format!("a certificate has {signature_count} signatures, with valid ones from {signers} \
+                 of {validator_count} validators"))
         })
     }
 
@@ -121,14 +135,16 @@ impl Auditor {
             .insert((statement.session_id, epoch_of(statement.system_version.0)), now);
     }
 
-    /// For each session the latest statement that this honest validator is known to have confirmed.
+    /// Returns, for each session, the latest statement that the honest validator `node` is known to
+    /// have confirmed.
     pub fn latest_votes(&self, node: NodeId) -> BTreeMap<SessionId, Statement> {
         let (state, name) = (self.state(), node.to_string());
         let own = state.confirmed.values().flatten().filter(|it| it.signers.contains(&name));
         own.map(|it| (it.statement.session_id, it.statement.clone())).collect()
     }
 
-    /// Since when the owner has put nothing in the way of a certificate of this version.
+    /// Returns the time of the owner's last Byzantine fault in the epoch of `version`, or the start
+    /// of the run if there was none.
     pub fn last_owner_fault_at(&self, session: SessionId, version: SystemVersion) -> Moment {
         self.state()
             .last_owner_fault
@@ -137,10 +153,11 @@ impl Auditor {
             .unwrap_or_default()
     }
 
-    /// Judges all that was signed, and what honest nodes have made of it.
+    /// Checks all signed statements, and the mismatches and accusations that honest nodes reported.
     ///
-    /// If the store has let a session begin a life twice, honest owners have had two systems for one version, and there is
-    /// no account of them. Then it is judged only that no witness has signed both.
+    /// If data loss in the store made a session repeat an epoch, honest owners may have had two
+    /// systems for one version, so the history is unreliable. For such a session only conflicting
+    /// signatures are checked.
     pub fn check(&self, trace: &TraceLog, findings: &mut Findings) {
         let mut state = self.state();
         let mut record = |invariant: Invariant,
@@ -169,21 +186,22 @@ impl Auditor {
                     if trace.has_repeated_epoch(*session) => {}
                 Event::ReplicaMismatch { session, version } => {
                     let detail = (!state.has_forged((*session, *version)))
-                        .then(|| "its copy is not the owner's system".to_owned());
+                        .then(|| "the replica differs from the owner's system".to_owned());
                     record(ReplicasAreEqual, &node.to_string(), Some(*version), detail);
                 }
                 Event::ValidatorContradicted { validator, .. }
                     if !state.byzantine.contains(&node.to_string()) =>
                 {
                     let detail = (!state.byzantine.contains(validator))
-                        .then(|| format!("it names the honest {validator}"));
+                        .then(|| format!("the honest validator {validator} was accused"));
                     record(NoFalseCertificates, &node.to_string(), None, detail);
                 }
                 _ => {}
             }
         }
         for (version, confirmed) in &state.confirmed {
-            // A session has no account if its client never learnt that it was opened.
+            // A session has no history if its client never received the response to its open
+            // request.
             let Some((label, history)) = state.histories.get(&version.0) else { continue };
             record(
                 NoFalseCertificates,
@@ -206,7 +224,7 @@ impl Auditor {
                 let system = systems.get(&statement.system_digests());
                 let detail = system
                     .is_none()
-                    .then(|| "a system that nobody has sent is certified".to_owned());
+                    .then(|| "a system that no client submitted was certified".to_owned());
                 record(ReplicasAreEqual, label, Some(version.1), detail);
                 record(
                     NoFalseCertificates,
@@ -224,7 +242,7 @@ impl Auditor {
 }
 
 impl AuditState {
-    /// Says whether it is genuine.
+    /// Verifies a signature, records it if the signer is honest, and returns whether it is valid.
     fn record_confirmation(
         &mut self,
         statement: &Statement,
@@ -256,7 +274,8 @@ impl AuditState {
         self.is_quorum(confirmed.signers.len() + self.byzantine.len())
     }
 
-    /// Whether the owner has sent a false copy in the life of this version, up to it.
+    /// Returns whether the owner sent a forged replica at or before this version, in the same
+    /// epoch.
     fn has_forged(&self, (session, version): VersionKey) -> bool {
         let last = self.forged.range(..=(session, version)).next_back();
         last.is_some_and(|((last_session, last_version), _)| {
@@ -264,10 +283,11 @@ impl AuditState {
         })
     }
 
-    /// What should not have been signed for one version, whether it is true or not.
+    /// Describes a signature that should not exist for `version`, even if its statement is true:
+    /// one for a stale epoch or for a second system.
     fn find_conflict(&self, version: VersionKey, confirmed: &[Confirmation]) -> Option<String> {
         if self.stale_epoch_versions.contains(&version) {
-            return Some("an honest validator has gone back to an earlier life".to_owned());
+            return Some("an honest validator signed for a stale epoch".to_owned());
         }
         let pairs =
             confirmed.iter().flat_map(|one| confirmed.iter().map(move |other| (one, other)));
@@ -277,19 +297,19 @@ impl AuditState {
             })
             .find_map(|(one, other)| {
                 if self.is_certified(one) && self.is_certified(other) {
-                    return Some("two systems are certified".to_owned());
+                    return Some("two different systems were certified".to_owned());
                 }
                 one.signers
                     .intersection(&other.signers)
                     .next()
-                    .map(|name| format!("the honest {name} has signed two systems"))
+                    .map(|name| format!("the honest validator {name} signed two different systems"))
             })
     }
 
-    /// Why a statement is not true of the system that it names.
+    /// Describes why `statement` is false for `system`, or returns `None` if it holds.
     fn check_claim(&self, statement: &Statement, system: &ReferenceModel) -> Option<String> {
         let Some(x) = self.solutions.get(&statement.solution_digest) else {
-            return Some("an x that nobody has seen is certified".to_owned());
+            return Some("an unknown x was certified".to_owned());
         };
         let claimed = [statement.residual_norm_bound, statement.relative_residual_bound];
         let (found, claimed) = system
@@ -297,7 +317,7 @@ impl AuditState {
             .into_iter()
             .zip(claimed)
             .find(|(found, claimed)| found > claimed)?;
-        Some(format!("a residual of {found:.3e} is certified to be at most {claimed:.3e}"))
+        Some(format!("a residual of {found:.3e} was certified to be at most {claimed:.3e}"))
     }
 }
 

@@ -1,8 +1,12 @@
-//! Validators that lie. Their actors are honest: a wrapper around each connection reads what arrives and rewrites what
-//! leaves. Liars share their keys and all that they see.
+//! Byzantine validators.
 //!
-//! They tell the [`Auditor`] which votes they have got and what they have made up. They do not write to the store, and do
-//! not pose as the present owner of another node's session: certificates promise nothing against that.
+//! Their actors run the ordinary code. A wrapper around each connection observes incoming messages
+//! and rewrites outgoing ones. Byzantine nodes collude: they share their keys and everything that
+//! they see.
+//!
+//! They report the votes that they receive and the data that they forge to the [`Auditor`]. They
+//! neither write to the store nor impersonate the current owner of another node's session, because
+//! certificates do not protect against those attacks.
 
 mod stream;
 
@@ -33,14 +37,14 @@ use crate::swarm::validator_message::{Proposal, ValidatorReply, ValidatorRequest
 
 use self::stream::ByzantineStream;
 
-/// By how much one entry of a false `x` is off.
+/// Error added to one entry of a falsified `x`.
 const SOLUTION_ERROR: f64 = 1e-4;
 
-/// All liars of a world.
+/// Controls all Byzantine nodes of a run.
 #[derive(Debug)]
 pub struct Adversary {
     keys: BTreeMap<NodeId, SigningKey>,
-    /// In the order of their beginnings.
+    /// The Byzantine faults, sorted by start time.
     faults: Vec<NodeFault>,
     auditor: Auditor,
     clock: Clock,
@@ -55,17 +59,18 @@ struct ByzantineLinks {
     node: NodeId,
 }
 
-/// A liar at one connection.
+/// Observes and rewrites the messages on one connection of a Byzantine node.
 struct Interceptor {
     adversary: Arc<Adversary>,
     node: NodeId,
-    /// Known where the liar is the one that asks.
+    /// The remote node, known only for outgoing connections.
     peer: Option<NodeId>,
-    /// Its own calls count down from the last id. Its node ignores their replies.
+    /// ID of the last injected request. These IDs count down from `u64::MAX`, so the node ignores
+    /// the replies.
     last_call: CallId,
-    /// Versions for which it has made such calls.
+    /// Versions for which requests have already been injected.
     attempted: BTreeSet<(SessionId, SystemVersion)>,
-    /// What the peer has proposed last.
+    /// The peer's most recent proposal.
     last_proposal: Option<Vote>,
 }
 
@@ -80,12 +85,13 @@ impl Adversary {
         Arc::new(Self { keys, faults, auditor, clock, trace, fault_counts: Mutex::default() })
     }
 
-    /// Wraps the connections that a node makes, if it is a liar.
+    /// Wraps the outgoing connections of `node`. The wrapper has no effect on an honest node.
     pub fn wrap_links(self: &Arc<Self>, node: NodeId, inner: Arc<dyn Links>) -> Arc<dyn Links> {
         Arc::new(ByzantineLinks { inner, adversary: Arc::clone(self), node })
     }
 
-    /// Wraps a connection of a node, if it is a liar. `peer` is none for one that it has accepted.
+    /// Wraps a connection of `node` if that node is Byzantine. `peer` is `None` for an accepted
+    /// connection.
     pub fn wrap_stream(
         self: &Arc<Self>,
         node: NodeId,
@@ -107,7 +113,8 @@ impl Adversary {
         Box::new(ByzantineStream::new(stream, interceptor))
     }
 
-    /// How often each lie was told. One that had no occasion is missing.
+    /// Returns how often each Byzantine fault was injected. Kinds that never had an opportunity are
+    /// absent.
     pub fn fault_counts(&self) -> BTreeMap<FaultKind, u64> {
         self.fault_counts.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -155,7 +162,7 @@ impl Interceptor {
         }
     }
 
-    /// What leaves in the place of a message.
+    /// Returns the messages to send in place of `message`.
     fn rewrite_outgoing(&mut self, message: Message) -> Vec<Message> {
         match message {
             Message::Reply(id, Ok(Response::Validator(validator_reply))) => {
@@ -164,13 +171,15 @@ impl Interceptor {
                 self.rewrite_reply(validator_reply).map(reply).into_iter().collect()
             }
             Message::Request(id, mut request) => {
-                let peer = self.peer.expect("who asks has connected");
+                let peer = self.peer.expect("requests are sent only on outgoing connections");
                 let mut operations = self.propose_stale_epochs(peer);
                 if let Operation::Validator(_, ValidatorRequest::Validate(proposal)) =
                     request.operation.clone()
                 {
                     operations.extend(self.rewrite_proposal(peer, proposal));
-                    request.operation = operations.pop().expect("there is a proposal");
+                    request.operation = operations
+                        .pop()
+                        .expect("`rewrite_proposal` returns at least one operation");
                 }
                 let call = |operation| {
                     self.last_call.0 -= 1;
@@ -186,7 +195,7 @@ impl Interceptor {
         }
     }
 
-    /// What it says as a witness.
+    /// Applies the active validator fault to a reply. Returns `None` to withhold the vote.
     fn rewrite_reply(&self, reply: ValidatorReply) -> Option<ValidatorReply> {
         use FaultKind::{
             FalseVerdict, InvalidSignature, MismatchedVote, ReplayedVote, WithheldVotes,
@@ -202,7 +211,7 @@ impl Interceptor {
             return Some(reply);
         };
         let Vote { stance, mut statement, mut signed } = (**vote).clone();
-        self.record_fault(fault, &statement, &format!("in place of {stance:?}"));
+        self.record_fault(fault, &statement, &format!("instead of {stance:?}"));
         let vote = match fault {
             FalseVerdict if stance == VoteKind::Confirmed => {
                 self.adversary.vote(self.node, VoteKind::Refuted, statement)
@@ -214,7 +223,7 @@ impl Interceptor {
             }
             ReplayedVote => match self.adversary.keys.keys().find(|other| **other != self.node) {
                 Some(other_node) => self.adversary.vote(*other_node, stance, statement),
-                None => self.last_proposal.clone().expect("it was asked by a validator"),
+                None => self.last_proposal.clone().expect("a vote follows a signed proposal"),
             },
             MismatchedVote => {
                 statement.vector_digest.0[0] ^= 1;
@@ -225,7 +234,8 @@ impl Interceptor {
         Some(ValidatorReply::Voted(Box::new(vote)))
     }
 
-    /// What it sends as an owner. The last task stands for the proposal.
+    /// Applies the active owner fault to a proposal. The last operation returned replaces the
+    /// proposal in the original request.
     fn rewrite_proposal(&mut self, peer: NodeId, proposal: Arc<Proposal>) -> Vec<Operation> {
         use FaultKind::{DoubleProposal, Equivocation, FalseSolution};
         let (statement, auditor) = (&proposal.statement, self.adversary.auditor.clone());
@@ -245,7 +255,8 @@ impl Interceptor {
                 x[0] += SOLUTION_ERROR;
                 (statement, vec![self.validate_operation(statement.clone(), x)])
             }
-            // Over eight versions, each subset of three witnesses gets the other system.
+            // Over eight versions, every subset of three validators receives the forged system
+            // once.
             (Equivocation, _) if version.0 >> (peer.0 % 3) & 1 == 1 => {
                 (statement, self.forge(statement).into())
             }
@@ -261,7 +272,8 @@ impl Interceptor {
         operations
     }
 
-    /// Asks for a vote in the life before the latest in which the peer is known to have signed, for each session.
+    /// For each session, proposes a version from the epoch before the latest one in which `peer` is
+    /// known to have signed.
     fn propose_stale_epochs(&mut self, peer: NodeId) -> Vec<Operation> {
         let Some(fault) = self.active_fault(&[FaultKind::StaleEpoch]) else { return vec![] };
         let mut operations = vec![];
@@ -279,7 +291,8 @@ impl Interceptor {
         operations
     }
 
-    /// A copy of `I x = 1` under the version of this statement, and a true claim about it.
+    /// Returns operations that install the replica `I x = 1` under the version of `template`, and
+    /// propose a true statement about it.
     fn forge(&self, template: &Statement) -> [Operation; 2] {
         let ones = vec![1.0; template.unknowns as usize];
         let matrix = CsrMatrix::eye(ones.len());
@@ -291,7 +304,8 @@ impl Interceptor {
             nonce: String::new(),
             ..template.clone()
         };
-        let system = LinearSystem::new(matrix, ones.clone()).expect("it is square and finite");
+        let system = LinearSystem::new(matrix, ones.clone())
+            .expect("the identity system is square and finite");
         self.adversary.auditor.observe_forged_system(&statement, &system);
         let install_replica =
             ValidatorRequest::InstallReplica(statement.system_version, Replica::from(system));
@@ -301,7 +315,7 @@ impl Interceptor {
         ]
     }
 
-    /// Proposes that the statement holds of this `x`.
+    /// Returns a signed proposal that `statement` holds for `x`.
     fn validate_operation(&self, statement: Statement, x: Vec<f64>) -> Operation {
         let (statement, x) =
             (Statement { solution_digest: vector_digest(&x), ..statement }, Arc::new(x));
@@ -315,7 +329,8 @@ impl Interceptor {
         )
     }
 
-    /// Which of these lies it tells now. Of several, that which has begun last.
+    /// Returns the fault among `kinds` that is active on this node. If several are, the one that
+    /// started last wins.
     fn active_fault(&self, kinds: &[FaultKind]) -> Option<FaultKind> {
         let now = self.adversary.clock.now().since(Moment::default());
         let is_active = |fault: &&NodeFault| {
@@ -334,6 +349,6 @@ impl Interceptor {
             target.session_id,
             target.system_version.0
         );
-        trace.log(clock.now(), &format!("liar/{}", self.node), message);
+        trace.log(clock.now(), &format!("byzantine/{}", self.node), message);
     }
 }

@@ -1,5 +1,6 @@
-//! The part of a client that asks for certificates: now and then while it sends updates, and until it has them when its
-//! session has come to rest. The [`Auditor`] judges whether they are true.
+//! The part of a simulated client that requests certificates: occasionally while updates are being
+//! sent, and persistently once the session is idle. The [`Auditor`] checks that the certificates
+//! are true.
 
 use std::time::Duration;
 
@@ -14,12 +15,14 @@ use crate::simulation::findings::{CheckFailure, SharedFindings};
 use crate::simulation::pool::MachinePool;
 use crate::simulation::trace::Trace;
 
-/// How long one request may wait, and the pause before it is repeated.
+/// Timeout of one request, and the delay before a retry.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
-/// A routine certificate may take a ballot that runs into its deadline, a pause, and the next ballot.
+/// Longest wait for a routine certificate. Covers a ballot that times out, a pause and the next
+/// ballot.
 const MAX_ROUTINE_WAIT: Duration = Duration::from_secs(7);
 const MAX_FRESH_WAIT: Duration = Duration::from_millis(400);
 
+/// Requests and checks the certificates of one session.
 #[derive(Clone)]
 pub struct CertificateClient {
     pub label: String,
@@ -32,7 +35,7 @@ pub struct CertificateClient {
 }
 
 impl CertificateClient {
-    /// After every third update it asks for the latest certificate and for a fresh one. The sender does not wait for them.
+    /// Requests the latest certificate and a fresh one after every third update, in the background.
     pub fn after_update(&self, index: usize) {
         if index % 3 == 1 {
             for freshness in
@@ -44,14 +47,15 @@ impl CertificateClient {
         }
     }
 
-    /// The session is at rest. It has to get a certificate unasked, and then a fresh one.
+    /// Checks that the idle session gets a routine certificate, and then a fresh one on request.
     pub async fn final_check(&self) {
         self.await_certificate(Freshness::AtLeast(None), MAX_ROUTINE_WAIT).await;
         self.await_certificate(Freshness::Fresh("at rest".to_owned()), MAX_FRESH_WAIT).await;
     }
 
-    /// Asks until the present version is certified. The wait counts from the last fault, or the last lie of the owner.
-    /// Lies of witnesses excuse nothing.
+    /// Polls until the current version is certified. `max_wait` is measured from the last injected
+    /// fault or the owner's last Byzantine fault. Byzantine faults of other validators do not
+    /// extend it.
     async fn await_certificate(&self, freshness: Freshness, max_wait: Duration) {
         let started = self.clock.now();
         while let Some(version) = self.current_version().await {
@@ -61,13 +65,15 @@ impl CertificateClient {
                     && !matches!(&freshness, Freshness::Fresh(nonce) if *nonce != statement.nonce)
             };
             if self.fetch(freshness.clone()).await.is_some_and(is_acceptable) {
-                self.log("is certified at rest".to_owned());
+                self.log("idle session certified".to_owned());
                 return self.record_check(Invariant::NoFalseCertificates, None);
             }
             let since = self.auditor.last_owner_fault_at(self.session, version);
             if self.machines.healthy_time_since(started.max(since)) > max_wait {
-                let detail =
-                    format!("version {} has no certificate after {max_wait:?} at rest", version.0);
+                let detail = format!(
+                    "version {} has no certificate after being idle for {max_wait:?}",
+                    version.0
+                );
                 return self.record_check(
                     Invariant::NoFalseCertificates,
                     Some((Invariant::NoFalseCertificates, detail)),
@@ -77,7 +83,7 @@ impl CertificateClient {
         }
     }
 
-    /// None if the session is gone.
+    /// Returns the session's version, or `None` if the session is gone.
     async fn current_version(&self) -> Option<SystemVersion> {
         loop {
             let process = self.machines.process().await;
@@ -91,7 +97,7 @@ impl CertificateClient {
         }
     }
 
-    /// What is certified, if anything is.
+    /// Requests a certificate, checks its quorum and returns the certified statement, if any.
     async fn fetch(&self, freshness: Freshness) -> Option<Statement> {
         let kind = if matches!(freshness, Freshness::Fresh(_)) { "fresh" } else { "latest" };
         let request =
@@ -103,7 +109,7 @@ impl CertificateClient {
         let outcomes: Vec<_> =
             response.validators.iter().map(|validator| validator.outcome).collect();
         let Some(certificate) = response.certificate else {
-            self.log(format!("{kind}: none, {outcomes:?}"));
+            self.log(format!("{kind}: no certificate, {outcomes:?}"));
             return None;
         };
         self.log(format!(

@@ -1,7 +1,10 @@
-//! Judges one session from outside: keeps a system of its own, makes the changes that the client sent, and
-//! compares what the session says with it. Shares nothing with the engine but the system as it was sent.
+//! Black-box invariant checks for one session.
 //!
-//! What must hold is listed by name in `policy::invariants`.
+//! The checker keeps a reference model of the system, applies the client's updates to it, and
+//! compares the session's output with the model. It shares nothing with the solver except the
+//! submitted system.
+//!
+//! The invariants are listed in `policy::invariants`.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +18,18 @@ use crate::protocol::keys::Hex;
 use crate::session::messages::SolutionState;
 use crate::simulation::findings::CheckFailure;
 
-/// Larger systems are judged by their residual alone: a solve takes n³ / 3.
+/// Largest order for which error bounds are checked with a dense solve (n³ / 3 operations). Larger
+/// systems are checked by residual only.
 const MAX_DENSE_ORDER: usize = 150;
 
-/// By how much of what is allowed two residuals of one state may differ, beside the rounding of their terms.
+/// Permitted difference between two computed residuals of one state, relative to the residual
+/// threshold, in addition to rounding error.
 const RELATIVE_SLACK: f64 = 1e-6;
 
-/// The system as a client knows it.
+/// The client's own copy of a session's system, used as an oracle.
 #[derive(Debug, Clone)]
 pub struct ReferenceModel {
-    /// By row and column.
+    /// Entries of `A`, keyed by (row, column).
     entries: BTreeMap<(usize, usize), f64>,
     rhs: Vec<f64>,
     tolerance: f64,
@@ -41,7 +46,7 @@ impl ReferenceModel {
         Self { entries, rhs: system.rhs().to_vec(), tolerance }
     }
 
-    /// Makes a change that the session has accepted.
+    /// Applies an update that the session has accepted.
     pub fn apply(&mut self, update: &Update) {
         let new_value = |change: Change, current: f64| match change {
             Change::Set(value) => value,
@@ -57,14 +62,14 @@ impl ReferenceModel {
         }
     }
 
-    /// `b − A x`.
+    /// Returns the residual vector `b − A x`.
     pub fn residual_rows(&self, x: &[f64]) -> Vec<f64> {
         let mut residual = self.rhs.clone();
         self.entries.iter().for_each(|(&(row, col), value)| residual[row] -= value * x[col]);
         residual
     }
 
-    /// `‖b − A x‖₂`, and by how much rounding may have it wrong.
+    /// Returns `‖b − A x‖₂` and an allowance for its rounding error.
     fn residual(&self, x: &[f64]) -> (f64, f64) {
         let mut terms = self.rhs.clone();
         for (&(row, col), value) in &self.entries {
@@ -73,13 +78,13 @@ impl ReferenceModel {
         (norm(&self.residual_rows(x)), 32.0 * f64::EPSILON * norm(&terms))
     }
 
-    /// Lower bounds of `‖b − A x‖₂` and of its ratio to `‖b‖₂`.
+    /// Returns lower bounds on `‖b − A x‖₂` and on its ratio to `‖b‖₂`.
     pub fn residual_lower_bounds(&self, x: &[f64]) -> [f64; 2] {
         let ((found, rounding), scale) = (self.residual(x), norm(&self.rhs));
         [found - rounding, (found - rounding) / if scale == 0.0 { 1.0 } else { scale }]
     }
 
-    /// Of `A` and `b`, as certificates name them.
+    /// Returns the digests of `A` and `b` as defined for certificates.
     pub fn digests(&self) -> [Digest; 2] {
         let mut hasher = blake3::Hasher::new();
         for (&(row, col), value) in self.entries.iter().filter(|(_, value)| **value != 0.0) {
@@ -91,7 +96,7 @@ impl ReferenceModel {
         [Hex(hasher.finalize().into()), vector_digest(&self.rhs)]
     }
 
-    /// What [`judge`](Self::judge) looks at.
+    /// Returns the invariants that [`check`](Self::check) tests for `state`.
     pub fn checked_invariants(state: &SolutionState) -> &'static [Invariant] {
         const ALL: [Invariant; 4] = [
             Invariant::AcknowledgedUpdatesSurvive,
@@ -102,39 +107,47 @@ impl ReferenceModel {
         if proven_bound(state).is_some() { &ALL } else { &ALL[..3] }
     }
 
-    /// What is wrong with a state that is said to be of this system.
+    /// Checks the residual and the error bound of `state` against this system, and returns the
+    /// first failure.
     pub fn check(&self, state: &SolutionState) -> Option<CheckFailure> {
         let (found, rounding) = self.residual(&state.x);
         let allowed = self.tolerance * norm(&self.rhs);
         let slack = RELATIVE_SLACK * allowed + rounding;
         if state.converged && found > allowed + slack {
-            let detail =
-                format!("{found:.3e} is left of a solved system, at most {allowed:.3e} may be");
+            let detail = format!(
+                "a converged state has residual {found:.3e}, expected at most {allowed:.3e}"
+            );
             return Some((Invariant::AcknowledgedUpdatesSurvive, detail));
         }
         if (found - state.residual_norm).abs() > slack + RELATIVE_SLACK * found {
-            let detail = format!("{found:.3e} is left, {:.3e} is said to be", state.residual_norm);
+            let detail = format!(
+                "the true residual is {found:.3e}, but {:.3e} was reported",
+                state.residual_norm
+            );
             return Some((Invariant::ResidualsAreTrue, detail));
         }
         self.check_error_bound(state)
     }
 
-    /// Whether `x` is as near to the solution as its bound says.
+    /// Checks that the error of `x` is within its proven bound.
     fn check_error_bound(&self, state: &SolutionState) -> Option<CheckFailure> {
         let bound = proven_bound(state)?;
         let solution = (self.rhs.len() <= MAX_DENSE_ORDER).then(|| self.solve_dense())??;
         let errors = solution.iter().zip(state.x.iter()).map(|(exact, x)| (exact - x).abs());
         let error = errors.fold(0.0, f64::max);
         let size = solution.iter().fold(0.0_f64, |size, x| size.max(x.abs()));
-        // The judge rounds, too.
+        // Allow for rounding error in the reference solution.
         (error > bound.absolute + 1e-12 * size).then(|| {
-            let detail =
-                format!("x is off by {error:.3e}, proven is at most {:.3e}", bound.absolute);
+            let detail = format!(
+                "the error of x is {error:.3e}, which exceeds its proven bound {:.3e}",
+                bound.absolute
+            );
             (Invariant::SolutionsAreCorrect, detail)
         })
     }
 
-    /// By elimination with row pivoting; none where a pivot vanishes.
+    /// Solves the system by Gaussian elimination with partial pivoting. Returns `None` on a zero
+    /// pivot.
     fn solve_dense(&self) -> Option<Vec<f64>> {
         let n = self.rhs.len();
         let mut rows = vec![vec![0.0; n + 1]; n];
@@ -164,26 +177,27 @@ impl ReferenceModel {
     }
 }
 
-/// What a frame says about a session's memory that may not be said of one in which all is as it was written.
+/// Describes the memory corruption that `frame` reports, if any. For an uncorrupted session, such a
+/// frame is a false alarm.
 pub fn corruption_claim(frame: &Frame) -> Option<String> {
     match &frame.body {
         FrameBody::VerificationResult(result) => {
             let row = result.faults.first_row?;
-            Some(format!("row {row} is said not to be what it was"))
+            Some(format!("row {row} was falsely reported as corrupted"))
         }
         FrameBody::End(end) if end.reason == EndReason::Corrupted => {
-            Some("it is said to have ended because its memory was altered".to_owned())
+            Some("the session ended with a false report of memory corruption".to_owned())
         }
         _ => None,
     }
 }
 
-/// Whether a frame says that something is wrong with a session, whatever it is taken for.
+/// Returns whether `frame` reports corruption or a correction.
 pub fn is_warning(frame: &Frame) -> bool {
     corruption_claim(frame).is_some() || matches!(frame.body, FrameBody::Correction(_))
 }
 
-/// Of a vector, as certificates name it.
+/// Returns the digest of a vector as defined for certificates.
 pub fn vector_digest(values: &[f64]) -> Digest {
     let bytes: Vec<_> = values.iter().map(|value| (value + 0.0).to_le_bytes()).collect();
     Hex(blake3::hash(bytes.as_flattened()).into())
@@ -193,30 +207,30 @@ fn norm(values: &[f64]) -> f64 {
     values.iter().map(|value| value * value).sum::<f64>().sqrt()
 }
 
-/// Counts the frames of one stream.
+/// Checks the sequence numbers of one stream for duplicates, reordering and unreported gaps.
 #[derive(Debug, Default)]
 pub struct SequenceChecker {
     last: u64,
     missing: u64,
     conflated: u64,
-    /// The listener knows that it has not had everything.
+    /// Whether the subscriber was notified that it may have missed frames.
     gap_reported: bool,
 }
 
 impl SequenceChecker {
-    /// What is wrong with the next frame.
+    /// Checks the sequence number of the next frame.
     pub fn check_frame(&mut self, frame: &Frame) -> Option<CheckFailure> {
         let number = frame.sequence.0;
         self.gap_reported |= matches!(
             frame.body,
             FrameBody::Snapshot(_) | FrameBody::Gap(_) | FrameBody::Restored(_)
         );
-        // These repeat the number of the frame that they stand for.
+        // Snapshot and gap frames reuse the sequence number of the frame that they replace.
         if matches!(frame.body, FrameBody::Snapshot(_) | FrameBody::Gap(_)) {
             self.last = self.last.max(number);
             return None;
         }
-        // So do the ends that the listener's own node makes.
+        // End frames generated by the subscriber's own node reuse the last sequence number.
         if let FrameBody::End(end) = &frame.body
             && matches!(end.reason, EndReason::Draining | EndReason::Lost | EndReason::MemoryBudget)
             && number == self.last
@@ -224,7 +238,7 @@ impl SequenceChecker {
             return None;
         }
         if number <= self.last {
-            let detail = format!("frame {number} comes after frame {}", self.last);
+            let detail = format!("frame {number} arrived after frame {}", self.last);
             return Some((Invariant::FramesAreNumbered, detail));
         }
         if self.last > 0 {
@@ -240,17 +254,18 @@ impl SequenceChecker {
         None
     }
 
-    /// What is wrong with a stream that has come to its end.
+    /// Checks, at the end of a stream, that conflation or a reported gap accounts for every missing
+    /// frame.
     pub fn check_complete(&self) -> Option<CheckFailure> {
         let Self { missing, conflated, gap_reported, .. } = self;
         (missing != conflated && !gap_reported).then(|| {
             let detail =
-                format!("{missing} frames are missing, {conflated} were said to be replaced");
+                format!("{missing} frames are missing, but {conflated} were reported as conflated");
             (Invariant::FramesAreNumbered, detail)
         })
     }
 
-    /// The first frame that was not had.
+    /// Returns the sequence number that follows the last frame received.
     pub fn next_sequence(&self) -> u64 {
         self.last + 1
     }
@@ -305,7 +320,7 @@ mod tests {
         assert_eq!(lost, Invariant::AcknowledgedUpdatesSurvive);
         let wrong_residual = violated(after.check(&state(new.clone(), 1e-9, 1e-9)));
         assert_eq!(wrong_residual, Invariant::ResidualsAreTrue);
-        // Near enough to be called solved, and further off than a bound may say.
+        // Within the tolerance, but with an error larger than the tight bound below.
         let near: Vec<f64> = new.iter().map(|x| x * (1.0 + 1e-10)).collect();
         let (residual, _) = after.residual(&near);
         assert_eq!(after.check(&state(near.clone(), residual, 1e-6)), None);

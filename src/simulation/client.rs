@@ -1,5 +1,5 @@
-//! Someone outside the node, behind a link: opens a session, reads, comes back when the connection breaks,
-//! leaves, and judges what it was told.
+//! A simulated client: opens a session over a link, reads its stream, reconnects when the
+//! connection breaks, and checks every frame.
 
 mod checks;
 
@@ -35,10 +35,11 @@ use crate::simulation::unkeyed::UnkeyedUpdates;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 use crate::stream::outbound_queue::FrameBatch;
 
+/// The simulated client of one session.
 pub struct Client {
     pub label: String,
     pub plan: SessionPlan,
-    /// To be opened, as often as it takes.
+    /// Builds the session to open. Called once per attempt.
     pub prepare: Box<dyn Fn() -> PreparedSession>,
     pub rng: ChaCha8Rng,
     pub cost_rng: ChaCha8Rng,
@@ -47,38 +48,39 @@ pub struct Client {
     pub trace: Trace,
     pub machines: MachinePool,
     pub findings: SharedFindings,
-    /// Where the nodes are validators.
+    /// Present if the nodes are validators.
     pub auditor: Option<Auditor>,
-    /// When it asked for the session of which it has read nothing yet.
+    /// Time of the open request, until the first frame has been read.
     pub requested_at: Option<Moment>,
-    /// It was told that something is wrong with its session, as far as anything was.
+    /// Whether the client was notified of corruption or a correction, or may have missed the
+    /// notification.
     pub was_warned: bool,
-    /// It has asked for its session to be deleted.
+    /// Whether the client has requested the deletion of its session.
     pub is_deleting: bool,
-    /// That of its latest stream.
+    /// The socket of the most recent stream.
     pub socket: ClientSocket,
 }
 
-/// How a visit ended.
+/// The outcome of one attempt to open and follow a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ClientOutcome {
-    /// It came to the end that the plan foresees.
+    /// The client finished as planned.
     Completed,
     Failed,
-    /// The node died and had not kept the session.
+    /// The session was lost, for example because its node crashed before persisting it.
     SessionLost,
 }
 
 impl Client {
-    /// Opens the session and reads until the end or until it is time to leave. Whether it came to the end
-    /// that the plan foresees.
+    /// Opens the session and reads its stream until it ends or the client is due to disconnect.
+    /// Returns whether the client finished as planned.
     pub async fn run(mut self) -> bool {
         self.clock.sleep(self.plan.client.opens_at.0).await;
         loop {
             match self.open().await {
                 ClientOutcome::Completed => return true,
                 ClientOutcome::Failed => return false,
-                ClientOutcome::SessionLost => self.log("begins anew"),
+                ClientOutcome::SessionLost => self.log("starting over with a new session"),
             }
         }
     }
@@ -90,7 +92,7 @@ impl Client {
         let PreparedSession { solver, stream, warnings } = (self.prepare)();
         let system = LinearSystem::new(solver.matrix(), solver.rhs().to_vec());
         let model = ReferenceModel::new(
-            &system.expect("the solver has accepted it"),
+            &system.expect("the solver has already validated the system"),
             self.plan.tolerance(),
         );
         let order = solver.order();
@@ -102,12 +104,12 @@ impl Client {
             subscriber: Some(self.socket.clone()),
         });
         match self.machines.call(&process, request).await {
-            None => self.on_session_lost("the connection breaks while it opens a session").await,
+            None => self.on_session_lost("connection lost while opening a session").await,
             Some(Err(NodeError::Rejected(OpenError::Draining) | NodeError::Stopped))
                 if self.plan.client.reconnects_after.is_some() =>
             {
                 self.await_failover(&process).await;
-                self.on_session_lost("finds the node being stopped").await
+                self.on_session_lost("node is shutting down").await
             }
             Some(Err(error)) => self.on_rejected(&error),
             Some(Ok(OpenedSession { session, frames })) => {
@@ -124,7 +126,7 @@ impl Client {
                 self.machines
                     .machine(&process)
                     .plan_memory_faults(session, &self.plan.memory_faults);
-                let frames = frames.expect("the client asked to listen");
+                let frames = frames.expect("the open request included a subscriber");
                 self.check_memory(&process).await;
                 self.run_session(process, session, frames, model, order).await
             }
@@ -195,7 +197,7 @@ impl Client {
         self.consume_stream_during(sender.run(costs), process, session, frames, &model).await
     }
 
-    /// Listens while changes are sent.
+    /// Reads the stream while `sending` sends updates or reports.
     async fn consume_stream_during(
         &mut self,
         sending: impl Future<Output = ()>,
@@ -235,8 +237,9 @@ impl Client {
         })
     }
 
-    /// Reads until the end, over as many connections as it takes. `concluded` tells a client that comes back
-    /// when all that it wanted is done: then it deletes its session, and is told the end of that, too.
+    /// Reads the stream to its end, reconnecting as needed. `finished` notifies a reconnecting
+    /// client that its sender is done; the client then deletes the session and reads the resulting
+    /// end frame.
     async fn consume_stream(
         &mut self,
         mut process: Process,
@@ -254,7 +257,8 @@ impl Client {
                 finished = None;
                 continue;
             }
-            // It must not listen twice, and a node that is stopped waits until it has gone.
+            // Unsubscribe first: the client must not subscribe twice, and a draining node waits for
+            // its subscribers to leave.
             drop(frames);
             match outcome {
                 ReadOutcome::Done | ReadOutcome::Finished => return ClientOutcome::Completed,
@@ -262,7 +266,7 @@ impl Client {
                     return ClientOutcome::Completed;
                 }
                 ReadOutcome::Disconnected if self.plan.client.reconnects_after.is_none() => {
-                    self.log("stream closed without an end");
+                    self.log("stream closed without an end frame");
                     return ClientOutcome::Failed;
                 }
                 ReadOutcome::Disconnected => {}
@@ -273,13 +277,14 @@ impl Client {
                 Err(outcome) => return outcome,
             }
             if self.machines.may_have_lost(session) {
-                // Nobody knows either how often it had been restored.
+                // The store may have lost the epoch too, so sequence numbers may start over.
                 checker = SequenceChecker::default();
             }
         }
     }
 
-    /// Asks until the node has reached the session. The answer comes when this client has read the end.
+    /// Deletes the session in the background, retrying until the node reaches it. The response
+    /// arrives only after this client has read the end frame.
     fn delete(&mut self, process: Process, session: SessionId) {
         self.is_deleting = true;
         let (machine, clock) = (self.machines.machine(&process).clone(), self.clock.clone());
@@ -298,7 +303,12 @@ impl Client {
         session: SessionId,
         from: u64,
     ) -> Result<(Process, FrameReceiver), ClientOutcome> {
-        let delay = self.plan.client.reconnects_after.expect("only who comes back comes here").0;
+        let delay = self
+            .plan
+            .client
+            .reconnects_after
+            .expect("only clients with `reconnects_after` reconnect")
+            .0;
         loop {
             self.clock.sleep(delay).await;
             self.simulate_latency().await;
@@ -308,17 +318,18 @@ impl Client {
             let request = process.node.subscribe(session, true, from, &self.socket);
             match self.machines.call(&process, request).await {
                 Some(Ok(frames)) => {
-                    self.log(format!("comes back{}", self.machines.location_suffix(&process)));
-                    // What another process had in its memory is gone, whatever it was.
+                    self.log(format!("reconnected{}", self.machines.location_suffix(&process)));
+                    // Any corruption in the previous process's memory is gone, so no warning is
+                    // due.
                     self.was_warned = true;
                     return Ok((process, frames));
                 }
                 Some(Err(NodeError::UnknownSession(_))) => {
-                    self.log("finds its session gone");
+                    self.log("session not found");
                     return Err(ClientOutcome::SessionLost);
                 }
                 Some(Err(error)) => {
-                    self.log(format!("is not let in: {error}"));
+                    self.log(format!("cannot reconnect: {error}"));
                     self.machines.rotate();
                 }
                 None => {}
@@ -326,7 +337,8 @@ impl Client {
         }
     }
 
-    /// A node is being stopped: another one serves its sessions, or it comes back itself.
+    /// Handles a draining node: switches to the next node in a cluster, or waits for a single node
+    /// to exit.
     async fn await_failover(&self, process: &Process) {
         match self.machines.is_cluster() {
             true => self.machines.rotate(),
@@ -347,11 +359,11 @@ impl Client {
             let batch = match self.next_event(process, frames, finished).await {
                 ReadEvent::Batch(batch) => batch,
                 ReadEvent::Leave => {
-                    self.log("leaves");
+                    self.log("disconnected");
                     return ReadOutcome::Done;
                 }
                 ReadEvent::Finish => {
-                    self.log("has what it came for");
+                    self.log("finished");
                     return ReadOutcome::Finished;
                 }
                 ReadEvent::Closed => {
@@ -394,14 +406,14 @@ impl Client {
             let is_last = |frame| leaves && self.plan.is_last_state(frame);
             if batch.frames().any(|frame| is_last(frame)) {
                 self.check_corruption_detected(&batch);
-                self.log("has what it came for");
+                self.log("finished");
                 return ReadOutcome::Done;
             }
             self.clock.sleep(self.plan.client.pause.0).await;
         }
     }
 
-    /// Tells the report what was read.
+    /// Records a batch of frames and its latencies in the report data.
     fn record_batch(&mut self, batch: &FrameBatch) {
         let (now, wall) = (self.clock.now(), self.clock.wall());
         let requested_at = self.requested_at.take();
@@ -453,7 +465,7 @@ impl Client {
 
     fn record_check(&self, checked: &[Invariant], failure: Option<CheckFailure>) {
         if let Some((invariant, detail)) = &failure {
-            self.log(format!("{invariant} does not hold: {detail}"));
+            self.log(format!("{invariant} violated: {detail}"));
         }
         self.findings.borrow_mut().record(checked, &self.label, failure);
     }
@@ -470,11 +482,11 @@ impl Client {
     }
 
     fn on_rejected(&self, error: &NodeError) -> ClientOutcome {
-        self.log(format!("refused: {error}"));
+        self.log(format!("rejected: {error}"));
         ClientOutcome::Failed
     }
 
-    /// Lets a message cross the link.
+    /// Waits for the time that a message takes to cross the link.
     async fn simulate_latency(&mut self) {
         let latency = self.link.sample(self.rng.random());
         self.clock.sleep(latency + self.machines.message_delay()).await;
@@ -485,13 +497,13 @@ impl Client {
     }
 }
 
-/// How reading from one connection ended.
+/// The outcome of reading from one connection.
 enum ReadOutcome {
     Done,
-    /// It has what it came for, and could read on.
+    /// The sender is done, but the stream is still open.
     Finished,
     Disconnected,
-    /// The node is being stopped in order.
+    /// The node is shutting down gracefully.
     Drained,
 }
 

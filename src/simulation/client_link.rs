@@ -1,5 +1,7 @@
-//! The way between a node and all others. Carries what the clients ask and what they are told, in order
-//! and once, as TCP does; when it breaks, nobody knows how much of what was under way has arrived.
+//! The simulated link between a node and its clients.
+//!
+//! Like TCP, it delivers requests and responses in order and at most once. When it breaks, neither
+//! side knows which messages in flight were delivered.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -12,16 +14,16 @@ use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::watched::Watched;
 
-/// How much longer a message takes on a slow link.
+/// Extra latency of each message on a slow link.
 const SLOW_LINK_DELAY: Duration = Duration::from_millis(20);
 
-/// Clones are the same one.
+/// The link between one node and all of its clients. Clones share state.
 #[derive(Clone)]
 pub struct ClientLink(Rc<State>);
 
 struct State {
     clock: Clock,
-    /// Counts up when all connections break.
+    /// Incremented each time all connections are broken.
     cut_count: Watched<u64>,
     cut_until: Cell<Moment>,
     drop_replies_until: Cell<Moment>,
@@ -29,7 +31,8 @@ struct State {
 }
 
 impl State {
-    /// What ails the link already may last longer than what is new.
+    /// Extends a fault to at least `duration` from now, without shortening one that is already
+    /// active.
     fn extend(&self, until: &Cell<Moment>, duration: Duration) {
         until.set(until.get().max(self.clock.now().after(duration)));
     }
@@ -46,14 +49,15 @@ impl ClientLink {
         }))
     }
 
-    /// All connections break, and for so long none can be made.
+    /// Breaks all connections and refuses new ones for `duration`.
     pub fn cut_for(&self, duration: Duration) {
         self.0.extend(&self.0.cut_until, duration);
         let cut_count = *self.0.cut_count.borrow();
         self.0.cut_count.replace(cut_count + 1);
     }
 
-    /// What clients send arrives; what they are sent is lost, and their connections break when it is over.
+    /// Delivers requests but drops responses for `duration`, and then breaks the affected
+    /// connections.
     pub fn drop_replies_for(&self, duration: Duration) {
         self.0.extend(&self.0.drop_replies_until, duration);
     }
@@ -62,7 +66,7 @@ impl ClientLink {
         self.0.extend(&self.0.slow_until, duration);
     }
 
-    /// What a message takes now beyond what it usually does.
+    /// Returns the extra latency that currently applies to a message.
     pub fn delay(&self) -> Duration {
         match self.0.clock.now() < self.0.slow_until.get() {
             true => SLOW_LINK_DELAY,
@@ -70,7 +74,8 @@ impl ClientLink {
         }
     }
 
-    /// What comes of an exchange with the node; none where the connection breaks before.
+    /// Runs a request over the link. Returns `None` if the connection breaks before the response
+    /// arrives.
     pub async fn round_trip<T>(&self, exchange: impl Future<Output = T>) -> Option<T> {
         let State { clock, cut_count, cut_until, drop_replies_until, .. } = &*self.0;
         if clock.now() < cut_until.get() {

@@ -1,5 +1,6 @@
-//! A client that changes the costs of a live session: draws its updates, sends one at a time, and tells
-//! the trace what became of each. One that comes back makes sure in the end that all of them count.
+//! The part of a simulated client that updates a live session: generates random updates, sends them
+//! one at a time and traces each outcome. A reconnecting client finally verifies that all of them
+//! were applied.
 
 mod final_check;
 
@@ -31,59 +32,59 @@ use crate::simulation::unkeyed::UnkeyedUpdates;
 /// The sending half of a client.
 pub struct CostSender {
     pub label: String,
-    /// The session's, as the scenario has it.
+    /// The session's name in the scenario.
     pub name: String,
     pub rng: ChaCha8Rng,
     pub clock: Clock,
     pub trace: Trace,
     pub machines: MachinePool,
     pub session: SessionId,
-    /// n.
+    /// Number of unknowns.
     pub order: usize,
-    /// When it tries again after its connection broke, if it does.
+    /// Delay before retrying after a broken connection, or `None` to give up.
     pub reconnects_after: Option<Duration>,
-    /// The system as it was opened.
+    /// The system as it was when the session was opened.
     pub initial: ReferenceModel,
-    /// The same with all updates that were sent.
+    /// The initial system with all sent updates applied.
     pub model: ReferenceModel,
     pub sent: Vec<SentUpdate>,
     pub unkeyed: UnkeyedUpdates,
-    /// The latest life in which the session was seen: nothing may be called kept in an earlier one any more.
+    /// The latest epoch observed. No update may be acknowledged as durable in an earlier one.
     pub latest_epoch: u64,
     pub findings: SharedFindings,
-    /// Where the nodes are validators.
+    /// Present if the nodes are validators.
     pub certificates: Option<CertificateClient>,
 }
 
-/// An update that was sent.
+/// A sent update and what is known about its outcome.
 pub struct SentUpdate {
     update: Update,
-    /// The life of the session in which it was said last that it counts.
+    /// The epoch in which the final check last confirmed that the update was applied.
     confirmed_epoch: Option<u64>,
-    /// It would outlast the process, so it was said.
+    /// Whether the update was acknowledged as durable.
     is_durable: bool,
 }
 
 /// Why an update got no verdict.
 enum SendError {
-    /// The session is no more.
+    /// The session no longer exists.
     SessionGone,
     Rejected(String),
 }
 
-/// A node whose sessions end because it is being stopped is gone after this long.
+/// Maximum time that a draining node takes to exit.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(31);
 
-/// An update is answered within this time where nothing is wrong: ten times what is promised, for large ones may
-/// wait for the end of a run.
+/// Maximum latency of an update in the absence of faults. This is ten times the latency objective,
+/// because a large update may have to wait for a solver run to finish.
 const MAX_LATENCY: Duration = Duration::from_millis(100);
 
-/// Whatever befalls a node, a request is answered, or its connection breaks, within this time.
+/// Time within which a request must get a response or lose its connection, under any fault.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl CostSender {
-    /// Sends the planned updates, each when the one before it was answered. One that comes back sees to it that
-    /// all of them count in the end.
+    /// Sends the planned updates, each after the response to the previous one. A reconnecting
+    /// client then verifies that all of them were applied.
     pub async fn run(mut self, plan: CostsPlan) {
         let plan = if plan.randomized { plan.randomize(&mut self.rng) } else { plan };
         let now = self.clock.now().since(Default::default());
@@ -100,7 +101,7 @@ impl CostSender {
                 Err(SendError::SessionGone) if self.reconnects_after.is_some() => {
                     return self.on_session_gone();
                 }
-                Err(SendError::SessionGone) => self.log(index, "not taken: the session is gone"),
+                Err(SendError::SessionGone) => self.log(index, "failed: session not found"),
                 Err(SendError::Rejected(reason)) => self.log(index, &reason),
             }
             self.certificates.iter().for_each(|client| client.after_update(index));
@@ -110,7 +111,7 @@ impl CostSender {
             }
             if is_nth(plan.unkeyed_every) {
                 self.clock.sleep(plan.every.0).await;
-                let result = self.send_once("unnamed update", self.unkeyed.next_update()).await;
+                let result = self.send_once("unkeyed update", self.unkeyed.next_update()).await;
                 self.unkeyed.record(result.as_ref());
             }
             if is_nth(plan.burst) {
@@ -125,15 +126,15 @@ impl CostSender {
         }
     }
 
-    /// Reports a cost as a change of one that never was. It is sent once; whether it was refused shows in the
-    /// states that follow.
+    /// Sends one update whose expected previous value is wrong. The states that follow show whether
+    /// it was rejected.
     async fn send_stale_update(&mut self) {
         let mut update = Update::default();
         update.edit_rhs(self.rng.random_range(0..self.order), Change::Add(1.0), Some(f64::MAX));
-        self.send_once("contradiction", update).await;
+        self.send_once("stale update", update).await;
     }
 
-    /// Sends an update without a name. There is no answer where the connection breaks.
+    /// Sends an unkeyed update once. Returns `None` if the connection breaks.
     async fn send_once(
         &self,
         kind: &str,
@@ -145,32 +146,34 @@ impl CostSender {
         let result = self.machines.call(&process, request).await;
         let summary = match &result {
             Some(Ok(summary)) => summary.verdicts.iter().map(describe).collect(),
-            Some(Err(rejection)) => format!("not taken: {rejection}"),
-            None => "not answered".to_owned(),
+            Some(Err(rejection)) => format!("failed: {rejection}"),
+            None => "got no response".to_owned(),
         };
         let location = self.machines.location_suffix(&process);
         self.trace.log(self.clock.now(), &self.label, format!("{kind} {summary}{location}"));
         result
     }
 
-    /// Sends an update until it is answered.
+    /// Retries the update at `index` until it gets a response. A client that does not reconnect
+    /// tries once.
     async fn deliver(&mut self, index: usize) -> Result<(), SendError> {
         loop {
             let process = self.machines.process().await;
             match self.try_send(index, &process).await {
                 Some(result) => return result,
                 None if self.reconnects_after.is_none() => {
-                    return Err(SendError::Rejected("not answered: the connection broke".into()));
+                    return Err(SendError::Rejected("got no response: connection lost".into()));
                 }
                 None => {
-                    self.log(index, "not answered");
+                    self.log(index, "got no response");
                     self.clock.sleep(self.reconnects_after.unwrap_or_default()).await;
                 }
             }
         }
     }
 
-    /// Sends an update to one process; none where it dies or stops meanwhile.
+    /// Sends the update at `index` to one process. Returns `None` if it should be retried, for
+    /// example because the process crashed or is draining.
     async fn try_send(&mut self, index: usize, process: &Process) -> Option<Result<(), SendError>> {
         let key = UpdateKey::Sequence(index as u64 + 1);
         let source = Some(UpdateSource { node: self.label.clone(), key, sent_at: None });
@@ -184,9 +187,9 @@ impl CostSender {
             Either::Left((result, _)) => result?,
             Either::Right(_) => {
                 let detail =
-                    format!("update {} has had no answer for {REQUEST_TIMEOUT:?}", index + 1);
+                    format!("update {} got no response within {REQUEST_TIMEOUT:?}", index + 1);
                 self.record_check(&[], Some((Invariant::RequestsAreAnswered, detail)));
-                return Some(Err(SendError::Rejected("never answered".into())));
+                return Some(Err(SendError::Rejected("timed out".into())));
             }
         };
         let response = match result {
@@ -219,13 +222,13 @@ impl CostSender {
                 | SessionError::TooManyPending { .. },
             ) if self.reconnects_after.is_some() => return None,
             Err(rejection) => {
-                return Some(Err(SendError::Rejected(format!("not taken: {rejection}"))));
+                return Some(Err(SendError::Rejected(format!("failed: {rejection}"))));
             }
         };
         let waited = self.machines.healthy_time_since(sent_at);
         let failure = (waited > MAX_LATENCY).then(|| {
             let detail =
-                format!("update {} was answered after {waited:?} in which all was well", index + 1);
+                format!("update {} took {waited:?} although no fault was active", index + 1);
             (Invariant::LatencyIsBounded, detail)
         });
         self.record_check(&[Invariant::RequestsAreAnswered, Invariant::LatencyIsBounded], failure);
@@ -237,7 +240,7 @@ impl CostSender {
         Some(Ok(()))
     }
 
-    /// Tells the report what was sent, and what came of it.
+    /// Records the request and its verdicts in the report data.
     fn record_verdicts(&self, index: usize, sent_at: Moment, response: &UpdateVerdicts) {
         let now = self.clock.now();
         self.trace.with_report(|report| {
@@ -253,7 +256,8 @@ impl CostSender {
         });
     }
 
-    /// Whether what was called kept may be.
+    /// Checks that a durable acknowledgement came from the session's current owner, and that the
+    /// owner could reach the store.
     fn check_ownership(&mut self, index: usize, sent_at: Moment, response: &UpdateVerdicts) {
         let accepted = response.verdicts.iter().find_map(|verdict| match verdict {
             UpdateVerdict::Accepted { system_version } => Some(*system_version),
@@ -265,7 +269,7 @@ impl CostSender {
         };
         let epoch = epoch_of(version.0);
         if self.may_have_lost() {
-            // Nobody is left who knows of a later life than the store does.
+            // After unrecoverable data loss, no node knows of a later epoch than the store does.
             self.latest_epoch =
                 self.latest_epoch.min(self.machines.stored_epoch(self.session).unwrap_or_default());
         }
@@ -273,7 +277,8 @@ impl CostSender {
         let failure = has_two_owners.then(|| {
             let latest_epoch = self.latest_epoch;
             let detail = format!(
-                "update {} is called kept in life {epoch}, after life {latest_epoch}",
+                "update {} was acknowledged as durable in epoch {epoch}, after epoch \
+                 {latest_epoch} had started",
                 index + 1
             );
             (Invariant::SessionsHaveOneOwner, detail)
@@ -287,7 +292,10 @@ impl CostSender {
         let owner = self.trace.accepted_by(self.session, version);
         let cut_off = owner.and_then(|owner| self.machines.store_unreachable_since(owner));
         let failure = cut_off.filter(|since| *since <= sent_at).map(|_| {
-            let detail = format!("update {} is called kept without the store", index + 1);
+            let detail = format!(
+                "update {} was acknowledged as durable while the store was unreachable",
+                index + 1
+            );
             (Invariant::MinoritiesAreSilent, detail)
         });
         self.record_check(&[Invariant::MinoritiesAreSilent], failure);
@@ -311,18 +319,21 @@ impl CostSender {
         }
     }
 
-    /// Whether nobody is left who knew what was called kept.
+    /// Returns whether injected faults may have destroyed updates that were acknowledged as
+    /// durable.
     fn may_have_lost(&self) -> bool {
         self.machines.may_have_lost(self.session)
     }
 
-    /// The session is gone, which it may not be when any of its updates was said to be kept.
+    /// Handles a missing session, which is a violation if any of its updates was acknowledged as
+    /// durable.
     fn on_session_gone(&self) {
         let durable = self.sent.iter().filter(|sent| sent.is_durable).count();
         let may_be_lost = self.may_have_lost();
         let failure = (durable > 0 && !may_be_lost).then(|| {
-            let detail =
-                format!("the session is gone with {durable} updates that were said to be kept");
+            let detail = format!(
+                "the session was lost with {durable} updates that were acknowledged as durable"
+            );
             (Invariant::AcknowledgedUpdatesSurvive, detail)
         });
         self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
@@ -361,7 +372,7 @@ impl CostSender {
     fn random_row(&mut self, plan: CostsPlan) -> usize {
         let is_hot = plan.hot_rows > 0 && self.rng.random_bool(0.9);
         match is_hot {
-            // The first ones, which in most systems are neighbours.
+            // The hot rows are the first rows, which are neighbors in most systems.
             true => self.rng.random_range(0..self.order.min(plan.hot_rows as usize)),
             false => self.rng.random_range(0..self.order),
         }
@@ -371,28 +382,28 @@ impl CostSender {
 fn describe(verdict: &UpdateVerdict) -> String {
     match verdict {
         UpdateVerdict::OutcomeUnknown => "outcome unknown".to_owned(),
-        UpdateVerdict::OwnedElsewhere(_, owner) => format!("left for {owner}"),
+        UpdateVerdict::OwnedElsewhere(_, owner) => format!("redirected to {owner}"),
         UpdateVerdict::Accepted { system_version } => {
-            format!("counts from version {}", system_version.0)
+            format!("applied at version {}", system_version.0)
         }
         UpdateVerdict::Duplicate { system_version } => {
-            format!("has counted since version {}", system_version.0)
+            format!("duplicate of version {}", system_version.0)
         }
         UpdateVerdict::Rejected(errors) => match errors.first() {
-            Some(error) => format!("refused: {error}"),
+            Some(error) => format!("rejected: {error}"),
             None => "rejected".to_owned(),
         },
         UpdateVerdict::KeyConflict { system_version } => {
-            format!("refused: another has had this name since version {}", system_version.0)
+            format!("rejected: idempotency key already used by version {}", system_version.0)
         }
-        UpdateVerdict::TooOld(_) => "refused: too old to tell whether it has counted".to_owned(),
-        UpdateVerdict::Report(rejection) => format!("refused: {rejection:?}"),
-        UpdateVerdict::TooManyIds => "refused: too many ids at a time".to_owned(),
+        UpdateVerdict::TooOld(_) => "rejected: too old to deduplicate".to_owned(),
+        UpdateVerdict::Report(rejection) => format!("rejected: {rejection:?}"),
+        UpdateVerdict::TooManyIds => "rejected: too many recent update IDs".to_owned(),
     }
 }
 
 impl SessionPlan {
-    /// Whether this frame says that the last planned update was worked in.
+    /// Returns whether `frame` reports that the version of the last planned update is solved.
     pub fn is_last_state(&self, frame: &Frame) -> bool {
         let FrameBody::ConvergenceSignal(signal) = frame.body else { return false };
         let settled = signal.settled_version.filter(|_| signal.converged);

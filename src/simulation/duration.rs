@@ -1,4 +1,4 @@
-//! Lengths of time as a scenario writes them: `250us`, `1.5 ms`, `2 s`.
+//! Durations in scenario files: `250us`, `1.5 ms`, `2 s`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,17 +9,18 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::protocol::duration::parse_duration;
 
-/// A length of time of at least one nanosecond's grain, written with its unit.
+/// A duration with nanosecond resolution, written with its unit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ScenarioDuration(pub Duration);
 
-/// A week: whatever a scenario shows happens sooner.
+/// One week, the longest duration that a scenario may use.
 const MAX_DURATION: Duration = Duration::from_secs(168 * 3_600);
 
-/// Not a length of time.
+/// The error returned for a malformed or out-of-range duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "expected a time from 0 to 168 h with its unit, such as `250us`, `1.5 ms` or `2 s`, found `{found}`"
+    "expected a duration from 0 to 168 h with a unit, such as `250us`, `1.5 ms` or `2 s`, found \
+     `{found}`"
 )]
 pub struct DurationError {
     found: String,
@@ -40,7 +41,8 @@ impl ScenarioDuration {
     }
 }
 
-/// In the largest unit of which there is one, with as many digits as it takes.
+/// Formats the duration exactly, in the largest of `s`, `ms` and `us` that gives a value of at
+/// least 1.
 impl fmt::Display for ScenarioDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nanoseconds = self.0.as_nanos();
@@ -70,7 +72,7 @@ impl JsonSchema for ScenarioDuration {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
             "type": "string",
-            "description": "A time from 0 to 168 h with its unit.",
+            "description": "A duration from 0 to 168 h, with its unit.",
             "examples": ["250us", "1.5 ms", "2 s"],
         })
     }

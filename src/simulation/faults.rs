@@ -1,4 +1,5 @@
-//! What befalls the node of a world, and when: planned by the scenario, or drawn from the seed.
+//! The faults that the simulator injects, either scheduled by the scenario or generated from the
+//! seed.
 
 use std::time::Duration;
 
@@ -9,19 +10,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::simulation::duration::ScenarioDuration;
 
-/// One misfortune.
+/// One injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NodeFault {
-    /// The number of the node that it befalls.
+    /// Index of the affected node.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub node: u16,
+    /// Simulated time at which the fault starts.
     pub at: ScenarioDuration,
     pub kind: FaultKind,
-    /// The other node of a `cut`, a `one_way_cut` or `lost_replies`. Without it, all other nodes are meant.
+    /// The other node of a `cut`, `one_way_cut` or `lost_replies` fault. Defaults to all other
+    /// nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<u16>,
-    /// How long it lasts, where it does.
+    /// Duration of the fault. Ignored by instantaneous faults.
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
     pub duration: ScenarioDuration,
 }
@@ -30,81 +33,87 @@ fn is_zero(node: &u16) -> bool {
     *node == 0
 }
 
-/// What can befall a node and those who talk to it.
+/// The kinds of fault that can affect a node, its links or its store.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum FaultKind {
-    /// Its process dies in the middle of what it does, and is started again afterwards.
+    /// The process crashes, and restarts after `duration`.
     Crash,
-    /// It is stopped in order and started again.
+    /// The node shuts down gracefully, and restarts after `duration`.
     Restart,
-    /// It does nothing while time goes on, as a process that was stopped: what was due meanwhile comes late, and
-    /// all at once.
+    /// The process is suspended while time passes. Everything that was due in the meantime happens
+    /// at once when it resumes.
     Freeze,
-    /// Work takes 20 times as long.
+    /// Solver work takes 20 times as long.
     SlowNode,
-    /// The worker fails that next has a solved session in hand.
+    /// The next worker to run a solved session panics.
     WorkerPanic,
-    /// As many changes wait for each session as may: whoever sends more is told to come again.
+    /// Every session's update queue is reported as full, so senders have to retry.
     QueueFull,
-    /// Its wall clock is ten minutes ahead.
+    /// The node's wall clock is ten minutes ahead.
     ClockAhead,
-    /// Its wall clock is ten minutes behind.
+    /// The node's wall clock is ten minutes behind.
     ClockBehind,
-    /// All connections of its clients break, and none can be made.
+    /// All client connections break, and new ones are refused.
     Partition,
-    /// What clients send arrives, what they are sent does not; then all connections break.
+    /// Client requests arrive but their responses are dropped; then the connections break.
     OneWayPartition,
-    /// Every message takes 20 ms longer.
+    /// Every message between the node and a client takes 20 ms longer.
     SlowLink,
-    /// It gets no answer from its store.
+    /// The node cannot reach its store.
     StoreDown,
-    /// Every commit takes 50 ms longer.
+    /// Every commit of the node takes 50 ms longer.
     StoreSlow,
-    /// The store that the nodes share loses what was written last, as a Redis that falls back to a replica.
+    /// The shared store loses its most recent writes, like Redis after failing over to a replica.
     StoreLosesLatest,
-    /// It loses all it has, as a Redis that starts without its data.
+    /// The shared store loses all data, like Redis after a restart without persistence.
     StoreLosesAll,
-    /// One bit of what is kept of a session becomes another. That session may be lost, and must not go on as
-    /// if nothing were wrong.
+    /// One bit of a stored record is flipped. The session may be lost, but must not be restored
+    /// from the corrupted data.
     BitFlip,
-    /// The end of a record that is kept of a session is missing, as if it had been written in part. What holds
-    /// for a changed bit holds for that.
+    /// A stored record is truncated, as by a partial write. The session may be lost, but must not
+    /// be restored from the corrupted data.
     TornRecord,
-    /// Its machine dies. Unlike after a crash, other nodes get no reset and no refusal until it is back.
+    /// The machine loses power. Unlike after a crash, other nodes get no connection reset or
+    /// refusal until it is back.
     PowerLoss,
-    /// Nothing gets from it to its peer, or back. What was sent arrives afterwards.
+    /// The network between the node and its peer is partitioned in both directions. Data in flight
+    /// arrives when the partition heals.
     Cut,
-    /// Nothing gets from it to its peer. The other direction works.
+    /// The network is partitioned from the node to its peer only.
     OneWayCut,
-    /// What its peer sends takes effect, and its answers are lost. Then the connections between them break.
+    /// The peer's requests take effect, but the node's replies are lost; then the connections
+    /// between them break.
     LostReplies,
-    /// It reads what other nodes send at 6 kB a second.
+    /// The node reads from other nodes at only 6 kB/s.
     SlowPeer,
-    /// As a witness it refutes what is true, and confirms what is false.
+    /// Byzantine validator: refutes true statements and confirms false ones.
     FalseVerdict,
-    /// As a witness it votes with a signature that is none.
+    /// Byzantine validator: votes with an invalid signature.
     InvalidSignature,
-    /// As a witness it passes off another liar's vote as its own, or else the owner's.
+    /// Byzantine validator: replays the vote of another Byzantine node, or else the owner's, as its
+    /// own.
     ReplayedVote,
-    /// As a witness it votes on another system than it was asked about.
+    /// Byzantine validator: votes on a different system than the one proposed.
     MismatchedVote,
-    /// As a witness it withholds its votes, and keeps its connections.
+    /// Byzantine validator: withholds its votes but keeps its connections open.
     WithheldVotes,
-    /// As an owner it proposes an `x` that does not meet its claim.
+    /// Byzantine owner: proposes an `x` that does not satisfy the claimed residual bound.
     FalseSolution,
-    /// As an owner it gives some witnesses another system for the same version.
+    /// Byzantine owner: sends some validators a different system for the same version.
     Equivocation,
-    /// As an owner it proposes another system for the version that a witness has signed last, and again after a restart.
+    /// Byzantine owner: proposes a different system for the version that a validator signed last,
+    /// and does so again after a restart.
     DoubleProposal,
-    /// It proposes a version of an earlier life to witnesses that have signed in a later one.
+    /// Byzantine node: proposes a version of an earlier epoch to validators that have signed in a
+    /// later one.
     StaleEpoch,
 }
 
 impl FaultKind {
-    /// What a validator does on purpose.
+    /// The faults that a malicious validator commits deliberately.
     pub const BYZANTINE: [Self; 9] = [
         Self::FalseVerdict,
         Self::InvalidSignature,
@@ -117,7 +126,7 @@ impl FaultKind {
         Self::StaleEpoch,
     ];
 
-    /// All other kinds.
+    /// The accidental faults: all kinds that are not Byzantine.
     const NON_BYZANTINE: [Self; 22] = [
         Self::Crash,
         Self::Restart,
@@ -143,7 +152,7 @@ impl FaultKind {
         Self::SlowPeer,
     ];
 
-    /// Those that can befall one of so many nodes, with or without a store.
+    /// Returns the non-Byzantine kinds that apply to `nodes` nodes with or without a store.
     pub fn applicable(nodes: u16, has_store: bool) -> impl Iterator<Item = Self> {
         let is_applicable = move |kind: &Self| match kind.needs_cluster() {
             true => has_store && nodes > 1,
@@ -161,19 +170,19 @@ impl FaultKind {
         local.contains(&self) || self.needs_shared_store()
     }
 
-    /// Whether it befalls what several nodes share.
+    /// Returns whether the fault affects a store that several nodes share.
     fn needs_shared_store(self) -> bool {
         matches!(self, Self::StoreLosesLatest | Self::StoreLosesAll)
     }
 
-    /// Whether it takes several nodes that share a store.
+    /// Returns whether the fault requires several nodes that share a store.
     pub fn needs_cluster(self) -> bool {
         self.needs_shared_store()
             || self.has_peer()
             || matches!(self, Self::PowerLoss | Self::SlowPeer)
     }
 
-    /// Whether it befalls the way between two nodes.
+    /// Returns whether the fault affects the link between two nodes.
     pub fn has_peer(self) -> bool {
         matches!(self, Self::Cut | Self::OneWayCut | Self::LostReplies)
     }
@@ -215,27 +224,28 @@ impl FaultKind {
     }
 }
 
-/// How wrong a wall clock is that is ahead or behind, in microseconds.
+/// Offset of a skewed wall clock, in microseconds.
 pub const CLOCK_SKEW_MICROS: i64 = 600_000_000;
 
-/// How much longer a commit takes on a slow store.
+/// Extra latency of a commit to a slow store.
 pub const SLOW_COMMIT_DELAY: Duration = Duration::from_millis(50);
 
-/// Misfortunes that are drawn from the seed: first which kinds there are at all, then how many, when, and
-/// how long each lasts.
+/// Random faults generated from the seed. Each run picks a random subset of the fault kinds, and
+/// then the number of faults and their start times and durations.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RandomFaults {
-    /// Of all kinds together, at least one.
+    /// Maximum number of faults of all kinds together; at least 1.
     pub max_count: u32,
-    /// All of them begin by then.
+    /// Latest start time of a fault.
     pub within: ScenarioDuration,
-    /// None lasts longer.
+    /// Maximum duration of a fault.
     pub duration: ScenarioDuration,
 }
 
 impl RandomFaults {
-    /// Faults of the first so many `nodes`, in the order of their beginnings.
+    /// Generates faults of the `applicable` kinds for the first `nodes` nodes, sorted by start
+    /// time.
     pub fn sample(
         self,
         nodes: u16,
@@ -248,7 +258,7 @@ impl RandomFaults {
             kinds.push(applicable[rng.random_range(0..applicable.len())]);
         }
         let mut random_up_to = |max: ScenarioDuration| {
-            // Whole microseconds are easier to read, and to make smaller.
+            // Whole microseconds are easier to read and to minimize.
             let microseconds = max.0.mul_f64(rng.random::<f64>()).as_micros() as u64;
             ScenarioDuration(Duration::from_micros(microseconds))
         };

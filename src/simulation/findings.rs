@@ -1,4 +1,5 @@
-//! What was looked at in a world, how often, and what did not hold.
+//! The results of invariant checking: how often each invariant was checked, and the violations
+//! found.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -6,30 +7,31 @@ use std::rc::Rc;
 
 use crate::policy::invariants::Invariant;
 
-/// Something that should hold and does not.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub invariant: Invariant,
-    /// Whose, as the trace names it.
+    /// The client or node concerned, as named in the trace.
     pub source: String,
     pub detail: String,
 }
 
-/// What is wrong, before it is said with whom.
+/// A violated invariant and a description, not yet attributed to a source.
 pub type CheckFailure = (Invariant, String);
 
+/// The check counts and violations of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// How often each was looked at.
+    /// Number of times that each invariant was checked.
     pub check_counts: BTreeMap<Invariant, u64>,
     pub violations: Vec<Violation>,
 }
 
-/// What all clients of a world have found.
+/// The findings shared by all clients of a run.
 pub type SharedFindings = Rc<RefCell<Findings>>;
 
 impl Findings {
-    /// Counts a look at each of `invariants`, and keeps what was found wrong.
+    /// Counts one check of each of `invariants`, and records `failure` as a violation at `source`.
     pub fn record(
         &mut self,
         invariants: &[Invariant],

@@ -1,23 +1,23 @@
-//! Frames as a trace tells them.
+//! Formats frames for the trace.
 
 use crate::ids::SystemVersion;
 use crate::protocol::frame::{CorrectionApplied, Frame, FrameBody};
 
-/// Which version is solved, where it is one before the frame's.
+/// Returns a suffix that names the settled version if it is older than the frame's version.
 fn settled_suffix(frame: &Frame, settled: Option<SystemVersion>) -> String {
     match settled.filter(|version| *version < frame.system_version) {
-        Some(version) => format!(", solves version {}", version.0),
+        Some(version) => format!(", settled version {}", version.0),
         None => String::new(),
     }
 }
 
-/// One frame as a person reads it, numbers to three digits, without `x`.
+/// Formats a frame on one line, with three significant digits and without `x`.
 pub fn describe(frame: &Frame) -> String {
     let name = frame.body.type_name();
     let sequence = frame.sequence.0;
     let details = match &frame.body {
         FrameBody::SessionOpened(opened) => format!(
-            "{} asked, {} with {} chosen",
+            "requested {}, selected {} with {}",
             opened.method_requested, opened.method, opened.preconditioner
         ),
         FrameBody::Prepared(prepared) => prepared.description.clone(),
@@ -42,7 +42,7 @@ pub fn describe(frame: &Frame) -> String {
         ),
         FrameBody::MethodChanged(changed) => format!("{} to {}", changed.from, changed.to),
         FrameBody::Restored(restored) => {
-            format!("version {} for the {}. time", restored.durable_version.0, restored.epoch)
+            format!("version {} epoch {}", restored.durable_version.0, restored.epoch)
         }
         FrameBody::Durability(changed) => match &changed.detail {
             Some(detail) => detail.clone(),
@@ -70,7 +70,7 @@ pub fn describe(frame: &Frame) -> String {
             format!("residual {:.2e}", solution.residual_norm)
         }
         FrameBody::Gap(gap) => {
-            format!("from {}, goes on after {}", gap.from_sequence.0, gap.continues_after.0)
+            format!("from {}, continues after {}", gap.from_sequence.0, gap.continues_after.0)
         }
         FrameBody::Heartbeat(heartbeat) => format!("iteration {}", heartbeat.iteration),
         FrameBody::Error { problem: error } => error.detail.clone(),
@@ -84,13 +84,14 @@ pub fn describe(frame: &Frame) -> String {
 fn describe_correction(
     CorrectionApplied { cause, action, effect, .. }: &CorrectionApplied,
 ) -> String {
-    let severity = cause.severity.map_or_else(String::new, |severity| format!(" of {severity:.3}"));
+    let severity =
+        cause.severity.map_or_else(String::new, |severity| format!(" with severity {severity:.3}"));
     let norm = match (effect.tracked_residual_norm, effect.residual_norm) {
         (Some(tracked), Some(norm)) => format!("residual {tracked:.2e} to {norm:.2e}, "),
         (None, Some(norm)) => format!("residual {norm:.2e}, "),
         (_, None) => String::new(),
     };
-    let weight = effect.damping.map_or_else(String::new, |weight| format!(", weight {weight:.3}"));
+    let weight = effect.damping.map_or_else(String::new, |weight| format!(", damping {weight:.3}"));
     let repaired = match effect.repaired_rows {
         0 => String::new(),
         rows => format!(", {rows} rows repaired"),

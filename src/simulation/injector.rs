@@ -1,5 +1,5 @@
-//! What befalls the insides of a simulated node: memory that does not keep what was written, workers that
-//! fail, a machine that is slow for a while. Owns what strikes whom, and when.
+//! Injects faults inside a simulated node: memory corruption, worker panics, slowdowns and full
+//! queues.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,10 +14,10 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::simulation::session_plan::MemoryFaultPlan;
 use crate::simulation::trace::Trace;
 
-/// How many times as long work takes on a slow node.
+/// Factor by which work takes longer on a slow node.
 const SLOWDOWN_FACTOR: u32 = 20;
 
-/// The mishaps of a world that are still to come.
+/// The fault injector of one simulated node. Holds the faults that are pending or active.
 #[derive(Debug)]
 pub struct PlannedInjector {
     trace: Trace,
@@ -28,9 +28,9 @@ pub struct PlannedInjector {
 #[derive(Debug, Default)]
 struct Pending {
     memory: Vec<(SessionId, MemoryFaultPlan)>,
-    /// When the memory of a session was struck first.
+    /// Time at which each session's memory was first corrupted.
     corrupted_at: BTreeMap<SessionId, Moment>,
-    /// Workers that are to fail.
+    /// Number of pending worker panics.
     worker_failures: u32,
     slow_until: Moment,
     queues_full_until: Moment,
@@ -41,17 +41,17 @@ impl PlannedInjector {
         Self { trace, bug, pending: Mutex::default() }
     }
 
-    /// Plans what strikes a session's memory.
+    /// Schedules memory faults for a session.
     pub fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
         self.pending().memory.extend(faults.iter().map(|fault| (session, *fault)));
     }
 
-    /// Since when there are numbers in a session's memory that nobody wrote there.
+    /// Returns the time at which a session's memory was first corrupted.
     pub fn corrupted_at(&self, session: SessionId) -> Option<Moment> {
         self.pending().corrupted_at.get(&session).copied()
     }
 
-    /// Has the worker fail that next has a session in hand which was solved before.
+    /// Makes the next worker that runs a solved session panic.
     pub fn fail_worker(&self) {
         self.pending().worker_failures += 1;
     }
@@ -84,8 +84,7 @@ impl FaultInjector for PlannedInjector {
         }
         for fault in &due {
             let MemoryFaultPlan { target, row, delta, .. } = fault;
-            let message =
-                format!("strikes the {target:?} of row {row} by {delta:e}").to_lowercase();
+            let message = format!("corrupted {target:?} in row {row} by {delta:e}").to_lowercase();
             self.trace.log(now, "memory", message);
         }
         due.into_iter().map(Into::into).collect()

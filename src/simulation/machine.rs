@@ -1,8 +1,8 @@
-//! The machine that a simulated node runs on: starts it, has it die, and starts it again on the same disk.
-//! What a dead process goes on to do is seen by nobody: its disk refuses it, its events are not heard, its
-//! clients have lost their connections.
+//! The machine that a simulated node runs on: boots the node, crashes it and restarts it on the
+//! same disk.
 //!
-//! A crash is made this way because actix cannot kill an actor.
+//! Actix cannot kill an actor, so a crashed process keeps running but is isolated: the store
+//! rejects its writes, its events are discarded and its clients are disconnected.
 
 mod injection;
 
@@ -39,7 +39,7 @@ use crate::simulation::store::Store;
 use crate::simulation::trace::Trace;
 use crate::simulation::validators::SimulatedValidators;
 
-/// A machine with one node at a time; clones are the same one.
+/// A simulated machine, which runs one node process at a time. Clones share state.
 #[derive(Clone)]
 pub struct Machine(Rc<Inner>);
 
@@ -57,13 +57,13 @@ struct Inner {
     boot_count: RefCell<u64>,
     phases: Arc<Mutex<PhaseTracker>>,
     fault_stats: RefCell<BTreeMap<FaultKind, FaultStats>>,
-    /// When the effects of the last fault are over.
+    /// Time by which the node should have recovered from the last fault.
     healthy_from: Cell<Moment>,
-    /// Until then, if at all, its process does nothing.
+    /// Time until which the process is suspended, if it is frozen.
     frozen_until: Cell<Option<Moment>>,
 }
 
-/// How often a kind of fault has struck, and what sessions were at when it did.
+/// How often a kind of fault was injected, and which phases the sessions were in at the time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FaultStats {
     pub count: u64,
@@ -79,7 +79,7 @@ impl FaultStats {
     }
 }
 
-/// What a machine is made of.
+/// The components from which a [`Machine`] is built.
 pub struct MachineParts {
     pub config: NodeConfig,
     pub environment: Environment,
@@ -88,37 +88,37 @@ pub struct MachineParts {
     pub network: Network,
     pub validators: Option<Rc<SimulatedValidators>>,
     pub injector: Arc<PlannedInjector>,
-    /// Whether it is the only one of its world.
+    /// Whether this is the only machine in the run.
     pub is_single_node: bool,
 }
 
-/// A node, as long as its process lives.
+/// A handle to one process of a node, from boot to exit.
 #[derive(Clone)]
 pub struct Process {
     pub node: Node,
-    /// Counts the starts of the machine's node.
+    /// Number of earlier boots of the machine.
     pub incarnation: u64,
-    /// Of its machine.
+    /// Index of the machine that runs this process.
     pub machine_index: usize,
     is_alive: Arc<AtomicBool>,
     is_draining: Rc<Cell<bool>>,
-    /// Only a node of a swarm has one.
+    /// Present only in a cluster.
     port: Option<Port>,
     tasks: Weak<RefCell<LocalSet>>,
 }
 
 impl Process {
-    /// Whether it was told to stop.
+    /// Returns whether a graceful shutdown has started.
     pub fn is_draining(&self) -> bool {
         self.is_draining.get()
     }
 
-    /// Whether it has links to other nodes.
+    /// Returns whether the process has links to other nodes.
     pub fn is_clustered(&self) -> bool {
         self.port.is_some()
     }
 
-    /// Serves other nodes from now on.
+    /// Starts accepting connections from other nodes.
     fn listen(&self, machine: &Machine) {
         let (Some(port), node) = (self.port.clone(), self.node.clone()) else { return };
         let (validators, id) = (machine.0.validators.clone(), machine.0.environment.node);
@@ -129,18 +129,18 @@ impl Process {
             let node = node.clone();
             actix_rt::spawn(async move { node.serve_link(stream, dialer).await });
         });
-        let tasks = self.tasks.upgrade().expect("a node that has not drained has tasks");
+        let tasks = self.tasks.upgrade().expect("a node has tasks until it has drained");
         tasks.borrow().spawn_local(listening);
     }
 }
 
-/// Why the tasks of a node get no more turns.
+/// The reason why a node's tasks are no longer polled.
 enum RunState {
     FrozenUntil(Moment),
     Finished,
 }
 
-/// Hears a process while it lives.
+/// Forwards a process's events to the trace for as long as the process is alive.
 struct ProcessSink {
     trace: Trace,
     phases: Arc<Mutex<PhaseTracker>>,
@@ -157,7 +157,7 @@ impl EventSink for ProcessSink {
 }
 
 impl Machine {
-    /// Starts the first node.
+    /// Creates the machine and boots its first process.
     pub fn start(parts: MachineParts) -> Self {
         let MachineParts {
             config,
@@ -232,9 +232,11 @@ impl Machine {
         Process { node, incarnation, machine_index, is_alive, is_draining, port, tasks }
     }
 
-    /// Gives the tasks of a node their turns until there are none left. While it is frozen time goes on without
-    /// them: what was due meanwhile comes late, and all at once. Only work that a worker had in hand is over when its
-    /// time has passed, frozen or not.
+    /// Polls a node's tasks until none are left.
+    ///
+    /// While the node is frozen, time passes but its tasks are not polled, so everything that was
+    /// due runs at once afterward. The exception is work that a worker has already started, which
+    /// completes when its time has elapsed.
     async fn run(self, tasks: Rc<RefCell<LocalSet>>) {
         let (clock, frozen_until) = (self.clock(), &self.0.frozen_until);
         loop {
@@ -254,12 +256,13 @@ impl Machine {
         }
     }
 
-    /// The node that runs, as soon as one does.
+    /// Returns the running process, waiting for a restart if necessary.
     pub async fn process(&self) -> Process {
         self.0.running.wait_for(Option::clone).await
     }
 
-    /// What comes of `request`; none where the process dies before, or the connection breaks.
+    /// Runs `request` over the client link. Returns `None` if the process exits or the connection
+    /// breaks first.
     pub async fn call<T>(&self, process: &Process, request: impl Future<Output = T>) -> Option<T> {
         let exchange = self.0.link.round_trip(request);
         match select(pin!(self.wait_for_exit(process)), pin!(exchange)).await {
@@ -268,42 +271,42 @@ impl Machine {
         }
     }
 
-    /// The node that runs, if one does.
+    /// Returns the running process, if there is one.
     pub fn running(&self) -> Option<Process> {
         self.0.running.borrow().clone()
     }
 
-    /// What a message takes now beyond what it usually does.
+    /// Returns the extra latency that currently applies to a client message.
     pub fn message_delay(&self) -> Duration {
         self.0.link.delay()
     }
 
-    /// Sessions of which anything is kept that could go on.
+    /// Returns the number of stored sessions that could be restored.
     pub fn stored_session_count(&self) -> usize {
         self.0.store.as_ref().map_or(0, Store::stored_session_count)
     }
 
-    /// Of its node, as the trace has it.
+    /// Returns the node's name as it appears in the trace.
     pub fn name(&self) -> String {
         self.0.environment.node.to_string()
     }
 
-    /// Plans what strikes a session's memory.
+    /// Schedules memory faults for a session.
     pub fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
         self.0.injector.plan_memory_faults(session, faults);
     }
 
-    /// How long there have been numbers in a session's memory that nobody wrote there.
+    /// Returns the time since a session's memory was first corrupted.
     pub fn corrupted_for(&self, session: SessionId) -> Option<Duration> {
         self.0.injector.corrupted_at(session).map(|since| self.clock().now().since(since))
     }
 
-    /// How often a live session that rests has its memory looked at.
+    /// Returns the interval at which an idle live session verifies its memory.
     pub fn memory_check_interval(&self) -> Duration {
         self.0.config.heartbeat_interval
     }
 
-    /// Whether updates of a session may be lost that were called kept; see `Store::may_have_lost`.
+    /// Returns whether durable updates of a session may have been lost; see `Store::may_have_lost`.
     pub fn may_have_lost(&self, session: SessionId) -> bool {
         self.0.store.as_ref().is_some_and(|store| store.may_have_lost(session))
     }
@@ -313,17 +316,17 @@ impl Machine {
         self.0.store.as_ref()?.stored_epoch(session)
     }
 
-    /// Since when it has got no answer from the store.
+    /// Returns the start of the node's current store outage, if any.
     pub fn store_unreachable_since(&self) -> Option<Moment> {
         self.0.store.as_ref()?.unreachable_since(self.0.environment.node)
     }
 
-    /// Whether its wall clock is wrong.
+    /// Returns whether the machine's wall clock is skewed.
     pub fn has_clock_skew(&self) -> bool {
         self.clock().skew() != 0
     }
 
-    /// Resolves when this process is no more.
+    /// Waits until `process` has exited.
     pub async fn wait_for_exit(&self, process: &Process) {
         let is_same = |current: &Process| current.incarnation == process.incarnation;
         self.0
@@ -332,12 +335,12 @@ impl Machine {
             .await;
     }
 
-    /// How much of the time since `requested` nothing has ailed it.
+    /// Returns the time since `start` or since recovery from the last fault, whichever is shorter.
     pub fn healthy_time_since(&self, start: Moment) -> Duration {
         self.clock().now().since(start.max(self.0.healthy_from.get()))
     }
 
-    /// Which faults have struck.
+    /// Returns statistics on the faults injected so far.
     pub fn fault_stats(&self) -> BTreeMap<FaultKind, FaultStats> {
         self.0.fault_stats.borrow().clone()
     }

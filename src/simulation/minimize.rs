@@ -1,8 +1,9 @@
-//! Makes a world in which something does not hold smaller: leaves out faults, clients and updates for as long
-//! as the same thing does not hold, so that what is left is what it takes (delta debugging: A. Zeller and
-//! R. Hildebrandt 2002, Simplifying and isolating failure-inducing input).
+//! Minimizes a failing run by removing faults, clients and updates for as long as the same
+//! invariant is violated.
 //!
-//! This works only because the draws for one session or fault do not depend on which others there are.
+//! The method is delta debugging (A. Zeller and R. Hildebrandt 2002, Simplifying and isolating
+//! failure-inducing input). It works only because the random choices for one session or fault are
+//! independent of all others.
 
 use std::time::Duration;
 
@@ -14,28 +15,28 @@ use crate::simulation::findings::Violation;
 use crate::simulation::runner::{self, RunError};
 use crate::simulation::scenario::Scenario;
 
-/// Worlds that are run to make one smaller.
+/// Maximum number of runs per minimization.
 const MAX_RUNS: usize = 400;
 
-/// Time limits that are tried in place of longer ones.
+/// Shorter time limits to try, in order.
 const TIME_LIMITS: [Duration; 3] =
     [Duration::from_secs(1), Duration::from_secs(10), Duration::from_secs(60)];
 
-/// The smallest world that was found in which the same thing does not hold.
+/// The smallest scenario found that violates the same invariant as the original.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MinimalCase {
-    /// Its nodes and faults are all planned, none is drawn.
+    /// The minimized scenario, with a fixed node count and no random faults.
     pub scenario: Scenario,
     pub violation: Violation,
-    /// Worlds that were run to find it.
+    /// Number of runs that the minimization took.
     pub runs: usize,
-    /// Faults and clients of the world that it was made from.
+    /// Number of faults in the original run.
     faults_before: usize,
     clients_before: usize,
 }
 
 impl MinimalCase {
-    /// What happened, in a few sentences.
+    /// Describes the faults and the violation in a few sentences.
     pub fn summary(&self) -> String {
         let Self { scenario, violation, faults_before, clients_before, .. } = self;
         let prefix = match scenario.faults.as_slice() {
@@ -49,8 +50,8 @@ impl MinimalCase {
             scenario.sessions.iter().map(|session| session.name.as_str()).collect();
         let Violation { invariant, source, detail } = violation;
         format!(
-            "{prefix}, {invariant} does not hold for {source}: {detail}. {} It takes {} of {} faults \
-             and {} of {} clients ({}).",
+            "{prefix}, {invariant} was violated for {source}: {detail}. {} Reproduced with {} of \
+             {} faults and {} of {} clients ({}).",
             invariant.description(),
             scenario.faults.len(),
             faults_before,
@@ -64,19 +65,19 @@ impl MinimalCase {
 fn describe_fault(fault: &NodeFault) -> String {
     let NodeFault { node, at, kind, peer, duration } = fault;
     let kind = kind.as_str().replace('_', " ");
-    let kind = if *node == 0 { kind } else { format!("{kind} of node-{node}") };
-    let kind = kind + &peer.map_or(String::new(), |peer| format!(" towards node-{peer}"));
+    let kind = if *node == 0 { kind } else { format!("{kind} on node-{node}") };
+    let kind = kind + &peer.map_or(String::new(), |peer| format!(" toward node-{peer}"));
     match duration.is_zero() {
         true => format!("{kind} at {at}"),
         false => format!("{kind} at {at} for {duration}"),
     }
 }
 
-/// Makes the world of `scenario` and `seed` smaller; none where everything holds in it. Takes some hundred
-/// worlds.
+/// Minimizes the run of `scenario` with `seed`, or returns `None` if it has no violation. Takes up
+/// to a few hundred runs.
 ///
 /// # Errors
-/// As [`runner::run`].
+/// Same as [`runner::run`].
 pub fn minimize(
     scenario: &Scenario,
     seed: u64,
@@ -111,7 +112,7 @@ struct Minimizer {
     seed: u64,
     bug: Option<SeededBug>,
     invariant: Invariant,
-    /// The smallest so far.
+    /// The smallest failing scenario so far.
     scenario: Scenario,
     violation: Violation,
     runs: usize,
@@ -119,7 +120,8 @@ struct Minimizer {
 }
 
 impl Minimizer {
-    /// Takes the change if the same thing does not hold with it.
+    /// Applies `change` if the same invariant is still violated afterward, and returns whether it
+    /// did.
     fn attempt(&mut self, change: impl FnOnce(&mut Scenario)) -> Result<bool, RunError> {
         let mut candidate = self.scenario.clone();
         change(&mut candidate);
@@ -137,7 +139,8 @@ impl Minimizer {
         Ok(true)
     }
 
-    /// A client that is never served costs a world all of its time.
+    /// Lowers the time limit, because a client that is never served makes every run last until that
+    /// limit.
     fn shrink_time_limit(&mut self) -> Result<(), RunError> {
         for limit in TIME_LIMITS.map(ScenarioDuration) {
             if limit < self.scenario.time_limit
@@ -149,7 +152,7 @@ impl Minimizer {
         Ok(())
     }
 
-    /// Halves first, then quarters, down to single ones.
+    /// Tries to remove all faults, then halves, quarters and so on down to single faults.
     fn remove_faults(&mut self) -> Result<(), RunError> {
         let mut length = self.scenario.faults.len();
         while length > 0 {
@@ -182,14 +185,15 @@ impl Minimizer {
             for updates in [1, costs.updates / 2, costs.updates - 1] {
                 let fewer = |scenario: &mut Scenario| {
                     let costs = scenario.sessions[index].costs.as_mut();
-                    costs.expect("it has").updates = updates.max(1);
+                    costs.expect("the session has `costs`").updates = updates.max(1);
                 };
                 if self.attempt(fewer)? {
                     break;
                 }
             }
             self.attempt(|scenario| {
-                let costs = scenario.sessions[index].costs.as_mut().expect("it has");
+                let costs =
+                    scenario.sessions[index].costs.as_mut().expect("the session has `costs`");
                 (costs.costs, costs.entries) = (1, 0);
             })?;
         }

@@ -1,5 +1,5 @@
-//! The same actors under virtual time: a scenario and a seed go in, a trace comes out, the same bytes
-//! every time.
+//! Deterministic simulation: runs the server's actors in virtual time with injected faults, and
+//! checks invariants. The same scenario and seed always produce a byte-identical trace.
 
 mod agents;
 pub mod agents_plan;

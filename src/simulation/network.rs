@@ -1,7 +1,8 @@
-//! The network between the nodes of a world. It promises what [`Links`] promises and no more.
+//! The simulated network between nodes. It provides exactly the guarantees of [`Links`].
 //!
-//! A cut behaves as under TCP: nobody is told of it, and what was sent arrives when it heals. That may be long after
-//! the sender has given up. The way between a node and its clients is in `link`.
+//! As with TCP, neither side is notified of a partition, and data in flight arrives when it heals,
+//! possibly long after the sender has timed out. The link between a node and its clients is in
+//! `client_link`.
 
 mod connection;
 
@@ -21,11 +22,11 @@ use crate::runtime::links::{ByteStream, Links};
 use crate::runtime::moment::Moment;
 use crate::simulation::store::node_at;
 
-/// Clones are the same one.
+/// The network that connects the nodes of a run. Clones share state.
 #[derive(Debug, Clone)]
 pub struct Network {
     clock: Clock,
-    /// Never contended: a world has one thread.
+    /// Never contended, because a run is single-threaded.
     state: Arc<Mutex<State>>,
 }
 
@@ -33,18 +34,18 @@ pub struct Network {
 struct State {
     nodes: u16,
     latency: Duration,
-    /// Until when nothing gets from the first node to the second.
+    /// End of the partition for each (sender, receiver) pair.
     cuts: BTreeMap<(NodeId, NodeId), Moment>,
-    /// Until when a node reads slowly.
+    /// Time until which each node reads slowly.
     slow_readers: BTreeMap<NodeId, Moment>,
-    /// The keys of the processes that live.
+    /// The key of each node's running process.
     live_keys: BTreeMap<NodeId, PublicKey>,
     listeners: BTreeMap<NodeId, mpsc::UnboundedSender<PendingConnection>>,
     connections: BTreeMap<u64, Connection>,
     connection_count: u64,
 }
 
-/// The network as one process has it.
+/// One process's attachment to the network.
 #[derive(Debug, Clone)]
 pub struct Port {
     network: Network,
@@ -52,7 +53,7 @@ pub struct Port {
     key: PublicKey,
 }
 
-/// A connection that waits to be accepted.
+/// A connection waiting to be accepted.
 #[derive(Debug)]
 struct PendingConnection {
     dialer: Port,
@@ -60,18 +61,18 @@ struct PendingConnection {
 }
 
 impl Network {
-    /// Bytes take `latency` from one of the `nodes` to another.
+    /// Creates a network of `nodes` nodes with the given one-way `latency`.
     pub fn new(clock: Clock, nodes: u16, latency: Duration) -> Self {
         Self { clock, state: Arc::new(Mutex::new(State { nodes, latency, ..State::default() })) }
     }
 
-    /// A process begins. Its port refuses connections until it listens.
+    /// Attaches a new process. Its port refuses connections until it listens.
     pub fn attach(&self, node: NodeId, key: PublicKey) -> Port {
         self.state().live_keys.insert(node, key);
         Port { network: self.clone(), node, key }
     }
 
-    /// The process of a node is over. Its machine resets its connections and refuses new ones.
+    /// Detaches a node's process. The machine resets its connections and refuses new ones.
     pub fn detach(&self, node: NodeId) {
         let mut state = self.state();
         state.live_keys.remove(&node);
@@ -82,7 +83,7 @@ impl Network {
         }
     }
 
-    /// Nothing gets from `node` to `peer` for so long. Without a peer, nothing gets to any node.
+    /// Blocks traffic from `node` to `peer` for `duration`, or to all nodes if `peer` is `None`.
     pub fn cut_one_way(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
         let mut state = self.state();
         for peer in state.peers(node, peer) {
@@ -91,14 +92,15 @@ impl Network {
         }
     }
 
-    /// The same in both directions.
+    /// Blocks traffic in both directions; see [`cut_one_way`](Self::cut_one_way).
     pub fn cut(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
         self.cut_one_way(node, peer, duration);
         let peers = self.state().peers(node, peer);
         peers.into_iter().for_each(|peer| self.cut_one_way(peer, Some(node), duration));
     }
 
-    /// The connections that `node` has now lose what it sends, and break after so long.
+    /// Drops everything that `node` sends on its current connections to `peer`, and resets them
+    /// after `duration`.
     pub fn drop_replies(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
         let (mut state, reset_at) = (self.state(), self.clock.now().after(duration));
         for peer in state.peers(node, peer) {
@@ -106,14 +108,14 @@ impl Network {
         }
     }
 
-    /// The node reads slowly from all its connections for so long.
+    /// Makes `node` read slowly from all its connections for `duration`.
     pub fn slow_down(&self, node: NodeId, duration: Duration) {
         let mut state = self.state();
         let until = state.slow_readers.entry(node).or_default();
         *until = self.clock.now().after(duration).max(*until);
     }
 
-    /// Lets a packet cross.
+    /// Waits for a packet to travel from one node to another.
     async fn transmit(&self, from: NodeId, to: NodeId) {
         let now = self.clock.now();
         let arrival = self.state().arrival_time(from, to, now);
@@ -131,7 +133,7 @@ impl State {
         sent_at.max(healed).after(self.latency)
     }
 
-    /// The one that is named, or all other nodes.
+    /// Returns `only` if given, and otherwise all nodes except `node`.
     fn peers(&self, node: NodeId, only: Option<NodeId>) -> BTreeSet<NodeId> {
         let others = (0..self.nodes).map(NodeId).filter(|other| *other != node);
         others.filter(|other| only.is_none_or(|only| only == *other)).collect()
@@ -139,7 +141,8 @@ impl State {
 }
 
 impl Port {
-    /// Listens from now on. The future gives `serve` each connection with its dialer's key, until the process is over.
+    /// Starts listening. The returned future calls `serve` with each connection and its dialer's
+    /// key, until the process exits.
     pub fn listen(
         self,
         serve: impl Fn(Box<dyn ByteStream>, PublicKey),
@@ -162,20 +165,24 @@ impl Port {
         self.network.state().live_keys.get(&self.node) == Some(&self.key)
     }
 
-    /// Takes two round trips, as TCP and TLS do. The machine answers the first, the process the second.
+    /// Connects to `peer` in two round trips, like TCP with TLS. The machine responds to the first
+    /// and the process to the second.
     async fn dial(self, peer: NodeId, key: PublicKey) -> io::Result<Socket> {
         let Self { network, node, .. } = self.clone();
         network.transmit(node, peer).await;
-        // A dialer tries again until the way back is free, too. So it never gets an old refusal.
+        // A dialer retransmits until the return path is open too, so it never gets a stale refusal.
         network.transmit(peer, node).await;
         let listener = network.state().listeners.get(&peer).cloned();
         let listener = listener.ok_or(ErrorKind::ConnectionRefused)?;
         if network.state().live_keys.get(&peer) != Some(&key) {
-            return Err(io::Error::new(ErrorKind::InvalidData, "the peer has another key"));
+            return Err(io::Error::new(
+                ErrorKind::InvalidData,
+                "the peer presented an unexpected key",
+            ));
         }
         network.transmit(node, peer).await;
         let (accepted, end) = oneshot::channel();
-        // A call that nobody takes is dropped, which the next line notices.
+        // If the listener is gone, `accepted` is dropped and the await below fails.
         let _ = listener.send(PendingConnection { dialer: self, accepted });
         let end = end.await;
         network.transmit(peer, node).await;
@@ -212,7 +219,8 @@ mod tests {
     const PEER: NodeId = NodeId(1);
     const KEY: PublicKey = PublicKey([1; 32]);
 
-    /// Gives `test` the port of a dialer, its end of a connection and that of [`PEER`]. Tells how long the test took.
+    /// Runs `test` with a dialer's port, the dialer's end of a connection and [`PEER`]'s end.
+    /// Returns the elapsed virtual time.
     fn timed(test: impl AsyncFnOnce(Port, Socket, Box<dyn ByteStream>)) -> Duration {
         let timeline = Timeline::default();
         let clock = Clock::simulated(&timeline, Timestamp { unix_microseconds: 0 });

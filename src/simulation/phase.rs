@@ -1,23 +1,23 @@
-//! What a node is doing, by the events that it records: so that it can be said in the middle of what a fault
-//! struck.
+//! Derives the phase of each session from a node's events, so that coverage statistics can show
+//! what a fault interrupted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::SessionId;
 use crate::runtime::event::Event;
 
-/// What a session is at.
+/// The activity of a session when a fault is injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// There is no session.
+    /// The node has no sessions.
     Empty,
-    /// It has not been worked on.
+    /// The session has not completed its first quantum.
     Opening,
-    /// A worker has its solve.
+    /// A worker is running the session's solve.
     Working,
-    /// Something is set up for it in the background.
+    /// A background setup is running for the session.
     SettingUp,
-    /// It waits for changes.
+    /// The session is waiting for updates.
     Idle,
 }
 
@@ -31,12 +31,12 @@ impl Phase {
             Self::Opening => "opening",
             Self::Working => "working",
             Self::SettingUp => "setting up",
-            Self::Idle => "resting",
+            Self::Idle => "idle",
         }
     }
 }
 
-/// The sessions of a node that run.
+/// Tracks the activity of a node's running sessions.
 #[derive(Debug, Default)]
 pub struct PhaseTracker(BTreeMap<SessionId, Activity>);
 
@@ -73,7 +73,7 @@ impl PhaseTracker {
         self.0.entry(*session).or_default()
     }
 
-    /// What its sessions are at, each once.
+    /// Returns the set of phases that the node's sessions are in.
     pub fn current(&self) -> BTreeSet<Phase> {
         if self.0.is_empty() {
             return BTreeSet::from([Phase::Empty]);

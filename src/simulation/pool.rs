@@ -1,5 +1,5 @@
-//! The machines of a world as a client knows them. Where there is one, the client waits for it. Where there are several,
-//! it goes to the next when one does not answer, or a load balancer chooses for it.
+//! A client's view of the machines. With one machine, the client waits for it. With several, it
+//! fails over to the next one or uses a load balancer.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -13,21 +13,21 @@ use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::simulation::machine::{Machine, Process};
 
-/// Between two rounds in which no machine had a node that runs.
+/// Delay before polling again when no machine has a running process.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Clones agree on where to go next.
+/// Selects the machine for a client's next request. Clones share the selection.
 #[derive(Clone)]
 pub struct MachinePool {
     machines: Rc<[Machine]>,
     current: Rc<Cell<usize>>,
-    /// Draws the machine for each request.
+    /// If present, picks a random machine for each request.
     balancer: Option<Rc<RefCell<ChaCha8Rng>>>,
     clock: Clock,
 }
 
 impl MachinePool {
-    /// A client begins at `first`.
+    /// Creates a pool that starts at machine `first`.
     pub fn new(machines: &[Machine], first: u16, clock: Clock) -> Self {
         Self {
             machines: machines.into(),
@@ -37,27 +37,28 @@ impl MachinePool {
         }
     }
 
-    /// The same for somebody who goes his own way, and begins at `first`.
+    /// Returns an independent pool of the same machines that starts at machine `first`.
     pub fn starting_at(&self, first: u16) -> Self {
         Self::new(&self.machines, first, self.clock.clone())
     }
 
-    /// The same behind a load balancer.
+    /// Returns a pool that picks a random machine for each request.
     pub fn load_balanced(&self, rng: ChaCha8Rng) -> Self {
         Self { balancer: Some(Rc::new(RefCell::new(rng))), ..self.clone() }
     }
 
-    /// Whether others serve a session when its node does not.
+    /// Returns whether there is more than one machine.
     pub fn is_cluster(&self) -> bool {
         self.machines.len() > 1
     }
 
-    /// That of this process.
+    /// Returns the machine that runs `process`.
     pub fn machine(&self, process: &Process) -> &Machine {
         &self.machines[process.machine_index]
     }
 
-    /// For the trace: ` at node-1`, or nothing where there is one machine.
+    /// Returns a trace suffix such as ` at node-1`, or an empty string if there is only one
+    /// machine.
     pub fn location_suffix(&self, process: &Process) -> String {
         if self.is_cluster() {
             format!(" at {}", self.machine(process).name())
@@ -66,7 +67,7 @@ impl MachinePool {
         }
     }
 
-    /// A node that runs, as soon as one does.
+    /// Returns a running process, waiting for one if necessary.
     pub async fn process(&self) -> Process {
         if !self.is_cluster() {
             return self.machines[0].process().await;
@@ -85,8 +86,8 @@ impl MachinePool {
         }
     }
 
-    /// What comes of `request`; none where the process dies before, or the connection breaks. The next one is asked
-    /// then.
+    /// Runs `request` on `process`. If the process exits or the connection breaks first, returns
+    /// `None` and fails over to the next machine.
     pub async fn call<T>(&self, process: &Process, request: impl Future<Output = T>) -> Option<T> {
         let reply = self.machine(process).call(process, request).await;
         if reply.is_none() && self.current.get() == process.machine_index {
@@ -95,17 +96,18 @@ impl MachinePool {
         reply
     }
 
-    /// The next one is asked from now on.
+    /// Switches to the next machine.
     pub fn rotate(&self) {
         self.current.set((self.current.get() + 1) % self.machines.len());
     }
 
-    /// Since when a node has got no answer from the store.
+    /// Returns the start of `node`'s current store outage, if any.
     pub fn store_unreachable_since(&self, node: NodeId) -> Option<Moment> {
         self.machines[usize::from(node.0)].store_unreachable_since()
     }
 
-    /// How much of the time since `requested` nothing has ailed any of them.
+    /// Returns the time since `start` or since the last machine recovered from a fault, whichever
+    /// is shorter.
     pub fn healthy_time_since(&self, start: Moment) -> Duration {
         self.machines
             .iter()
@@ -114,7 +116,7 @@ impl MachinePool {
             .unwrap_or_default()
     }
 
-    /// How long there have been numbers in a session's memory that nobody wrote there.
+    /// Returns the time since a session's memory was first corrupted.
     pub fn corrupted_for(&self, session: SessionId) -> Option<Duration> {
         self.machines.iter().find_map(|machine| machine.corrupted_for(session))
     }
@@ -134,12 +136,12 @@ impl MachinePool {
         self.machines[0].memory_check_interval()
     }
 
-    /// What a message to the one that is asked next takes beyond what it usually does.
+    /// Returns the extra latency of a message to the selected machine.
     pub fn message_delay(&self) -> Duration {
         self.machines[self.current.get()].message_delay()
     }
 
-    /// Whether the wall clock of any of them is wrong.
+    /// Returns whether any machine's wall clock is skewed.
     pub fn has_clock_skew(&self) -> bool {
         self.machines.iter().any(Machine::has_clock_skew)
     }

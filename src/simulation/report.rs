@@ -1,5 +1,5 @@
-//! What a report tells of a world beside its trace: who was at what and when, who told whom what, how residuals
-//! and versions went, and how long clients waited. Gathered while the world runs, for those who ask for it.
+//! The data behind the HTML report: activity spans, messages, residual and version curves, and
+//! client latencies. It is collected during a run only if a report was requested.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Record;
 use crate::runtime::recording::{RecordedEvent, RecordedLine};
 
-/// Something that clients wait for, and what is promised of it (plan 7.1).
+/// A client-visible operation that has a latency objective.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
-    /// From asking for a session to its first frame.
+    /// From the open request to the first frame.
     Connect,
-    /// From a frame's being made to its being read.
+    /// From the creation of a frame to its arrival at the client.
     Update,
-    /// From sending a change to reading of a state that has it worked in.
+    /// From sending an update to receiving a solved state that includes it.
     Propagation,
 }
 
@@ -36,7 +36,8 @@ impl Operation {
         }
     }
 
-    /// The usual time, the longest, and the part of all that must keep to that, in percent.
+    /// Returns the target latency, the maximum latency, and the percentage of operations that must
+    /// be within the maximum.
     fn objective(self) -> (Duration, Duration, f64) {
         let milliseconds = Duration::from_millis;
         match self {
@@ -47,30 +48,32 @@ impl Operation {
     }
 }
 
-/// Percentiles of a latency's curve.
+/// The percentiles reported for each latency distribution.
 const PERCENTILES: [f64; 13] =
     [0.0, 10.0, 25.0, 50.0, 75.0, 90.0, 95.0, 99.0, 99.5, 99.9, 99.95, 99.99, 100.0];
 
-/// A page tells of so many messages, and of a session in so many pieces of work and states; what is closer
-/// together could not be seen.
+/// Maximum number of messages in a report. `MAX_POINTS` similarly limits a session's spans and
+/// samples, since denser data would not be visible.
 const MAX_MESSAGES: usize = 20_000;
 const MAX_POINTS: usize = 4_000;
 
+/// Collects report data from a simulation run or a recording.
 #[derive(Debug, Default)]
 pub struct ReportBuilder {
     spans: Vec<Span>,
     open_spans: BTreeMap<(SessionId, &'static str), Moment>,
     messages: Vec<Message>,
-    /// Later ones, which are not kept.
+    /// Number of messages dropped because of the limit.
     omitted_messages: usize,
     samples: BTreeMap<SessionId, Vec<Sample>>,
     latencies: BTreeMap<Operation, Vec<Duration>>,
-    /// Versions whose senders wait for a state, and the newest that was read of as solved.
+    /// For each session, the versions not yet seen as solved, with the time at which their updates
+    /// were sent.
     pending_versions: BTreeMap<SessionId, Vec<(u64, Moment)>>,
     solved: BTreeMap<SessionId, u64>,
 }
 
-/// Something that lasted.
+/// A time interval of a session's activity or of a fault.
 #[derive(Debug)]
 struct Span {
     session: Option<SessionId>,
@@ -87,7 +90,7 @@ struct Message {
     text: String,
 }
 
-/// Who takes part in what happens.
+/// The sender or receiver of a message.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Participant {
     Client(String),
@@ -103,12 +106,12 @@ struct Sample {
     solved: Option<u64>,
 }
 
-/// All of it as a page reads it; times in microseconds of the world.
+/// The data that the report page reads. Times are in microseconds since the start of the run.
 #[derive(Debug, Serialize)]
 pub struct ReportData {
     spans: Vec<SpanData>,
     messages: Vec<MessageData>,
-    /// Later messages that are left out.
+    /// Number of messages omitted at the end because of the limit.
     omitted_messages: usize,
     curves: BTreeMap<String, Vec<SampleData>>,
     pub latencies: Vec<LatencySummary>,
@@ -138,20 +141,22 @@ struct SampleData {
     solved: Option<u64>,
 }
 
+/// The latency distribution of one operation and its objective, in microseconds.
 #[derive(Debug, Serialize)]
 pub struct LatencySummary {
     pub operation: &'static str,
     pub count: u64,
     target: f64,
     pub maximum: f64,
-    /// In percent: what must be within the maximum, and what is.
+    /// Percentage of operations that must be within `maximum`.
     objective_percent: f64,
     pub achieved_percent: f64,
     pub percentiles: Vec<(f64, f64)>,
 }
 
 impl LatencySummary {
-    /// In microseconds; of one of the percentiles that are told.
+    /// Returns the latency at `percentile` in microseconds, or `None` if that percentile is not
+    /// reported.
     pub fn percentile(&self, percentile: f64) -> Option<f64> {
         self.percentiles
             .iter()
@@ -161,7 +166,7 @@ impl LatencySummary {
 }
 
 impl ReportBuilder {
-    /// An actor of the node did something.
+    /// Records an event from one of the node's actors.
     pub fn record_event(&mut self, record: &Record) {
         if let Some(event) = RecordedEvent::from_event(&record.event) {
             self.apply(record.at, &event);
@@ -216,7 +221,8 @@ impl ReportBuilder {
         }
     }
 
-    /// The same from a recording, in which nobody else tells of states and changes.
+    /// Records a line of a recording. A recording has no client side, so states and updates are
+    /// taken from its events too.
     pub fn record_line(&mut self, line: &RecordedLine) {
         let at = line.at();
         self.apply(at, &line.event);
@@ -240,21 +246,21 @@ impl ReportBuilder {
         }
     }
 
-    /// Something befell the node.
+    /// Records an injected fault.
     pub fn record_fault(&mut self, kind: &'static str, from: Moment, duration: Duration) {
         self.spans.push(Span { session: None, kind, from, to: from.after(duration) });
     }
 
-    /// One party told another something.
+    /// Records a message between two participants.
     pub fn record_message(&mut self, at: Moment, from: Participant, to: Participant, text: String) {
-        // Some more than are told: they are put in order in the end.
+        // Store more than the limit, because messages are sorted by time before truncation.
         match self.messages.len() < 2 * MAX_MESSAGES {
             true => self.messages.push(Message { at, from, to, text }),
             false => self.omitted_messages += 1,
         }
     }
 
-    /// A client has read a frame.
+    /// Records a frame that a client has read.
     pub fn record_frame(&mut self, at: Moment, session: SessionId, frame: &Frame) {
         let version = frame.system_version.0;
         let (residual, solved) = match &frame.body {
@@ -271,7 +277,7 @@ impl ReportBuilder {
         self.record_sample(at, session, residual, version, solved);
     }
 
-    /// A state was read of, or announced where nobody reads.
+    /// Records a state that a client has read or, in a recording, that the session has published.
     fn record_sample(
         &mut self,
         at: Moment,
@@ -291,7 +297,7 @@ impl ReportBuilder {
         }
     }
 
-    /// A change that was sent at `sent` makes this version of the system.
+    /// Records that the update sent at `sent_at` produced `version`.
     pub fn record_update(&mut self, at: Moment, session: SessionId, version: u64, sent_at: Moment) {
         match self.solved.get(&session).is_some_and(|solved| *solved >= version) {
             true => self.record_latency(Operation::Propagation, at.since(sent_at)),
@@ -313,7 +319,8 @@ impl ReportBuilder {
         }
     }
 
-    /// All of it, with these names, to be looked at from a moment on; what has not ended by `now` ends there.
+    /// Builds the report data for the interval from `from` to `now`, labeling sessions with
+    /// `names`. Open spans end at `now`.
     pub fn build(
         mut self,
         from: Moment,
@@ -338,7 +345,7 @@ impl ReportBuilder {
             from: microseconds(span.from),
             to: microseconds(span.to),
         });
-        // Whoever asks is known when he is answered.
+        // A request is recorded only when its response arrives, so messages are out of order.
         self.messages.sort_by_key(|message| message.at);
         let omitted_messages =
             self.omitted_messages + self.messages.len().saturating_sub(MAX_MESSAGES);
@@ -351,7 +358,7 @@ impl ReportBuilder {
         });
         let mut curves: BTreeMap<String, Vec<SampleData>> = BTreeMap::new();
         for (session, samples) in &self.samples {
-            // The last one is among them.
+            // Downsample so that the last sample is included.
             let step = samples.len().div_ceil(MAX_POINTS);
             let thinned = samples.iter().skip((samples.len() - 1) % step).step_by(step);
             curves.entry(name(session)).or_default().extend(thinned.map(|sample| {
@@ -372,7 +379,7 @@ impl ReportBuilder {
     }
 }
 
-/// What a session does again and again with hardly a pause is told of as one piece.
+/// Merges consecutive spans of the same session and kind whose gap would be too small to see.
 fn merge_spans(spans: Vec<Span>, window: Duration) -> Vec<Span> {
     let min_gap = window / MAX_POINTS as u32;
     let mut latest: BTreeMap<(SessionId, &'static str), usize> = BTreeMap::new();
@@ -396,9 +403,10 @@ fn microseconds(at: Moment) -> f64 {
 }
 
 fn summarize_latency(operation: Operation, samples: &[Duration]) -> LatencySummary {
-    let mut histogram = Histogram::<u64>::new(3).expect("three digits are allowed");
+    let mut histogram =
+        Histogram::<u64>::new(3).expect("three significant digits are a valid precision");
     for sample in samples {
-        histogram.record(sample.as_nanos() as u64).expect("it grows with what it is given");
+        histogram.record(sample.as_nanos() as u64).expect("the histogram resizes automatically");
     }
     let (target, maximum, objective_percent) = operation.objective();
     let within = samples.iter().filter(|sample| **sample <= maximum).count();

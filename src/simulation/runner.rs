@@ -1,5 +1,5 @@
-//! Brings a scenario to life: nodes of the real actors in virtual time, clients that open sessions, read
-//! and leave, and what befalls them, all on one thread and from one seed.
+//! Runs a scenario: starts the real actors in virtual time, runs the clients and injects the
+//! faults, all on one thread and from one seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -46,29 +46,30 @@ use crate::simulation::system_plan::SystemError;
 use crate::simulation::trace::{Trace, TraceEntry, TraceLog};
 use crate::simulation::validators::SimulatedValidators;
 
-/// 2025-01-01T00:00:00Z: where every world's wall clock starts.
+/// Wall-clock time at the start of every run: 2025-01-01T00:00:00Z.
 const START_TIME: Timestamp = Timestamp { unix_microseconds: 1_735_689_600_000_000 };
 
-/// How long a world goes on after its last client is done.
+/// How long a run continues after its last client has finished.
 const GRACE_PERIOD: Duration = Duration::from_millis(5);
 
-/// What came of a world.
+/// The result of a simulation run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunOutcome {
-    /// Every event and what every client saw, the same bytes for the same scenario and seed.
+    /// Every event and everything that the clients saw. It is byte-identical for the same scenario
+    /// and seed.
     pub trace: TraceLog,
-    /// Simulated time until the last client was done.
+    /// Simulated time until the last client finished.
     pub elapsed: Duration,
-    /// Clients that got their end frame or left as planned.
+    /// Number of clients that received their end frame or disconnected as planned.
     pub clients_done: usize,
     pub clients: usize,
-    /// What was looked at, and what did not hold.
+    /// Invariant check counts and violations.
     pub findings: Findings,
-    /// What befell the node.
+    /// Statistics on the injected faults, by kind.
     pub faults: BTreeMap<FaultKind, FaultStats>,
 }
 
-/// Why a world could not be made, or did not run to its end.
+/// The error returned when a run cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     #[error(transparent)]
@@ -79,18 +80,19 @@ pub enum RunError {
     Rejected { session: String, error: weir_solver::Error },
 }
 
-/// Runs a scenario to its end, or to its time limit.
+/// Runs a scenario until it completes or reaches its time limit.
 ///
 /// # Errors
-/// When a session of the scenario cannot be built.
+/// Returns an error if a session of the scenario cannot be built.
 pub fn run(scenario: &Scenario, seed: u64) -> Result<RunOutcome, RunError> {
     run_with_bug(scenario, seed, None)
 }
 
-/// The same with a mistake that the node makes, where weir was built to make any: to see who notices.
+/// Runs a scenario with a seeded bug enabled, to test the invariant checkers. The bug takes effect
+/// only with the `seeded-bugs` feature.
 ///
 /// # Errors
-/// As [`run`].
+/// Same as [`run`].
 pub fn run_with_bug(
     scenario: &Scenario,
     seed: u64,
@@ -99,16 +101,16 @@ pub fn run_with_bug(
     Ok(run_with(scenario, seed, bug, Trace::default())?.0)
 }
 
-/// The same with all that a report tells.
+/// Runs a scenario and also collects its report data.
 ///
 /// # Errors
-/// As [`run`].
+/// Same as [`run`].
 pub fn run_with_report(
     scenario: &Scenario,
     seed: u64,
 ) -> Result<(RunOutcome, ReportData), RunError> {
     let (outcome, report) = run_with(scenario, seed, None, Trace::with_report_builder())?;
-    Ok((outcome, report.expect("the trace has a chronicle")))
+    Ok((outcome, report.expect("the trace was created with a report builder")))
 }
 
 fn run_with(
@@ -122,7 +124,8 @@ fn run_with(
         .run(|simulation| simulation.run_clients(templates)))
 }
 
-/// Starts the nodes of a scenario without its clients, and lets `visitor` talk to their first processes.
+/// Starts a scenario's nodes without its clients, and runs `body` with the first process of each
+/// node.
 pub fn with_nodes<T: 'static>(
     scenario: &Scenario,
     seed: u64,
@@ -135,15 +138,16 @@ pub fn with_nodes<T: 'static>(
     })
 }
 
-/// What a task came to; its panic is ours.
+/// Returns a task's result, or resumes its panic.
 fn propagate_panic<T>(outcome: Result<T, JoinError>) -> T {
     outcome.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
-/// What does not hold in a world, and whether it is the same world when it is run again.
+/// Runs a scenario twice and returns its violations, including any difference between the two
+/// traces.
 ///
 /// # Errors
-/// As [`run`].
+/// Same as [`run`].
 pub fn check(
     scenario: &Scenario,
     seed: u64,
@@ -155,11 +159,11 @@ pub fn check(
 }
 
 impl RunOutcome {
-    /// The same, with what does not hold if it went otherwise when it was run again.
+    /// Adds a violation if the trace of `rerun` differs from this run's trace.
     #[must_use]
     pub fn check_determinism(mut self, rerun: &Self) -> Self {
         let failure = first_difference(&self.trace, &rerun.trace);
-        self.findings.record(&[Invariant::RunsAreDeterministic], "the world", failure);
+        self.findings.record(&[Invariant::RunsAreDeterministic], "the simulation", failure);
         self
     }
 }
@@ -172,14 +176,19 @@ fn first_difference(trace: &str, rerun: &str) -> Option<CheckFailure> {
     let differing = lines.into_iter().find(|(_, (one, other))| one != other);
     let detail = match differing {
         Some((index, (one, other))) => {
-            format!("line {} is `{}`, then `{}`", index + 1, one.trim(), other.trim())
+            format!(
+                "line {} is `{}` in the first run and `{}` in the second",
+                index + 1,
+                one.trim(),
+                other.trim()
+            )
         }
         None => "one trace is longer than the other".to_owned(),
     };
     Some((Invariant::RunsAreDeterministic, detail))
 }
 
-/// What a client opens its session with, as often as it takes.
+/// The inputs from which a client builds its session on each attempt to open it.
 struct SessionTemplate {
     plan: SessionPlan,
     system: LinearSystem,
@@ -201,7 +210,7 @@ fn build_templates(scenario: &Scenario, seed: u64) -> Result<Vec<SessionTemplate
     let mut templates = Vec::new();
     for plan in &scenario.sessions {
         let session = || plan.name.clone();
-        // What one session is does not depend on which others there are.
+        // Each session has its own RNG stream, so its system is independent of the other sessions.
         let mut rng = entropy.stream(&format!("system/{}", plan.name));
         let system = plan
             .system
@@ -218,7 +227,7 @@ fn build_templates(scenario: &Scenario, seed: u64) -> Result<Vec<SessionTemplate
     Ok(templates)
 }
 
-/// What all in a world have in common.
+/// The state shared by all nodes and clients of a run.
 struct Simulation {
     scenario: Scenario,
     seed: u64,
@@ -242,11 +251,13 @@ impl Simulation {
         Self { scenario, seed, bug, trace, timeline, validators }
     }
 
-    /// Lets virtual time pass until `life` is over.
+    /// Runs `body` to completion in virtual time.
     fn run<F: Future + 'static>(self, body: impl FnOnce(Self) -> F) -> F::Output {
-        let runtime = || self.timeline.runtime().expect("it needs nothing from the system");
+        let runtime =
+            || self.timeline.runtime().expect("the simulated runtime needs no OS resources");
         let system = actix::System::with_tokio_rt(runtime);
-        // A task of its own is looked at when something happens to it; what is blocked on, whenever anything does.
+        // A spawned task is polled only when it is woken, whereas the `block_on` future is polled
+        // on every wakeup of the runtime.
         system.block_on(async { propagate_panic(actix_rt::spawn(body(self)).await) })
     }
 
@@ -275,7 +286,9 @@ impl Simulation {
                 is_deleting: false,
                 socket: Default::default(),
                 plan: template.plan.clone(),
-                prepare: Box::new(move || template.prepare().expect("it was made before")),
+                prepare: Box::new(move || {
+                    template.prepare().expect("`build_templates` has already prepared this session")
+                }),
             })
             .collect();
         let labels: Vec<String> = clients.iter().map(|client| client.label.clone()).collect();
@@ -285,7 +298,7 @@ impl Simulation {
             tasks.spawn_local(async move { client.run().await.then_some(label) });
         }
         let mut completed = BTreeSet::new();
-        // Ends the visits that are not over when it is dropped.
+        // Dropping this future aborts the clients that are still running.
         let all_clients = async {
             let mut tasks = tasks;
             while let Some(result) = tasks.join_next().await {
@@ -297,10 +310,10 @@ impl Simulation {
         let all_done = join(all_clients, clock.sleep(last_deadline));
         let limit = clock.sleep(scenario.time_limit.0);
         if let Either::Right(_) = select(Box::pin(all_done), Box::pin(limit)).await {
-            trace.log(clock.now(), "world", "time limit reached");
+            trace.log(clock.now(), "simulation", "time limit reached");
         }
         let elapsed = clock.now().since(Default::default());
-        // What the last departure sets off is part of the story.
+        // Trace the events that the last disconnect triggers.
         clock.sleep(GRACE_PERIOD).await;
         let report = trace.take_report(clock.now());
         let log = trace.finish();
@@ -313,7 +326,7 @@ impl Simulation {
             }
         }
         for label in &labels {
-            let failure = (Invariant::ClientsAreServed, "it has not come to its end".to_owned());
+            let failure = (Invariant::ClientsAreServed, "the client did not finish".to_owned());
             let failure = (!completed.contains(label)).then_some(failure);
             findings.borrow_mut().record(&[Invariant::ClientsAreServed], label, failure);
         }
@@ -329,7 +342,7 @@ impl Simulation {
         }
         if completed.len() == labels.len() {
             let leak = check_for_leaks(&machines, &clock).await;
-            findings.borrow_mut().record(&[Invariant::NoLeaks], "the world", leak);
+            findings.borrow_mut().record(&[Invariant::NoLeaks], "the simulation", leak);
         }
 
         for (kind, stats) in machines.iter().flat_map(Machine::fault_stats) {
@@ -340,7 +353,7 @@ impl Simulation {
         (RunOutcome { trace: log, elapsed, clients_done, clients, findings, faults }, report)
     }
 
-    /// The machines of all nodes, in the order of their numbers, each with what befalls it.
+    /// Starts one machine per node, in index order, and schedules its non-Byzantine faults.
     fn start_machines(&self) -> Vec<Machine> {
         let Self { scenario, seed, bug, trace, .. } = self;
         let is_single_node = scenario.nodes == 1;
@@ -395,7 +408,7 @@ impl Simulation {
         }
     }
 
-    /// A clock of its own for somebody, which can be wrong without the others.
+    /// Returns a new clock that can be skewed independently of the others.
     fn clock(&self) -> Clock {
         Clock::simulated(&self.timeline, START_TIME)
     }
@@ -417,11 +430,11 @@ fn config(scenario: &Scenario) -> NodeConfig {
     }
 }
 
-/// Looks at every request that a node was given by another.
+/// Checks that no request was relayed more than once.
 fn check_hops(log: &TraceLog, findings: &mut Findings) {
     for entry in log.entries() {
         if let TraceEntry::Event(Record { node, event: Event::Relayed { hops, .. }, .. }) = entry {
-            let failure = (*hops > 1).then(|| format!("a request reaches it by {hops} hops"));
+            let failure = (*hops > 1).then(|| format!("a request arrived after {hops} hops"));
             let failure = failure.map(|detail| (Invariant::RequestsTakeOneHop, detail));
             findings.record(&[Invariant::RequestsTakeOneHop], &node.to_string(), failure);
         }

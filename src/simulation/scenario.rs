@@ -1,5 +1,5 @@
-//! What a simulated world contains: nodes and the links between them, sessions, what befalls them, and what is
-//! expected. Owns the grammar and its limits; `world` brings it to life.
+//! The scenario file format and its validation: nodes, links, sessions, faults and expectations.
+//! `runner` executes a scenario.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,57 +19,59 @@ use crate::simulation::serde_defaults::serialize_non_default;
 use crate::simulation::session_plan::SessionPlan;
 use crate::simulation::system_plan::SystemPlan;
 
-/// A scenario file.
+/// A simulation scenario.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// What the scenario shows, in a sentence.
+    /// Short description of the scenario.
     pub name: String,
-    /// The simulated time at which the world stops if clients are still busy.
+    /// Simulated time at which the run stops even if clients have not finished.
     pub time_limit: ScenarioDuration,
-    /// How many nodes there are; they are named node-0, node-1 and so on, and share the store.
+    /// Number of nodes. They are named `node-0`, `node-1` and so on, and share one store.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub nodes: u16,
-    /// The seed decides how many nodes there are, from `nodes` up to this.
+    /// If set, the seed selects a node count between `nodes` and this value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_nodes: Option<u16>,
-    /// The nodes are validators. Live sessions are `swarm_enabled`, and their clients ask for certificates.
+    /// Whether the nodes are validators. If so, live sessions are `swarm_enabled` and their clients
+    /// request certificates.
     #[serde(default, skip_serializing_if = "is_default")]
     pub validators: bool,
-    /// What each of them is.
+    /// Settings that apply to every node.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub node: NodePlan,
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub link: LinkPlan,
-    /// May be absent where something is expected of the nodes themselves.
+    /// The sessions and their clients. May be omitted if `expect` is not empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sessions: Vec<SessionPlan>,
-    /// What befalls the node.
+    /// Faults to inject at fixed times.
     #[serde(default, skip_serializing_if = "is_default")]
     pub faults: Vec<NodeFault>,
-    /// And what else, drawn from the seed.
+    /// Additional faults generated from the seed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub random_faults: Option<RandomFaults>,
-    /// Lies that are drawn from the seed. The first nodes tell them: as many as are fewer than a third.
+    /// Byzantine faults generated from the seed. They affect only the first `(nodes - 1) / 3`
+    /// nodes, which is fewer than a third.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub random_byzantine_faults: Option<RandomFaults>,
-    /// What happens in it, or does not. The world lasts until that is known.
+    /// Events that must or must not occur. The run lasts at least until the latest `by`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Vec<Expectation>,
 }
 
-/// Something that the trace is to tell between two times.
+/// An event that must, or must not, appear in the trace between the times `after` and `by`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Expectation {
-    /// Who is to do or to see it, as the trace names them: `node-0`, `client/grid`.
+    /// Source of the trace line, such as `node-0` or `client/grid`.
     pub source: String,
-    /// How the line begins: `peer_lost node-2`.
+    /// Prefix of the trace message, such as `session_restored grid`.
     pub event: String,
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
     pub after: ScenarioDuration,
     pub by: ScenarioDuration,
-    /// It is not to happen.
+    /// If true, the event must not occur.
     #[serde(default, skip_serializing_if = "is_default")]
     pub never: bool,
 }
@@ -82,34 +84,35 @@ fn is_one(count: &u16) -> bool {
     *count == 1
 }
 
-/// The machine that a node runs on.
+/// The hardware and configuration of a simulated node.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodePlan {
     pub workers: u16,
     pub heavy_workers: u16,
-    /// What a stored entry costs to touch.
+    /// Simulated CPU time per stored entry processed, in picoseconds.
     pub picoseconds_per_nonzero: u64,
     pub stall_timeout: ScenarioDuration,
     pub heartbeat_interval: ScenarioDuration,
     /// How long the solution of an ended session stays readable.
     pub retention: ScenarioDuration,
-    /// How long a session may last.
+    /// Maximum lifetime of a session.
     pub max_session_duration: ScenarioDuration,
-    /// Bytes that all sessions together may hold.
+    /// Memory limit for all sessions of a node, in bytes.
     pub memory_limit: u64,
-    /// Where live sessions are kept; without it they end with their process.
+    /// The store that persists live sessions. Without it, sessions end with their process.
     pub store: Option<StorePlan>,
 }
 
-/// The store of a node, or that of all.
+/// A node's store, shared by all nodes if there are several.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct StorePlan {
     pub durability: DurabilityPlan,
-    /// How long a commit takes.
+    /// Latency of a commit.
     pub latency: ScenarioDuration,
-    /// Where there are several nodes, which share it: a node that has not renewed its lease for so long is gone.
+    /// Lease duration in a cluster. A node that does not renew its lease within this time is
+    /// considered dead.
     pub lease: ScenarioDuration,
 }
 
@@ -121,7 +124,7 @@ impl Default for StorePlan {
     }
 }
 
-/// When an accepted change is kept.
+/// When an accepted update becomes durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DurabilityPlan {
@@ -157,13 +160,14 @@ impl Default for NodePlan {
     }
 }
 
-/// How long a message between a client and the node is under way: drawn evenly between two bounds.
+/// Network latencies. The one-way latency between a client and a node is uniformly distributed
+/// between `latency_min` and `latency_max`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct LinkPlan {
     pub latency_min: ScenarioDuration,
     pub latency_max: ScenarioDuration,
-    /// How long bytes take from one node to another.
+    /// One-way latency between two nodes.
     pub between_nodes: ScenarioDuration,
 }
 
@@ -179,32 +183,32 @@ impl Default for LinkPlan {
 }
 
 impl LinkPlan {
-    /// One of its latencies, for a number from 0 to 1.
+    /// Maps `fraction`, from 0 to 1, to a client latency between the two bounds.
     pub fn sample(&self, fraction: f64) -> std::time::Duration {
         let (min, max) = (self.latency_min.0, self.latency_max.0);
         min + (max - min).mul_f64(fraction)
     }
 }
 
-/// Nodes of one world.
+/// Maximum number of nodes in a run.
 const MAX_NODES: u16 = 16;
-/// Sessions in one scenario.
+/// Maximum number of sessions in a scenario.
 const MAX_SESSIONS: usize = 1_000;
-/// Faults that are drawn for one world.
+/// Maximum value of `max_count` for random faults.
 const MAX_RANDOM_FAULTS: u32 = 1_000;
 
 impl Scenario {
-    /// Reads and checks a scenario.
+    /// Parses and validates a scenario.
     ///
     /// # Errors
-    /// The first thing wrong with it.
+    /// Returns the first syntax or validation error.
     pub fn from_yaml(text: &str) -> Result<Self, ScenarioError> {
         let scenario: Self = serde_saphyr::from_str(text)?;
         scenario.validate()?;
         Ok(scenario)
     }
 
-    /// Looks for the files that it names in `folder`, where it is itself.
+    /// Resolves relative file paths against `dir`, the directory of the scenario file.
     #[must_use]
     pub fn with_base_dir(mut self, dir: &Path) -> Self {
         for session in &mut self.sessions {
@@ -215,18 +219,20 @@ impl Scenario {
         self
     }
 
-    /// The grammar of scenario files, as JSON Schema (draft 2020-12).
+    /// Returns the JSON Schema (draft 2020-12) of scenario files.
     pub fn schema() -> String {
         let schema = schemars::schema_for!(Self);
-        serde_json::to_string_pretty(&schema).expect("a schema is JSON")
+        serde_json::to_string_pretty(&schema).expect("a schema serializes to JSON")
     }
 
-    /// As a file says it.
+    /// Serializes the scenario in the format of a scenario file.
     pub fn to_yaml(&self) -> String {
-        serde_saphyr::to_string(self).expect("it holds names, numbers and lists")
+        serde_saphyr::to_string(self)
+            .expect("a scenario contains only strings, numbers, lists and maps")
     }
 
-    /// The world of one seed: its nodes and all its faults are planned, the faults in the order in which they strike.
+    /// Returns the concrete scenario for `seed`, with a fixed node count and all random faults
+    /// generated. Faults are sorted by start time.
     #[must_use]
     pub fn instantiate(&self, seed: u64) -> Self {
         let entropy = Entropy::seeded(seed, NodeId::default());
@@ -259,7 +265,7 @@ impl Scenario {
         self.max_nodes.unwrap_or(self.nodes)
     }
 
-    /// What may befall the node.
+    /// Returns every kind of fault that the scenario can inject.
     pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
         let planned = self.faults.iter().map(|fault| fault.kind);
         let random = self
@@ -405,19 +411,19 @@ sessions:
 
     #[test]
     fn errors_name_the_invalid_field() {
-        check(("method: cg", "method: newton"), "session `grid`: `newton` is not one of");
+        check(("method: cg", "method: newton"), "session `grid`: expected one of jacobi");
         check(
             ("method: cg", "tolerance: 2"),
-            "session `grid`: `tolerance` must be between 0 and 1",
+            "session `grid`: `tolerance` must be greater than 0 and less than 1",
         );
         check(("opens_at: 1 ms", "opens_at: 1"), "found `1`");
         check(("opens_at", "open_at"), "open_at");
         check(("kind: poisson_2d", "kind: poisson_4d"), "poisson_4d");
         check(("sessions:", "node: { workers: 0 }\nsessions:"), "1 to 64");
-        check(("sessions:", "max_nodes: 0\nsessions:"), "max_nodes must be 1 to 16");
+        check(("sessions:", "max_nodes: 0\nsessions:"), "`max_nodes` must be 1 to 16");
         check(("sessions:", "faults: [{ at: 1 s, kind: cut }]\nsessions:"), "several nodes");
         check(("sessions:", "faults: [{ at: 1 s, kind: crash, peer: 0 }]\nsessions:"), "`peer`");
-        check(("opens_at: 1 ms", "subscriber_node: 1"), "names node 1");
+        check(("opens_at: 1 ms", "subscriber_node: 1"), "refers to node 1");
         check(("opens_at: 1 ms", "load_balanced: true"), "reconnects_after");
     }
 

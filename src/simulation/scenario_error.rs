@@ -1,51 +1,66 @@
-//! Why a scenario is refused.
+//! The error type for invalid scenarios.
 
 use weir_solver::ParseNameError;
 use weir_solver::advanced::OptionError;
 
-/// What is wrong with a scenario file.
+/// A syntax or validation error in a scenario file.
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
-    /// Names line and column.
+    /// A parse error. Its message includes the line and column.
     #[error("{0}")]
     Yaml(#[from] serde_saphyr::Error),
-    #[error("nodes must be 1 to {limit}, found {found}")]
+    #[error("`nodes` must be 1 to {limit}, found {found}")]
     NodeCount { found: u16, limit: u16 },
-    #[error("{field} names node {node}, the last one is node {last}")]
-    UnknownNode { field: String, node: u16, last: u16 },
     #[error(
-        "a scenario has up to {limit} sessions, and at least one or something to `expect`, found {found}"
+        "{field} refers to node {node}, but the last node is {last}; use a lower index or \
+         increase `nodes`"
     )]
+    UnknownNode { field: String, node: u16, last: u16 },
+    #[error("expected 1 to {limit} `sessions` (or none, if `expect` is set), found {found}")]
     SessionCount { found: usize, limit: usize },
-    #[error("two sessions are named `{name}`")]
+    #[error("two sessions are named `{name}`; give each session a unique `name`")]
     DuplicateName { name: String },
-    #[error("node.workers and node.heavy_workers must be 1 to 64")]
+    #[error("`node.workers` and `node.heavy_workers` must be 1 to 64")]
     Workers,
     #[error("session `{session}`: costs.{field} must be {expected}")]
     Costs { session: String, field: &'static str, expected: &'static str },
-    #[error("session `{session}`: `agents` needs {requirement}")]
+    #[error("session `{session}`: `agents` requires {requirement}")]
     Agents { session: String, requirement: &'static str },
-    #[error("faults: a node without `store` has no store to fail")]
+    #[error("faults: store faults require a store; set `node.store`")]
     NeedsStore,
-    #[error("faults: `{kind}` takes several nodes and a `store`")]
+    #[error(
+        "faults: `{kind}` requires several nodes and a store; set `nodes` to at least 2 and set \
+         `node.store`"
+    )]
     NeedsCluster { kind: &'static str },
-    #[error("faults: `{kind}` of node {node} cannot have node {peer} as its `peer`")]
+    #[error(
+        "faults: `{kind}` on node {node} cannot have node {peer} as its `peer`; remove `peer`, or \
+         name a different node in a `cut`, `one_way_cut` or `lost_replies` fault"
+    )]
     Peer { kind: &'static str, node: u16, peer: u16 },
-    #[error("max_nodes must be {min} to {limit}, found {found}")]
+    #[error("`max_nodes` must be {min} to {limit}, found {found}")]
     MaxNodes { found: u16, min: u16, limit: u16 },
-    #[error("session `{session}`: other nodes and unnamed updates need client.reconnects_after")]
+    #[error(
+        "session `{session}`: `subscriber_node`, `sender_node`, `load_balanced` and \
+         `unkeyed_every` require a client that reconnects; set `client.reconnects_after`"
+    )]
     NeedsReconnect { session: String },
-    #[error("{field}.max_count must be 1 to {limit}, found {found}")]
+    #[error("`{field}.max_count` must be 1 to {limit}, found {found}")]
     RandomFaultCount { field: &'static str, found: u32, limit: u32 },
-    #[error("`validators` takes several nodes and a `store`")]
+    #[error(
+        "`validators` requires several nodes and a store; set `nodes` to at least 2 and set \
+         `node.store`"
+    )]
     Validators,
-    #[error("lies take `validators: true` and at least 4 nodes")]
+    #[error("Byzantine faults require `validators: true` and at least 4 nodes")]
     Byzantine,
     #[error(
-        "session `{session}`: with `validators` it needs client.reconnects_after, and no unnamed updates, memory_faults or agents"
+        "session `{session}`: with `validators`, the client must know which update produced each \
+         version; set `client.reconnects_after`, and remove `costs.unkeyed_every`, \
+         `memory_faults` and `agents`"
     )]
     UnknownVersions { session: String },
-    #[error("link.latency_min is longer than link.latency_max")]
+    #[error("`link.latency_min` must not exceed `link.latency_max`")]
     Latency,
     #[error("session `{session}`: {error}")]
     Name { session: String, error: ParseNameError },

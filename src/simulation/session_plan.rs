@@ -1,5 +1,4 @@
-//! What a scenario says of one session: its system, how it is solved, what strikes its memory, and the client
-//! that opens it, listens and sends changes.
+//! A scenario's description of one session: its system, solver options, memory faults and client.
 
 use std::num::NonZeroU64;
 
@@ -18,13 +17,13 @@ use crate::simulation::scenario_error::ScenarioError;
 use crate::simulation::serde_defaults::{is_default, serialize_non_default};
 use crate::simulation::system_plan::SystemPlan;
 
-/// A session and the client that opens it and listens.
+/// A session and the client that opens it and subscribes to it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SessionPlan {
-    /// Stands for the session in the trace.
+    /// Name of the session in the trace.
     pub name: String,
-    /// The number of the node at which its client opens it.
+    /// Index of the node on which the client opens the session.
     #[serde(default, skip_serializing_if = "is_default")]
     pub node: u16,
     pub system: SystemPlan,
@@ -38,34 +37,36 @@ pub struct SessionPlan {
     pub update_tolerance: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_iterations: Option<u64>,
-    /// Announce each k-th iteration; where measuring is cheap, if absent.
+    /// Publish every k-th iteration. By default, iterations are published when measuring the
+    /// residual is cheap.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update_every: Option<NonZeroU64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_budget: Option<ScenarioDuration>,
-    /// Iterations between checks of its states, to begin with; 0 for none.
+    /// Initial number of iterations between verifications; 0 disables verification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verification_interval: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub client: ClientPlan,
-    /// Whether it mends itself; it does unless told not to.
+    /// Whether the session corrects drift automatically. Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auto_correction: Option<bool>,
-    /// Weight of the steps of `jacobi` and `gauss_seidel`.
+    /// Damping factor for `jacobi` and `gauss_seidel`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub damping: Option<f64>,
-    /// Numbers in the session's memory that become others.
+    /// Corruptions to inject into the session's memory.
     #[serde(default, skip_serializing_if = "is_default")]
     pub memory_faults: Vec<MemoryFaultPlan>,
-    /// Makes the session live: its client sends changes, and leaves when the last one is worked in.
+    /// Makes the session live. The client sends updates, and disconnects when the last one is
+    /// solved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub costs: Option<CostsPlan>,
-    /// Makes the session live, in the place of `costs`: agents report to it.
+    /// Makes the session live, with agents that send cost reports. Cannot be combined with `costs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agents: Option<AgentsPlan>,
 }
 
-/// A number in a session's memory that becomes another one, with the first quantum that begins after `at`.
+/// Corrupts one value in a session's memory, in the first quantum that starts after `at`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MemoryFaultPlan {
@@ -73,19 +74,19 @@ pub struct MemoryFaultPlan {
     pub target: FaultTargetPlan,
     #[serde(default)]
     pub row: usize,
-    /// Is added to the number.
+    /// Amount added to the value.
     pub delta: f64,
 }
 
-/// Which number of the row is altered.
+/// The value of the row to corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultTargetPlan {
-    /// Its entry of `x`.
+    /// The row's entry of `x`.
     Solution,
-    /// Its first entry of `A`.
+    /// The row's first entry of `A`.
     Matrix,
-    /// Its entry of `b`, as if a change that was accepted had been lost.
+    /// The row's entry of `b`, as if an accepted update had been lost.
     Cost,
 }
 
@@ -100,46 +101,49 @@ impl From<MemoryFaultPlan> for MemoryFault {
     }
 }
 
-/// Updates of costs that a client sends, one at a time.
+/// The updates that a client sends, one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CostsPlan {
     pub starts_at: ScenarioDuration,
-    /// Time between an answer and the next update.
+    /// Delay between a response and the next update.
     pub every: ScenarioDuration,
     pub updates: u64,
-    /// Changes of `b` in an update, each by up to `magnitude` either way.
+    /// Number of changes to `b` per update, each by up to `magnitude` in either direction.
     #[serde(default)]
     pub costs: u32,
-    /// Changes of `A` in an update, by turns a diagonal entry that grows and an entry anywhere.
+    /// Number of changes to `A` per update. They alternately increase a diagonal entry and an entry
+    /// at a random position.
     #[serde(default)]
     pub entries: u32,
     #[serde(default = "default_magnitude")]
     pub magnitude: f64,
-    /// Magnitudes are spread evenly over so many powers of ten, half of them above the one that is named.
+    /// Number of powers of ten over which the magnitudes are spread, log-uniformly and centered on
+    /// `magnitude`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub decades: f64,
-    /// So many updates follow one another without a pause.
+    /// Number of consecutive updates sent without a delay.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub burst: u32,
-    /// Nine of ten changes are of so many rows alone.
+    /// If nonzero, 90% of the changes go to the first `hot_rows` rows.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hot_rows: u32,
-    /// After every so many updates comes a report that contradicts what is known, and must not count.
+    /// After every `stale_every` updates, send one whose expected previous value is wrong, and
+    /// which must be rejected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stale_every: u32,
-    /// After every so many updates comes one more that has no name. It is sent once, whatever becomes of it.
+    /// After every `unkeyed_every` updates, send an extra one without an idempotency key. It is
+    /// never retried.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unkeyed_every: u32,
-    /// How often they come is drawn from the seed, and whether in bursts, of hot rows, of all magnitudes and
-    /// beside contradictions.
+    /// Whether the seed randomizes `every`, `burst`, `hot_rows`, `decades` and `stale_every`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub randomized: bool,
 }
 
 impl CostsPlan {
-    /// One of the storms that this may be. Entries of `A` keep to their magnitude: what makes a system
-    /// unsolvable is for a scenario to say.
+    /// Returns a random variant of this plan. Changes to `A` keep their magnitude, so that a system
+    /// becomes unsolvable only if the scenario asks for it.
     pub(super) fn randomize(self, rng: &mut ChaCha8Rng) -> Self {
         let pace = 2_f64.powi(rng.random_range(-3..=1));
         let burst = if rng.random() { rng.random_range(2..=16) } else { self.burst };
@@ -168,34 +172,37 @@ fn default_method() -> String {
     MethodName::Hybrid.as_str().to_owned()
 }
 
-/// When the client comes, how fast it reads, when it goes.
+/// The behavior of a client: when it connects, how fast it reads and when it disconnects.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClientPlan {
     pub opens_at: ScenarioDuration,
-    /// Time from one read to the next.
+    /// Delay between reads.
     pub pause: ScenarioDuration,
-    /// Closes the connection then, whatever is still to come.
+    /// Time at which the client closes the connection, even if the stream has not ended.
     pub disconnects_at: Option<ScenarioDuration>,
-    /// Comes back so long after its connection broke, until it has had all that it came for; without it, it
-    /// gives up.
+    /// Delay before reconnecting after a broken connection. The client reconnects until it has
+    /// finished. If unset, it gives up.
     pub reconnects_after: Option<ScenarioDuration>,
-    /// The node at which it listens, if that is not where it has opened the session.
+    /// Index of the node on which the client subscribes. Defaults to the node on which it opened
+    /// the session.
     pub subscriber_node: Option<u16>,
-    /// The node to which it sends its updates, if that is not where it listens.
+    /// Index of the node to which the client sends updates. Defaults to the node on which it
+    /// subscribes.
     pub sender_node: Option<u16>,
-    /// It is behind a load balancer: once the session is open, each request goes to a node that is drawn.
+    /// Whether each request after the open request goes to a random node, as behind a load
+    /// balancer.
     pub load_balanced: bool,
 }
 
-/// How long a session waits for a client that comes back.
+/// How long a session waits for its client to reconnect.
 const LINGER: std::time::Duration = std::time::Duration::from_secs(600);
 
-/// Edits in one update of a scenario, and updates in all.
+/// Maximum value of `costs.costs` and of `costs.entries`.
 const MAX_EDITS: u32 = 100_000;
 const MAX_UPDATES: u64 = 1_000_000;
 
-/// Beyond it a change may be no number.
+/// Maximum value of `costs.decades`. A wider range could overflow.
 const MAX_DECADES: f64 = 100.0;
 
 impl SessionPlan {
@@ -210,7 +217,7 @@ impl SessionPlan {
         }
     }
 
-    /// Whether its client learns what has made each version of the system.
+    /// Returns whether the client can tell which update produced each version of the system.
     pub(super) fn has_known_versions(&self) -> bool {
         self.agents.is_none()
             && self.costs.is_none_or(|costs| {
@@ -224,7 +231,7 @@ impl SessionPlan {
         let requirement =
             self.agents.as_ref().and_then(|agents| match self.client.reconnects_after {
                 _ if self.costs.is_some() => Some("a session without `costs`"),
-                None => Some("client.reconnects_after"),
+                None => Some("`client.reconnects_after`"),
                 Some(_) => agents.unmet_requirement(),
             });
         requirement.map_or(Ok(()), |requirement| {
@@ -251,10 +258,10 @@ impl SessionPlan {
         }
     }
 
-    /// What the session is asked to solve with.
+    /// Returns the session's solver options.
     ///
     /// # Errors
-    /// The first name or value that is wrong.
+    /// Returns an error for the first invalid name or value.
     pub fn solve_options(&self) -> Result<Options, ScenarioError> {
         let name_error = |error| ScenarioError::Name { session: self.name.clone(), error };
         let preconditioner: Option<PreconditionerName> =
@@ -276,12 +283,12 @@ impl SessionPlan {
         }
     }
 
-    /// Part of `‖b‖` to which the residual is to fall.
+    /// Returns the residual tolerance, relative to `‖b‖`.
     pub fn tolerance(&self) -> f64 {
         self.tolerance.unwrap_or(Options::default().tolerance)
     }
 
-    /// What the client asks of its stream.
+    /// Returns the stream options that the client requests.
     pub fn stream_options(&self) -> StreamOptions {
         let defaults = StreamOptions::default();
         let interval = self.verification_interval.map(NonZeroU64::new);
@@ -297,7 +304,7 @@ impl SessionPlan {
                 .as_ref()
                 .and_then(AgentsPlan::aggregation)
                 .unwrap_or_default(),
-            // Who comes back wants to find it.
+            // The session must outlive a disconnect if the client reconnects.
             linger: self.client.reconnects_after.map(|_| LINGER),
             ..defaults
         }

@@ -1,7 +1,9 @@
-//! What the nodes of a world keep their sessions in: one has a disk of its own, several share a store, as a Redis.
-//! Promises what a real storage does and no more. A commit whose answer was given outlasts the process. Of those that
-//! were on their way when it died the first ones may have been made, and the others not. A shared store can lose what was
-//! written last, or all it has.
+//! The simulated session store: a local disk for a single node, or a shared store like Redis for a
+//! cluster.
+//!
+//! It provides only the guarantees of real storage. An acknowledged commit survives a crash. Of the
+//! commits in flight during a crash, a random prefix survives. A shared store can also lose its
+//! most recent writes, or all of its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,7 +23,7 @@ use crate::runtime::storage::{
     StoredSession, WriteFailures, fail_all,
 };
 
-/// A store that outlasts the processes which write to it; clones are the same one.
+/// A simulated store, which survives crashes of the processes that write to it. Clones share state.
 #[derive(Debug, Clone)]
 pub struct Store(Arc<Mutex<Contents>>);
 
@@ -29,39 +31,41 @@ pub struct Store(Arc<Mutex<Contents>>);
 struct Contents {
     clock: Clock,
     rng: ChaCha8Rng,
-    /// Where nodes share it.
+    /// Lease duration, present if the store is shared.
     lease: Option<Duration>,
     sessions: BTreeMap<SessionId, SessionEntry>,
     leases: BTreeMap<NodeId, Lease>,
     rosters: BTreeMap<Tenant, Roster>,
-    /// Who may write for each node: the processes before it are dead.
+    /// The current process number of each node. Earlier processes are dead and may not write.
     processes: BTreeMap<NodeId, u64>,
-    /// Those that are on their way, and those that it could still lose; oldest first.
+    /// Commits that are in flight or recent enough to be lost, oldest first.
     commits: Vec<Commit>,
     latency: Duration,
     outages: BTreeMap<NodeId, Outage>,
-    /// How often it has lost something. All connections to it break then.
+    /// Number of data losses. Each one breaks all connections to the store.
     loss_count: u64,
-    /// Sessions of which it has lost something that was not written again.
+    /// Sessions with lost data that has not been rewritten.
     lost: BTreeMap<SessionId, Loss>,
-    /// Those that others have gone on with before that could be.
+    /// Sessions whose lost data can no longer be rewritten, usually because another process took
+    /// them over first.
     unrecoverable: BTreeSet<SessionId>,
-    /// Nodes of which a worker has failed with a solve in hand: what it had in memory may be gone.
+    /// Nodes on which a worker panicked during a solve, and which may therefore have lost in-memory
+    /// state.
     failed_worker_nodes: BTreeSet<NodeId>,
-    /// When it has last answered each process.
+    /// Time of the store's last reply to each process.
     last_reply_at: BTreeMap<Writer, Moment>,
 }
 
-/// Who could write a session again.
+/// A session's data loss, and the owner that could repair it.
 #[derive(Debug, Clone, Copy)]
 struct Loss {
     epoch: u64,
     owner: Writer,
-    /// When it first had an answer since.
+    /// Time of the first reply to the owner after the loss.
     first_reply_at: Option<Moment>,
 }
 
-/// What ails the way of a node to the store, and until when.
+/// The outage and slowdown that affect one node's connection to the store.
 #[derive(Debug, Clone, Copy, Default)]
 struct Outage {
     down_since: Moment,
@@ -85,7 +89,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// No two processes have the same.
+    /// Returns a key that is unique to this process.
     fn key(self) -> PublicKey {
         let mut key = [0; 32];
         key[..2].copy_from_slice(&self.node.0.to_be_bytes());
@@ -94,7 +98,7 @@ impl Writer {
     }
 }
 
-/// Has what its owner has released.
+/// The owner recorded for a released session.
 const NO_OWNER: Writer = Writer { node: NodeId(u16::MAX), process: 0 };
 
 #[derive(Debug, Clone)]
@@ -102,12 +106,12 @@ struct SessionEntry {
     /// The fencing token.
     epoch: u64,
     owner: Writer,
-    /// How often it was written to in this life.
+    /// Number of writes in this epoch.
     writes: u64,
     snapshot: Arc<Vec<u8>>,
     updates: BTreeMap<u64, Arc<Vec<u8>>>,
     has_ended: bool,
-    /// A bit of it is not what was written.
+    /// Whether an injected fault has corrupted one of the records.
     is_damaged: bool,
 }
 
@@ -115,39 +119,39 @@ struct SessionEntry {
 struct Commit {
     node: NodeId,
     completes_at: Moment,
-    /// What stood where it wrote.
+    /// The entries that the commit overwrote, for rollback.
     undo: Vec<(SessionId, Option<SessionEntry>)>,
-    /// The losses that it has made good.
+    /// The data losses that the commit repaired.
     repaired: BTreeMap<SessionId, Loss>,
 }
 
-/// What happens to a record that is kept.
+/// A kind of corruption of a stored record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
-    /// One bit of it becomes another.
+    /// One bit is flipped.
     BitFlip,
-    /// Its end is lost.
+    /// The end of the record is cut off.
     Truncation,
 }
 
-/// The store as one process has it.
+/// One process's connection to the store.
 #[derive(Debug)]
 pub struct MountedStore {
     store: Store,
     writer: Writer,
-    /// The life that it writes for, and how often it has written there.
+    /// The epoch and the number of writes of each session that this process owns.
     owned: BTreeMap<SessionId, (u64, u64)>,
     losses_seen: u64,
     commit_latency: Duration,
 }
 
-/// An owner that is reached for so long writes again what the store has lost.
+/// Time within which an owner that can reach the store must rewrite lost data.
 const REWRITE_TIME: Duration = Duration::from_millis(200);
 
-/// What a store may lose that says it has it.
+/// Age up to which an acknowledged commit can be lost by `store_loses_latest`.
 pub const LOSS_WINDOW: Duration = Duration::from_millis(100);
 
-/// Where the clients of a node reach it.
+/// Returns the address of a simulated node.
 pub fn socket_address(node: NodeId) -> SocketAddr {
     let [high, low] = node.0.to_be_bytes();
     (Ipv4Addr::new(10, 0, high, low + 1), 3000).into()
@@ -157,13 +161,13 @@ fn node_address(node: NodeId) -> NodeAddress {
     NodeAddress { socket: socket_address(node), is_encrypted: false }
 }
 
-/// The node of such an address.
+/// Returns the node that has `address`.
 pub fn node_at(address: SocketAddr) -> Option<NodeId> {
     (0..=u16::from(u8::MAX)).map(NodeId).find(|node| socket_address(*node) == address)
 }
 
 impl Store {
-    /// With a `lease` nodes share it.
+    /// Creates an empty store. Passing a `lease` makes it a shared store.
     pub fn new(clock: Clock, rng: ChaCha8Rng, latency: Duration, lease: Option<Duration>) -> Self {
         Self(Arc::new(Mutex::new(Contents {
             clock,
@@ -184,12 +188,12 @@ impl Store {
         })))
     }
 
-    /// How long a lease lasts, where nodes share it.
+    /// Returns the lease duration if the store is shared.
     pub fn lease(&self) -> Option<Duration> {
         self.contents().lease
     }
 
-    /// For the next process of a node; what one before it still writes is lost from now on.
+    /// Connects a new process of `node`. Further writes by its earlier processes are rejected.
     pub fn mount(&self, node: NodeId) -> MountedStore {
         let mut contents = self.contents();
         let process = contents.processes.entry(node).or_default();
@@ -201,12 +205,13 @@ impl Store {
         MountedStore { store, writer, owned, losses_seen, commit_latency }
     }
 
-    /// The process that writes for a node has died.
+    /// Records that `node`'s process has crashed, and rolls back a random suffix of its commits in
+    /// flight.
     pub fn unmount(&self, node: NodeId) {
         self.contents().kill_process(node);
     }
 
-    /// Takes and gives nothing to a node for so long.
+    /// Makes the store unreachable from `node` for `duration`.
     pub fn fail_for(&self, node: NodeId, duration: Duration) {
         let mut contents = self.contents();
         let now = contents.clock.now();
@@ -217,19 +222,20 @@ impl Store {
         outage.down_until = outage.down_until.max(now.after(duration));
     }
 
-    /// In which life it has a session: who writes for an earlier one is no owner any more.
+    /// Returns the stored epoch of a session. A writer with an earlier epoch is no longer the
+    /// owner.
     pub fn stored_epoch(&self, session: SessionId) -> Option<u64> {
         self.contents().sessions.get(&session).map(|entry| entry.epoch)
     }
 
-    /// Since when a node has got no answer.
+    /// Returns the start of `node`'s current outage, if any.
     pub fn unreachable_since(&self, node: NodeId) -> Option<Moment> {
         let contents = self.contents();
         let outage = contents.outages.get(&node)?;
         (contents.clock.now() < outage.down_until).then_some(outage.down_since)
     }
 
-    /// Needs so much longer for the commits of a node, for so long.
+    /// Adds `latency` to each of `node`'s commits for `duration`.
     pub fn slow_down_for(&self, node: NodeId, duration: Duration, latency: Duration) {
         let mut contents = self.contents();
         let now = contents.clock.now();
@@ -238,12 +244,12 @@ impl Store {
         outage.slow_latency = latency;
     }
 
-    /// A worker of the node fails with a solve in hand.
+    /// Records that a worker of `node` panics during a solve.
     pub fn record_worker_failure(&self, node: NodeId) {
         self.contents().failed_worker_nodes.insert(node);
     }
 
-    /// Loses what was written last.
+    /// Rolls back the commits that are in flight or completed within [`LOSS_WINDOW`].
     pub fn lose_latest(&self) {
         let mut contents = self.contents();
         let now = contents.clock.now();
@@ -257,7 +263,7 @@ impl Store {
         contents.loss_count += 1;
     }
 
-    /// Loses all that it has.
+    /// Discards all data.
     pub fn lose_all(&self) {
         let mut contents = self.contents();
         let sessions: Vec<SessionId> = contents.sessions.keys().copied().collect();
@@ -269,7 +275,7 @@ impl Store {
         contents.loss_count += 1;
     }
 
-    /// Damages a record of some session; whether anything is kept.
+    /// Corrupts a random record of a random session. Returns whether there was a record to corrupt.
     pub fn damage(&self, damage: Damage) -> bool {
         let mut contents = self.contents();
         let Contents { rng, sessions, .. } = &mut *contents;
@@ -283,7 +289,11 @@ impl Store {
         let records = 1 + entry.updates.len();
         let record = match rng.random_range(0..records) {
             0 => &mut entry.snapshot,
-            number => entry.updates.values_mut().nth(number - 1).expect("there are more"),
+            number => entry
+                .updates
+                .values_mut()
+                .nth(number - 1)
+                .expect("the index is less than the number of records"),
         };
         if record.is_empty() {
             return false;
@@ -302,8 +312,8 @@ impl Store {
         true
     }
 
-    /// Whether updates of the session that were called kept may be missing: what is kept is not what was written, or it
-    /// was lost, and whoever had written it could not do so again.
+    /// Returns whether durable updates of the session may be missing: either a record is corrupted,
+    /// or the store lost data that the owner could not rewrite.
     pub fn may_have_lost(&self, session: SessionId) -> bool {
         let contents = self.contents();
         contents.is_lost(session)
@@ -311,7 +321,7 @@ impl Store {
             || contents.sessions.get(&session).is_some_and(|entry| entry.is_damaged)
     }
 
-    /// Sessions of which anything is kept that could go on.
+    /// Returns the number of stored sessions that could be restored.
     pub fn stored_session_count(&self) -> usize {
         let contents = self.contents();
         contents.sessions.values().filter(|entry| !entry.is_damaged && !entry.has_ended).count()
@@ -346,13 +356,13 @@ impl Contents {
         };
     }
 
-    /// Its last owner alone can write again what is lost.
+    /// Records that a session has lost data, which only its last owner can rewrite.
     fn record_loss(&mut self, session: SessionId) {
         let Some(entry) = self.sessions.get(&session).filter(|entry| !entry.has_ended) else {
             return;
         };
         if entry.updates.contains_key(&u64::MAX) {
-            // It was closed, and nobody has it in memory.
+            // The session was closed, so no node has it in memory.
             self.unrecoverable.insert(session);
         }
         let loss = Loss { epoch: entry.epoch, owner: entry.owner, first_reply_at: None };
@@ -362,7 +372,8 @@ impl Contents {
         }
     }
 
-    /// Whether it has lost something of a session whose owner is away and had no time to write it again.
+    /// Returns whether a session has lost data that its owner cannot be expected to rewrite: the
+    /// owner became unavailable too soon, or one of its workers panicked.
     fn is_lost(&self, session: SessionId) -> bool {
         let Some(Loss { owner, first_reply_at, .. }) = self.lost.get(&session) else {
             return false;
@@ -375,16 +386,16 @@ impl Contents {
         is_away && !had_time || self.failed_worker_nodes.contains(&owner.node)
     }
 
-    /// Whether `writer` lives, and the store answers it.
+    /// Checks that `writer` is alive and can reach the store, and records the reply.
     fn check_access(&mut self, writer: Writer) -> Result<(), StorageError> {
         let now = self.clock.now();
         let is_down = |outage: &Outage| now < outage.down_until;
         match () {
             () if self.processes.get(&writer.node) != Some(&writer.process) => {
-                Err(StorageError::new("the process is dead"))
+                Err(StorageError::new("the process has crashed"))
             }
             () if self.outages.get(&writer.node).is_some_and(is_down) => {
-                Err(StorageError::new("the store does not answer"))
+                Err(StorageError::new("the store is unreachable"))
             }
             () => {
                 self.last_reply_at.insert(writer, now);
@@ -395,7 +406,8 @@ impl Contents {
         }
     }
 
-    /// Whether others have gone on with a session since `writer` did in this life.
+    /// Returns whether `writer`'s ownership in `epoch` is over, because the session was taken over
+    /// or has ended.
     fn is_fenced(&self, session: SessionId, epoch: u64, writer: Writer) -> bool {
         self.sessions.get(&session).is_some_and(|entry| {
             entry.epoch > epoch
@@ -418,7 +430,8 @@ impl Contents {
                 }
                 *writes += 1;
                 if self.is_lost(session) && self.lost[&session].owner != writer {
-                    // Who had it last is away, and comes back to what others have made of it.
+                    // The previous owner is unavailable, and this write supersedes the state that
+                    // it could have rewritten.
                     self.unrecoverable.insert(session);
                 }
                 let own = |loss: &Loss| (loss.epoch, loss.owner) == (*epoch, writer);
@@ -473,7 +486,7 @@ impl Contents {
 }
 
 impl MountedStore {
-    /// The key that its lease shows.
+    /// Returns the key that the process publishes in its lease.
     pub fn key(&self) -> PublicKey {
         self.writer.key()
     }
@@ -506,7 +519,7 @@ impl Storage for MountedStore {
             true => contents.latency + outage.slow_latency,
             false => contents.latency,
         };
-        // One after the other.
+        // A node's commits complete in order.
         let own = contents.commits.iter().rfind(|commit| commit.node == node);
         let start = own.map_or(now, |commit| commit.completes_at.max(now));
         let completes_at = start.after(latency);
@@ -560,7 +573,7 @@ impl Storage for MountedStore {
         if contents.is_lost(session) {
             contents.unrecoverable.insert(session);
         }
-        // What its former owner wrote is there from now on, and so is the count.
+        // The previous owner's commits in flight complete now, and so does the epoch increment.
         let others = contents.commits.iter_mut().filter(|commit| commit.node == owner.node);
         others.for_each(|commit| commit.completes_at = commit.completes_at.min(now));
         let node = self.writer.node;
@@ -706,8 +719,8 @@ mod tests {
         }
     }
 
-    /// Commits four times without waiting for an answer; how many of the updates a process finds that comes
-    /// when the first so many answers were there.
+    /// Issues four commits without waiting, crashes after `acks` of them are acknowledged, and
+    /// returns how many the next process finds.
     fn recovered_after(acks: u32, seed: u64) -> usize {
         let timeline = Timeline::default();
         let clock = Clock::simulated(&timeline, Timestamp { unix_microseconds: 0 });
@@ -722,7 +735,10 @@ mod tests {
             clock.sleep(latency * acks).await;
             store.unmount(NodeId(0));
             let mut second = store.mount(NodeId(0));
-            assert!(first.commit(&[storage_write(9)]).is_err(), "the dead write nothing");
+            assert!(
+                first.commit(&[storage_write(9)]).is_err(),
+                "a crashed process must not be able to write"
+            );
             let entry = second.acquire(SessionId::from_random_bits(1), false).unwrap().acquired();
             entry.map_or(0, |entry| 1 + entry.updates.len())
         })
@@ -733,7 +749,7 @@ mod tests {
         for acks in 0..=4 {
             let found: std::collections::BTreeSet<usize> =
                 (0..64).map(|seed| recovered_after(acks, seed)).collect();
-            assert_eq!(found, (acks as usize..=4).collect(), "after {acks} answers");
+            assert_eq!(found, (acks as usize..=4).collect(), "after {acks} acknowledgements");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The systems that a scenario can name.
+//! The linear systems that a scenario can use.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use weir_solver::gallery::{self, GalleryError};
 
 use crate::runtime::system_files::{FileError, read_system};
 
-/// A system from the gallery, or from a file.
+/// A generated test system, or a system read from a file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum SystemPlan {
@@ -39,14 +39,14 @@ pub enum SystemPlan {
     Cycle {
         unknowns: usize,
     },
-    /// `A` as Matrix Market, with `b` from `NAME_b.mtx` beside it.
+    /// `A` from a Matrix Market file, and `b` from `NAME_b.mtx` in the same directory.
     File {
-        /// From where the scenario is.
+        /// Path relative to the scenario file.
         path: PathBuf,
     },
 }
 
-/// Why there is no system for a session.
+/// The error returned when a session's system cannot be generated or read.
 #[derive(Debug, thiserror::Error)]
 pub enum SystemError {
     #[error(transparent)]
@@ -56,7 +56,7 @@ pub enum SystemError {
 }
 
 impl SystemPlan {
-    /// The system, its numbers drawn from `seed`.
+    /// Generates the system with random values from `seed`, or reads it from its file.
     pub fn build(&self, seed: u64) -> Result<LinearSystem, SystemError> {
         let system = match *self {
             Self::File { ref path } => return Ok(read_system(path, None)?.0),

@@ -1,5 +1,5 @@
-//! What happened in a simulated world, in order: the events of its actors and what its clients saw. Tests ask for
-//! it by type. People read it as lines of text, with session names in place of ids.
+//! The trace of a run: the actors' events and the clients' observations, in order. Tests query the
+//! typed entries. People read the text form, in which session names replace IDs.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -17,10 +17,11 @@ use crate::simulation::frame_format::describe;
 use crate::simulation::report::{ReportBuilder, ReportData};
 use crate::simulation::scenario::Expectation;
 
-/// Of a session's id as text.
+/// Length of a session ID in text form.
 const SESSION_ID_LENGTH: usize = 36;
 
-/// The trace of one world; clones share it. The lock is never contended: a world has one thread.
+/// The handle through which a run writes its trace. Clones share state. The lock is never
+/// contended, because a run is single-threaded.
 #[derive(Debug, Clone, Default)]
 pub struct Trace {
     inner: Arc<Mutex<Inner>>,
@@ -29,11 +30,11 @@ pub struct Trace {
 #[derive(Debug, Default)]
 struct Inner {
     log: TraceLog,
-    /// Where somebody wants a report.
+    /// Present if a report was requested.
     report: Option<Box<ReportBuilder>>,
 }
 
-/// All that happened in a world. Its text is written when it is first read.
+/// The entries of a run's trace. The text form is rendered on first use.
 #[derive(Clone, Default)]
 pub struct TraceLog {
     entries: Vec<TraceEntry>,
@@ -41,21 +42,22 @@ pub struct TraceLog {
     text: OnceLock<String>,
 }
 
-/// One thing that happened.
+/// One entry of a trace.
 #[derive(Debug, Clone)]
 pub enum TraceEntry {
-    /// An actor did or saw something.
+    /// An event recorded by an actor.
     Event(Record),
-    /// A client was told this. Many entries of `x` are left out.
+    /// A frame received by a client. A long `x` is omitted.
     Frame { at: Moment, source: String, frame: Arc<Frame> },
-    /// A client did something, or something befell a node.
+    /// A client action or an injected fault.
     Note { at: Moment, source: String, message: String },
 }
 
-/// Frames with more entries of `x` are held without them: a trace is not to hold solutions.
+/// Maximum number of entries of `x` in a traced frame. Longer vectors are dropped to keep traces
+/// small.
 const MAX_TRACED_ENTRIES: usize = 64;
 
-/// Entries of `x` that a frame carries.
+/// Returns the number of entries of `x` in a frame.
 fn entry_count(frame: &Frame) -> usize {
     match &frame.body {
         FrameBody::IterationUpdate(update) => update.x_partial.indices.len(),
@@ -77,19 +79,19 @@ fn without_entries(frame: &Frame) -> Frame {
 }
 
 impl Trace {
-    /// One that gathers what a report tells, too.
+    /// Creates a trace that also collects report data.
     pub fn with_report_builder() -> Self {
         let trace = Self::default();
         trace.with(|inner| inner.report = Some(Box::default()));
         trace
     }
 
-    /// Has something written down for the report, where there will be one.
+    /// Calls `write` on the report builder, if a report was requested.
     pub fn with_report(&self, write: impl FnOnce(&mut ReportBuilder)) {
         self.with(|inner| inner.report.as_deref_mut().map(write));
     }
 
-    /// What the report tells.
+    /// Takes the report data collected up to `now`, if a report was requested.
     pub fn take_report(&self, now: Moment) -> Option<ReportData> {
         let from = Moment::default();
         self.with(|inner| {
@@ -97,18 +99,18 @@ impl Trace {
         })
     }
 
-    /// Lets a session appear under its scenario's name.
+    /// Sets the name that replaces a session's ID in the text form.
     pub fn name_session(&self, session: SessionId, name: &str) {
         self.with(|inner| inner.log.names.insert(session, name.to_owned()));
     }
 
-    /// Notes what a client did or saw.
+    /// Appends a free-form message from `source`.
     pub fn log(&self, at: Moment, source: &str, message: impl Into<String>) {
         let entry = TraceEntry::Note { at, source: source.to_owned(), message: message.into() };
         self.with(|inner| inner.log.entries.push(entry));
     }
 
-    /// Notes what a client was told.
+    /// Appends a frame that a client received.
     pub fn log_frame(&self, at: Moment, source: &str, frame: &Arc<Frame>) {
         let frame = match entry_count(frame) > MAX_TRACED_ENTRIES {
             true => Arc::new(without_entries(frame)),
@@ -118,7 +120,7 @@ impl Trace {
         self.with(|inner| inner.log.entries.push(entry));
     }
 
-    /// The node that has last accepted updates of a session in the life of this version.
+    /// Returns the node that last accepted updates for `target` in the epoch of `version`.
     pub fn accepted_by(&self, target: SessionId, version: SystemVersion) -> Option<NodeId> {
         let acceptor = |entry: &TraceEntry| {
             let TraceEntry::Event(Record { node, event, .. }) = entry else { return None };
@@ -129,13 +131,13 @@ impl Trace {
         self.with(|inner| inner.log.entries.iter().rev().find_map(acceptor))
     }
 
-    /// Ends the story; what happens afterwards is no part of it.
+    /// Takes the entries logged so far. Later entries are not part of the result.
     pub fn finish(&self) -> TraceLog {
         self.with(|inner| std::mem::take(&mut inner.log))
     }
 
     fn with<T>(&self, read: impl FnOnce(&mut Inner) -> T) -> T {
-        // A panic elsewhere leaves whole lines behind; the trace stays readable.
+        // A panic elsewhere cannot leave a partial entry, so a poisoned lock is safe to use.
         read(&mut self.inner.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -148,7 +150,7 @@ impl TraceEntry {
         }
     }
 
-    /// Who, and what, with ids.
+    /// Returns the entry's source and message, with session IDs not yet replaced by names.
     fn source_and_message(&self) -> (String, String) {
         match self {
             Self::Event(record) => (record.node.to_string(), record.event.to_string()),
@@ -158,7 +160,8 @@ impl TraceEntry {
     }
 }
 
-/// The text: a line for each thing that happened, with microseconds, who, what.
+/// Dereferences to the text form: one line per entry, with the time in microseconds, the source and
+/// the message.
 impl Deref for TraceLog {
     type Target = str;
 
@@ -178,12 +181,12 @@ impl Deref for TraceLog {
 }
 
 impl TraceLog {
-    /// Everything, in order.
+    /// Returns all entries in order.
     pub fn entries(&self) -> &[TraceEntry] {
         &self.entries
     }
 
-    /// The session that a line is about, by its scenario's name. Notes are about none.
+    /// Returns the scenario name of the session that `entry` concerns. Notes have no session.
     pub fn session(&self, entry: &TraceEntry) -> Option<&str> {
         let session = match entry {
             TraceEntry::Event(record) => record.event.session()?,
@@ -193,7 +196,7 @@ impl TraceLog {
         self.names.get(&session).map(String::as_str)
     }
 
-    /// What actors did or saw of this session, in order.
+    /// Returns the actors' events for the named session, in order.
     pub fn events_of(&self, session: &str) -> impl Iterator<Item = &Record> {
         self.entries_of(session).filter_map(|entry| match entry {
             TraceEntry::Event(record) => Some(record),
@@ -201,7 +204,8 @@ impl TraceLog {
         })
     }
 
-    /// What its client was told, and when, in order.
+    /// Returns the frames that the named session's client received, with their arrival times, in
+    /// order.
     pub fn frames_of(&self, session: &str) -> impl Iterator<Item = (Moment, &Frame)> {
         self.entries_of(session).filter_map(|entry| match entry {
             TraceEntry::Frame { at, frame, .. } => Some((*at, &**frame)),
@@ -209,13 +213,14 @@ impl TraceLog {
         })
     }
 
-    /// Whether a session has begun one life twice. Only a store that forgets a takeover lets it.
+    /// Returns whether a session started the same epoch twice, which can happen only if the store
+    /// loses a takeover.
     pub fn has_repeated_epoch(&self, session: SessionId) -> bool {
         self.epochs(session)
             .any(|epoch| self.epochs(session).filter(|other| *other == epoch).count() > 1)
     }
 
-    /// In the order in which they began.
+    /// Returns a session's epochs in the order in which they started.
     fn epochs(&self, target: SessionId) -> impl Iterator<Item = u64> {
         let restored = self.entries.iter().filter_map(move |entry| match entry {
             TraceEntry::Event(Record {
@@ -231,7 +236,7 @@ impl TraceLog {
         self.entries.iter().filter(move |entry| self.session(entry) == Some(session))
     }
 
-    /// How what happened is not what was expected.
+    /// Describes how the trace fails to meet `expected`, or returns `None` if it meets it.
     pub fn check_expectation(&self, expected: &Expectation) -> Option<String> {
         let Expectation { source, event, after, by, never } = expected;
         let is_match = |entry: &&TraceEntry| {
@@ -246,10 +251,12 @@ impl TraceLog {
             }
         };
         match (self.entries.iter().find(is_match).map(TraceEntry::at), never) {
-            (None, false) => Some(format!("`{event}` is missing from {after} to {by}")),
+            (None, false) => {
+                Some(format!("expected `{event}` between {after} and {by}, but it did not occur"))
+            }
             (Some(at), true) => {
                 let at = ScenarioDuration(at.since(Moment::default()));
-                Some(format!("`{event}` at {at}"))
+                Some(format!("unexpected `{event}` at {at}"))
             }
             (Some(_), false) | (None, true) => None,
         }

@@ -1,6 +1,8 @@
-//! Counts updates without a name. Nobody may send one again, so its sender may never learn whether it counted.
+//! Tracks unkeyed updates. They cannot be retried safely, so the sender may never learn whether
+//! they were applied.
 //!
-//! Each adds 1 to a row of `b`, row after row. When all other updates count, `A x − b` shows how often each did.
+//! Each one adds 1 to the next row of `b`, in round-robin order. Once all keyed updates are
+//! applied, `A x − b` shows how many were applied in each row.
 
 use weir_solver::{Change, Update};
 
@@ -10,15 +12,15 @@ use crate::session::messages::{SessionError, UpdateVerdicts};
 use crate::session::solve::UpdateVerdict;
 use crate::simulation::findings::CheckFailure;
 
-/// The unnamed updates that a client has sent to one session.
+/// The unkeyed updates that a client has sent to one session.
 #[derive(Debug)]
 pub struct UnkeyedUpdates {
-    /// n.
+    /// Number of unknowns.
     order: usize,
     outcomes: Vec<Outcome>,
 }
 
-/// What the sender was told.
+/// The outcome of an update, as reported to its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Accepted { epoch: u64, is_durable: bool },
@@ -31,14 +33,14 @@ impl UnkeyedUpdates {
         Self { order, outcomes: vec![] }
     }
 
-    /// The one to be sent next.
+    /// Returns the next update to send.
     pub fn next_update(&self) -> Update {
         let mut update = Update::default();
         update.edit_rhs(self.outcomes.len() % self.order, Change::Add(1.0), None);
         update
     }
 
-    /// Notes its answer, if it got one.
+    /// Records the response to the last update, or `None` if there was no response.
     pub fn record(&mut self, result: Option<&Result<UpdateVerdicts, SessionError>>) {
         self.outcomes.push(match result {
             Some(Ok(response)) => match response.verdicts[0] {
@@ -54,16 +56,18 @@ impl UnkeyedUpdates {
         });
     }
 
-    /// The store has lost what nobody could write again: no update needs to count any more.
+    /// Allows any sent update to be missing, after the store has lost data that could not be
+    /// rewritten.
     pub fn allow_losses(&mut self) {
         let sent = self.outcomes.iter_mut().filter(|outcome| **outcome != Outcome::Rejected);
         sent.for_each(|outcome| *outcome = Outcome::Unknown);
     }
 
-    /// The sum of those that count in a solved state of this `life`. `residual` is its `b − A x` without any of them.
+    /// Returns the sum of the unkeyed updates that are applied in a solved state of `epoch`.
+    /// `residual` is that state's `b − A x` for a `b` without any unkeyed updates.
     ///
     /// # Errors
-    /// One of them counts more or less often than its answer allows.
+    /// Returns a failure if the number applied in a row is inconsistent with the responses.
     pub fn applied_sum(&self, residual: &[f64], epoch: u64) -> Result<Update, CheckFailure> {
         let must_be_applied = |outcome: &&Outcome| match **outcome {
             Outcome::Accepted { epoch: accepted_in, is_durable } => {
@@ -82,8 +86,9 @@ impl UnkeyedUpdates {
                     true => Invariant::UpdatesApplyOnce,
                     false => Invariant::AcknowledgedUpdatesSurvive,
                 };
-                let detail =
-                    format!("{count} unnamed updates count in row {row}, {min} to {max} may");
+                let detail = format!(
+                    "{count} unkeyed updates were applied in row {row}, expected {min} to {max}"
+                );
                 return Err((invariant, detail));
             }
             sum.edit_rhs(row, Change::Add(count as f64), None);

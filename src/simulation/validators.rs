@@ -1,4 +1,4 @@
-//! The nodes of a world as validators: their keys, and the disks of their ledgers.
+//! The signing keys and ledger disks of simulated validators.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +19,7 @@ use crate::simulation::byzantine::Adversary;
 use crate::simulation::scenario::Scenario;
 use crate::simulation::trace::Trace;
 
-/// Each is named as its node is.
+/// The validators of a run. Each has the same name as its node.
 pub struct SimulatedValidators {
     pub auditor: Auditor,
     pub adversary: Arc<Adversary>,
@@ -28,7 +28,7 @@ pub struct SimulatedValidators {
     disks: BTreeMap<NodeId, Arc<Mutex<Vec<u8>>>>,
 }
 
-/// A disk as one process has it. What was not synced dies with the process.
+/// One process's view of a ledger disk. Writes that were not synced are lost in a crash.
 #[derive(Debug)]
 struct MountedDisk {
     synced: Arc<Mutex<Vec<u8>>>,
@@ -37,7 +37,8 @@ struct MountedDisk {
 }
 
 impl SimulatedValidators {
-    /// The faults of `scenario` have been drawn. Every node that has a lie among them is a liar from the start.
+    /// Creates the validators of an instantiated scenario. Every node that has a Byzantine fault is
+    /// Byzantine from the start.
     pub fn new(scenario: &Scenario, seed: u64, clock: Clock, trace: Trace) -> Self {
         let secret = |node| {
             SigningKey::from_secret(Entropy::seeded(seed, node).stream("validator").random())
@@ -48,8 +49,8 @@ impl SimulatedValidators {
             name: node.to_string(),
             public_key: key.verifying_key(),
         });
-        let set =
-            ValidatorSet::new(set.collect()).expect("nodes are few, and their keys are drawn");
+        let set = ValidatorSet::new(set.collect())
+            .expect("the nodes are few and their random keys are distinct");
         let byzantine_faults: Vec<_> =
             scenario.faults.iter().filter(|fault| fault.kind.is_byzantine()).copied().collect();
         let mut byzantine_keys = secrets.clone();
@@ -62,14 +63,15 @@ impl SimulatedValidators {
         Self { auditor, adversary, set, secrets, disks }
     }
 
-    /// For a new process of a node. Its ledger holds what earlier ones have synced.
+    /// Returns the keyring for a new process of `node`. Its ledger contains what earlier processes
+    /// have synced.
     pub fn keys(&self, node: NodeId, is_alive: &Arc<AtomicBool>) -> Arc<Keyring> {
         let synced = Arc::clone(&self.disks[&node]);
         let contents = synced.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let disk =
             MountedDisk { synced, written: contents.clone(), is_alive: Arc::clone(is_alive) };
-        let ledger =
-            Ledger::from_bytes(Box::new(disk), &contents).expect("nothing damages this disk");
+        let ledger = Ledger::from_bytes(Box::new(disk), &contents)
+            .expect("no fault corrupts the ledger disk");
         let signer = Signer::new(node.to_string(), self.secrets[&node].clone(), ledger);
         Arc::new(Keyring { validators: self.set.clone(), signer: Some(Arc::new(signer)) })
     }
@@ -85,7 +87,7 @@ impl Disk for MountedDisk {
 
     fn sync(&mut self) -> io::Result<()> {
         if !self.is_alive.load(Ordering::Relaxed) {
-            return Err(io::Error::other("the process is dead"));
+            return Err(io::Error::other("the process has crashed"));
         }
         self.synced.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&self.written);
         Ok(())

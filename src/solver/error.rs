@@ -1,4 +1,4 @@
-//! The one error type of the solver.
+//! The solver's error type, with its kinds and typed details.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::types::outcome::{MethodError, StopReason};
 use crate::types::undetermined::Undetermined;
 use crate::types::update::UpdateError;
 
-/// An error with its diagnosis and, where something can be done about it, a hint.
+/// A solver error: a diagnosis of what went wrong and, where possible, a hint on how to fix it.
 ///
 /// `Display` prints the diagnosis. `{:#}` and `Debug` add the hint.
 #[derive(Clone, PartialEq)]
@@ -24,42 +24,44 @@ struct Details {
     undetermined: Vec<Undetermined>,
 }
 
-/// The class of an [`Error`].
+/// The category of an [`Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// `A` or `b` is malformed: sizes, indices or values.
+    /// `A` or `b` has invalid dimensions, indices or values.
     InvalidSystem,
     /// An option is out of range, or the initial guess is malformed.
     InvalidOptions,
-    /// An edit cannot be applied. Nothing of the update was applied.
+    /// An edit is invalid, so the whole update was rejected.
     InvalidUpdate,
-    /// The requested method cannot work on this matrix.
+    /// The requested method cannot be used with this matrix.
     UnsuitableMethod,
     /// The requested preconditioner cannot be built for this matrix.
     UnsuitablePreconditioner,
-    /// `A` is singular, and it was shown that no `x` solves the system. See [`Error::undetermined`].
+    /// `A` is singular and the system has no solution. See [`Error::undetermined`].
     Inconsistent,
-    /// `A` is numerically singular, and neither a solution nor a proof that there is none was found.
+    /// `A` is numerically singular, and the solver could neither find a solution nor show that none
+    /// exists.
     Singular,
     /// [`Options::max_iterations`](crate::Options::max_iterations) was reached.
     IterationLimit,
-    /// A quantity by which the method divides vanished.
+    /// The iterative method broke down because a divisor became zero.
     Breakdown,
-    /// The method needs a positive definite matrix and found that `A` is not.
+    /// The method requires a positive definite matrix, and `A` is not positive definite.
     Indefinite,
-    /// The residual grew.
+    /// The iteration diverged: the residual grew.
     Diverged,
     /// The residual stopped decreasing.
     Stagnated,
-    /// Rounding errors are too large to accept any `x`.
+    /// Rounding errors prevent the solver from reaching the tolerance.
     PrecisionLimit,
-    /// The method needs more than [`Options::max_memory_bytes`](crate::Options::max_memory_bytes).
+    /// The method needs more memory than
+    /// [`Options::max_memory_bytes`](crate::Options::max_memory_bytes) allows.
     MemoryBudget,
-    /// The system was altered in memory.
+    /// The stored system was corrupted in memory.
     Corrupted,
     /// The [`CancelToken`](crate::CancelToken) was cancelled.
     Cancelled,
-    /// A setup that the caller ran elsewhere was lost.
+    /// A background setup job that the caller was running was lost.
     Internal,
 }
 
@@ -72,8 +74,9 @@ impl StopReason {
 }
 
 impl ErrorKind {
-    /// Returns a stable code, such as `max_iterations`. A solve that stops has the same code on the server and in the
-    /// CLI. [`Inconsistent`](Self::Inconsistent) and [`Singular`](Self::Singular) share the code `singular`.
+    /// Returns a stable error code, such as `max_iterations`. The server and the CLI report the
+    /// same code for a solve that stops. [`Inconsistent`](Self::Inconsistent) and
+    /// [`Singular`](Self::Singular) share the code `singular`.
     pub fn code(self) -> &'static str {
         match self {
             Self::InvalidSystem => "invalid_system",
@@ -115,22 +118,22 @@ impl ErrorKind {
 /// The typed details of an [`Error`].
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Diagnosis {
-    /// Everything that is wrong with `A` and `b`. Never empty.
+    /// The validation errors in `A` and `b`. Never empty.
     #[error("invalid system: {}", join_errors(.0))]
     System(Vec<SystemError>),
-    /// The solve cannot start with these options.
+    /// The solve cannot start with the given method, options or initial guess.
     #[error(transparent)]
     Rejected(MethodError),
     /// The system can be solved once, but not updated.
     #[error(transparent)]
     NotLive(LiveStartError),
-    /// The edits that cannot be applied. Never empty.
+    /// The errors for the edits that cannot be applied. Never empty.
     #[error("invalid update: {}", join_errors(.0))]
     Update(Vec<UpdateError>),
-    /// The first solve stopped.
+    /// The initial solve stopped without converging.
     #[error(transparent)]
     Stopped(StopReason),
-    /// No strategy solves the current version of a live system.
+    /// No strategy can solve the current version of a live system.
     #[error(transparent)]
     Stuck(StrategyError),
     /// The solve was cancelled.
@@ -143,7 +146,7 @@ fn join_errors(errors: &[impl ToString]) -> String {
 }
 
 impl Error {
-    /// Returns the class of the error.
+    /// Returns the category of the error.
     pub fn kind(&self) -> ErrorKind {
         match self.diagnosis() {
             Diagnosis::System(_) | Diagnosis::NotLive(_) => ErrorKind::InvalidSystem,
@@ -162,18 +165,20 @@ impl Error {
         }
     }
 
-    /// Returns what the caller can do about the error. It is the hint that the server reports.
+    /// Returns a suggestion for fixing the error, if there is one. The server reports the same
+    /// hint.
     pub fn hint(&self) -> Option<&str> {
         self.0.hint.as_deref()
     }
 
-    /// Returns the parts of a singular system that `A` does not determine, with the imbalance of `b` in each. Empty for
-    /// other errors.
+    /// Returns the parts of a singular system that `A` does not determine, with the imbalance of
+    /// `b` in each. Empty for other errors.
     pub fn undetermined(&self) -> &[Undetermined] {
         &self.0.undetermined
     }
 
-    /// Returns the typed details, for a binding that needs more than the kind and the message.
+    /// Returns the typed details, for callers such as language bindings that need more than the
+    /// kind and the message.
     pub fn diagnosis(&self) -> &Diagnosis {
         &self.0.diagnosis
     }
@@ -196,12 +201,14 @@ impl Error {
     }
 }
 
-/// Adds the hint that follows from the diagnosis alone.
+/// Attaches the hint that can be derived from the diagnosis alone, without trying other methods.
 impl From<Diagnosis> for Error {
     fn from(diagnosis: Diagnosis) -> Self {
         let hint = match &diagnosis {
             Diagnosis::Rejected(error) => hint::for_method_error(error),
-            Diagnosis::NotLive(_) => Some("rescale the system, or solve it once".to_owned()),
+            Diagnosis::NotLive(_) => {
+                Some("solve the system once instead, without live updates".to_owned())
+            }
             Diagnosis::Stopped(reason) => hint::for_stop_reason(reason, AlternativeMethod::None),
             Diagnosis::Stuck(stop) => Some(hint::for_strategy_error(stop, MethodName::Hybrid)),
             Diagnosis::System(_) | Diagnosis::Update(_) | Diagnosis::Cancelled => None,
@@ -220,7 +227,7 @@ impl fmt::Display for Error {
     }
 }
 
-/// Readable, because `unwrap` and `fn main() -> Result` print this form.
+/// Formats the error for humans, because `unwrap` and `fn main() -> Result` print the `Debug` form.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}: {self:#}", self.kind())

@@ -1,4 +1,4 @@
-//! Hints: what the caller can do about an error.
+//! Hints that tell the caller how to fix an error.
 
 use crate::cold::AlternativeMethod;
 use crate::live::report::StrategyError;
@@ -11,11 +11,11 @@ pub(crate) fn for_method_error(error: &MethodError) -> Option<String> {
         MethodError::ZeroDiagonal { alternative, .. }
         | MethodError::NotSymmetric { alternative, .. }
         | MethodError::NotPositiveDefinite { alternative, .. }
-        | MethodError::UnsuitableMatrix { alternative, .. } => {
-            Some(format!("use method `{alternative}`, which chooses for you"))
-        }
+        | MethodError::UnsuitableMatrix { alternative, .. } => Some(format!(
+            "use method `{alternative}`, which selects a suitable method automatically"
+        )),
         MethodError::UnsupportedPreconditioner { .. } => {
-            Some("leave `preconditioner` out: the method chooses one that it can use".to_owned())
+            Some("omit `preconditioner` to have a compatible one selected automatically".to_owned())
         }
         MethodError::GuessLength { .. }
         | MethodError::GuessNotFinite { .. }
@@ -23,36 +23,44 @@ pub(crate) fn for_method_error(error: &MethodError) -> Option<String> {
     }
 }
 
-/// Returns the hint for a solve that stopped. There is none if the caller set the limit that was reached. Another method
-/// is recommended only if it was seen to solve the system, or with the remark that it was not tried.
+/// Returns the hint for a solve that stopped without converging.
+///
+/// There is no hint if the solve reached a limit that the caller chose. Another method is
+/// recommended only if a trial run showed that it solves the system; otherwise the hint says that
+/// it was not tried.
 pub(crate) fn for_stop_reason(
     reason: &StopReason,
     alternative: AlternativeMethod,
 ) -> Option<String> {
     match reason {
         StopReason::IterationLimit { .. } => match alternative {
-            AlternativeMethod::Hybrid(_) | AlternativeMethod::Unpreconditioned(_) => for_alternative(alternative),
+            AlternativeMethod::Hybrid(_) | AlternativeMethod::DefaultPreconditioner(_) => {
+                for_alternative(alternative)
+            }
             AlternativeMethod::Untried | AlternativeMethod::None => None,
         },
         StopReason::PrecisionLimit { .. } => match alternative {
-            AlternativeMethod::Hybrid(_) | AlternativeMethod::Unpreconditioned(_) => for_alternative(alternative),
+            AlternativeMethod::Hybrid(_) | AlternativeMethod::DefaultPreconditioner(_) => {
+                for_alternative(alternative)
+            }
             AlternativeMethod::Untried | AlternativeMethod::None => Some(
-                "take x as it is, this method comes no closer in numbers of 64 bits; or raise the tolerance"
+                "increase `tolerance`, or accept `x` as it is: this method cannot improve it in \
+                 double precision"
                     .to_owned(),
             ),
         },
         StopReason::Singular { .. } => Some(
-            "ground the system (fix one unknown of each component) or check for missing rows"
+            "ground the system (fix one unknown in each connected component), or check for \
+             missing rows"
                 .to_owned(),
         ),
         StopReason::Inconsistent { hint, .. } => Some(hint.clone()),
-        StopReason::Corrupted { .. } => Some(
-            "load the system again, and check this machine's memory"
-                .to_owned(),
-        ),
+        StopReason::Corrupted { .. } => {
+            Some("reload the system, and check this machine for faulty memory".to_owned())
+        }
         StopReason::OutOfMemoryBudget { needed_bytes, .. } => {
             let raise = format!(
-                "raise the memory limit to at least {} MiB",
+                "increase the memory limit to at least {} MiB",
                 needed_bytes.div_ceil(1 << 20)
             );
             Some(match for_alternative(alternative) {
@@ -71,27 +79,30 @@ pub(crate) fn for_stop_reason(
 fn for_alternative(alternative: AlternativeMethod) -> Option<String> {
     match alternative {
         AlternativeMethod::None => None,
-        AlternativeMethod::Unpreconditioned(method) => Some(format!(
-            "leave the preconditioner out: `{method}` then chooses one by itself and solves this system"
+        AlternativeMethod::DefaultPreconditioner(method) => Some(format!(
+            "omit `preconditioner`: `{method}` solves this system with the one that is selected \
+             automatically"
         )),
         AlternativeMethod::Hybrid(method) => {
-            Some(format!("use method `hybrid`: it solves this system, with `{method}`"))
+            Some(format!("use method `hybrid`, which solves this system with `{method}`"))
         }
         AlternativeMethod::Untried => Some(
-            "try method `hybrid`, which goes on with another method where one fails; this system is \
-             too large to find out beforehand whether one solves it"
+            "try method `hybrid`, which switches to another method when one fails (not tested in \
+             advance, because the system is too large)"
                 .to_owned(),
         ),
     }
 }
 
-/// Returns the hint for a version of a live system that no strategy solves. `requested` is the requested method.
+/// Returns the hint for a live system whose current version no strategy can solve. `requested` is
+/// the method that the caller selected.
 pub(crate) fn for_strategy_error(stop: &StrategyError, requested: MethodName) -> String {
-    let retry = "update the system again: every update starts a new attempt";
+    let retry = "update the system again (every update triggers a new solve attempt)";
     let hybrid = match requested {
         MethodName::Hybrid => None,
         _ => Some(
-            "try method `hybrid`, which switches to another method when one fails; it was not tried on this system"
+            "try method `hybrid`, which switches to another method when one fails (not tested on \
+             this system)"
                 .to_owned(),
         ),
     };
@@ -104,6 +115,7 @@ pub(crate) fn for_strategy_error(stop: &StrategyError, requested: MethodName) ->
         }
         StrategyError::Rejected(_) | StrategyError::DominanceLost { .. } => hybrid,
         StrategyError::NoRelaxationProof { .. }
+        | StrategyError::NoStrategy
         | StrategyError::Relaxation(_)
         | StrategyError::FactorUpdate(_)
         | StrategyError::NoFactorUpdate { .. }

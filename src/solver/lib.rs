@@ -1,5 +1,5 @@
-//! An incremental sparse linear solver: it keeps `A x = b` solved while `A` and `b` change, at a cost that follows the
-//! change, with an error bound on every answer.
+//! An incremental sparse linear solver. It keeps `A x = b` solved while `A` and `b` change, at a
+//! cost that depends on the size of the change, and reports an error bound with every solution.
 //!
 //! ```
 //! use weir_solver::{Matrix, Options, Solver, Update};
@@ -27,40 +27,44 @@
 //! | keep a system solved | [`Solver`], [`Update`] |
 //! | supply `A` as triplets, CSR or CSC arrays, or an `sprs` matrix | [`Matrix`] |
 //! | choose a method, tolerance or memory limit | [`Options`] |
-//! | know how accurate `x` is | [`ErrorBound`], [`Accuracy`] |
-//! | bound the time of a call, or interrupt it | [`Solver::step`], [`CancelToken`] |
-//! | handle a singular system or bad input | [`Error`], [`Undetermined`] |
+//! | check the accuracy of `x` | [`ErrorBound`], [`Accuracy`] |
+//! | limit the duration of a call, or cancel it | [`Solver::step`], [`CancelToken`] |
+//! | handle a singular system or invalid input | [`Error`], [`Undetermined`] |
 //! | generate test systems | [`gallery`] |
 //! | schedule and verify the work, as a server does | [`advanced`] |
 //!
-//! `A` is square and real, and numbers are `f64`. The default method analyzes `A` and chooses among sparse Cholesky, LDLᵀ
-//! and LU factorizations, and CG, BiCGStab and GMRES with Jacobi, ILU or algebraic multigrid preconditioning.
+//! `A` is square and real, and all values are `f64`. The default method analyzes `A` and chooses
+//! among sparse Cholesky, LDLᵀ and LU factorizations, and CG, BiCGStab and GMRES with Jacobi, ILU
+//! or algebraic multigrid preconditioning.
 //!
-//! The `examples` folder has a power grid with changing loads, and implicit time stepping.
+//! The `examples` directory contains a power grid with changing loads, and implicit time stepping
+//! for the heat equation.
 //!
-//! # What an update costs
+//! # Cost of an update
 //!
-//! | system | strategy | one edit, against a solve from scratch |
+//! | system | strategy | one edit, compared with a solve from scratch |
 //! |---|---|---|
 //! | strongly diagonally dominant, with local structure | relaxation near the edit | up to hundreds of times faster |
-//! | sparse factors: power grids, small 2D meshes | update of the factorization | 3 to 10 times faster |
-//! | effects spread everywhere: PageRank, 3D meshes | warm-started iteration | 1 to 3 times faster |
+//! | sparse factors: power grids, small 2D meshes | factor update | 3 to 10 times faster |
+//! | edits affect all of `x`: PageRank, 3D meshes | warm-started iteration | 1 to 3 times faster |
 //!
-//! The looser [`Options::tolerance`] and [`Options::update_tolerance`] are, the more local an update stays.
+//! The looser [`Options::tolerance`] and [`Options::update_tolerance`] are, the more local an
+//! update stays.
 //!
 //! # Error bounds
 //!
-//! A bound is [proven](BoundKind::Proven) if `A` is strictly diagonally dominant by rows. Once a [`Solver`] has been
-//! updated, it also searches for a proof for other H-matrices, such as grounded networks. Otherwise the bound is
-//! [estimated](BoundKind::Estimated). A proven bound can be much larger than the estimate for the same `x`.
+//! A bound is [proven](BoundKind::Proven) if `A` is strictly diagonally dominant by rows. Once a
+//! [`Solver`] has been updated, it also searches for a proof for other H-matrices, such as grounded
+//! networks. Otherwise the bound is [estimated](BoundKind::Estimated). A proven bound can be much
+//! larger than the estimate for the same `x`.
 //!
 //! # Features
 //!
 //! | feature | default | effect |
 //! |---|---|---|
-//! | `rayon` | yes | Runs large products and setups on the rayon thread pool. The results are the same, bit for bit. |
-//! | `serde` | no | Derives `Serialize` and `Deserialize` for updates, accuracy reports and the names of methods. |
-//! | `schemars` | no | Derives `JsonSchema` for analyses, diagnoses and the names of methods. Implies `serde`. |
+//! | `rayon` | yes | Runs large products and setups on the rayon thread pool. The results are bit-identical. |
+//! | `serde` | no | Derives `Serialize` and `Deserialize` for updates, accuracy reports and method names. |
+//! | `schemars` | no | Derives `JsonSchema` for analyses, diagnoses and method names. Implies `serde`. |
 
 #![warn(unnameable_types)]
 
@@ -88,7 +92,8 @@ mod types;
 #[doc = include_str!("../../README.md")]
 struct Readme;
 
-// Lets `tests/oracle.rs` name this crate as the server's tests do.
+// Lets `tests/oracle.rs`, which is shared with the server's tests, refer to this crate as
+// `weir_solver`.
 #[cfg(test)]
 extern crate self as weir_solver;
 

@@ -1,9 +1,11 @@
-//! The two phases of a solver, and the step from one piece of work to the next.
+//! The two phases of a solver, cold and live, and the transition between them.
 //!
-//! A solver starts with a cold solve. The first update, or the caller, hands its state over to a live solve.
+//! A solver starts with a cold solve. The first update, or an explicit call, converts it into a
+//! live solve.
 //!
-//! A long setup leaves as a job, and updates are accepted while it runs. If none arrives, a cold solve continues exactly
-//! as if it had run the setup itself. Otherwise the live solve takes the result over.
+//! A long setup is detached as a background job, so that updates are accepted while it runs. If no
+//! update arrives, the cold solve continues exactly as if it had run the setup itself. Otherwise
+//! the live solve takes over the result.
 
 use std::time::Duration;
 
@@ -19,14 +21,17 @@ use crate::types::options::Options;
 use crate::types::outcome::{Outcome, Preparation, Step, Work};
 use crate::types::timer::{self, Timer};
 
-/// What a solver is created for.
+/// The intended use of a solver: a single solve, or a live system that receives updates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// One solution. Values of extreme magnitude are scaled, and setups are never detached.
+    /// A single solve. Values of extreme magnitude are scaled, and setups never run in the
+    /// background.
     Once,
-    /// A system that will be updated. The first solution is accurate enough for time stepping.
+    /// A system that will be updated. The initial solve aims for extra accuracy, so that its error
+    /// does not outweigh small updates such as time steps.
     Live,
-    /// A live system that continues from a stored `x`. It is accepted whatever magnitude its values have reached.
+    /// A live system that resumes from a stored `x`. Its values are accepted regardless of their
+    /// magnitude.
     Restored,
 }
 
@@ -35,9 +40,9 @@ pub(crate) enum Phase {
     Live(Box<LiveSolve>),
 }
 
-/// The current phase with what is needed to enter the next.
+/// The current phase of a solver, and the settings needed for the transition to the live phase.
 pub(crate) struct Phases {
-    /// `None` only during the handover.
+    /// `None` only during the transition to the live phase.
     current: Option<Phase>,
     pub mode: Mode,
     /// The version of the system before its first update.
@@ -71,18 +76,18 @@ impl Phases {
     }
 
     pub fn get(&self) -> &Phase {
-        self.current.as_ref().expect("a handover always completes")
+        self.current.as_ref().expect("the phase is only absent inside `go_live`")
     }
 
     pub fn get_mut(&mut self) -> &mut Phase {
-        self.current.as_mut().expect("a handover always completes")
+        self.current.as_mut().expect("the phase is only absent inside `go_live`")
     }
 
     pub fn into_phase(self) -> Phase {
-        self.current.expect("a handover always completes")
+        self.current.expect("the phase is only absent inside `go_live`")
     }
 
-    /// Enters the live phase, unless it has begun. O(nnz), once.
+    /// Enters the live phase if necessary, and returns the live solve. The transition takes O(nnz).
     pub fn go_live(&mut self) -> Result<&mut LiveSolve, Error> {
         if let Phase::Cold(cold) = self.get() {
             LiveState::check_supported(cold).map_err(Diagnosis::NotLive)?;
@@ -90,13 +95,13 @@ impl Phases {
         if let Some(Phase::Cold(cold)) =
             self.current.take_if(|phase| matches!(phase, Phase::Cold(_)))
         {
-            let live =
-                LiveSolve::from_cold(*cold, self.initial_version).expect("it was just admitted");
+            let live = LiveSolve::from_cold(*cold, self.initial_version)
+                .expect("`check_supported` succeeded");
             self.current = Some(Phase::Live(Box::new(live)));
         }
         match self.get_mut() {
             Phase::Live(live) => Ok(live),
-            Phase::Cold(_) => unreachable!("the handover has completed"),
+            Phase::Cold(_) => unreachable!("the solver was just made live"),
         }
     }
 
@@ -119,7 +124,7 @@ impl Phases {
         }
     }
 
-    /// Whether the next step of a cold solve detaches a setup.
+    /// Returns whether the next step of a cold solve detaches a setup as a background job.
     pub fn will_detach(&self) -> bool {
         let Phase::Cold(cold) = self.get() else { return false };
         let is_long = |work| planner::is_background(timer::modeled_time(work), work);
@@ -131,7 +136,8 @@ impl Phases {
         match self.get_mut() {
             Phase::Cold(cold) if cold.is_awaiting_setup() => StepReport::Idle,
             Phase::Cold(cold) if will_detach => {
-                let job = SetupJob::for_cold_solve(cold, version).expect("it can be detached");
+                let job =
+                    SetupJob::for_cold_solve(cold, version).expect("`will_detach` returned true");
                 timer.lap(copy_work(cold));
                 StepReport::Detached(Box::new(job))
             }
@@ -157,7 +163,7 @@ impl Phases {
             },
             (Phase::Cold(cold), Err(failure)) => {
                 cold.abandon_setup();
-                let description = format!("a set-up is made again: {failure}");
+                let description = format!("retrying a failed background setup: {failure}");
                 let preparation = Preparation { description, work: Work::default() };
                 StepReport::Prepared { preparation, elapsed }
             }
@@ -213,7 +219,8 @@ impl Phases {
     }
 }
 
-/// Times a step of a cold solve. A step that reports no work of its own is charged what was `predicted`.
+/// Converts a step of a cold solve into a timed report. A step that does not report its own work is
+/// charged `predicted`.
 fn time_step(step: Step, predicted: Work, timer: &mut dyn Timer) -> StepReport {
     match step {
         Step::Prepared(preparation) => {
@@ -227,7 +234,7 @@ fn time_step(step: Step, predicted: Work, timer: &mut dyn Timer) -> StepReport {
     }
 }
 
-/// The work of copying the system.
+/// Returns the work of copying the system.
 fn copy_work(cold: &ColdSolve) -> Work {
     let system = cold.system();
     Work { nonzeros: (system.nonzeros() + system.order()) as u64, flops: 0 }

@@ -1,4 +1,4 @@
-//! The everyday API: [`solve`] and [`Solver`].
+//! The high-level API: [`solve`] and [`Solver`].
 
 use std::fmt;
 use std::time::Duration;
@@ -18,14 +18,15 @@ use crate::types::update::Update;
 
 /// Solves `A x = b` once.
 ///
-/// `a` is square, n × n (see [`Matrix`] for the accepted forms), and `b` has length n. By default the method is chosen
-/// from an analysis of `A`. If `A` is singular and `b` is consistent, the result is one of the solutions, and
-/// [`Accuracy::undetermined`] describes the others.
+/// `a` is square, n × n (see [`Matrix`] for the accepted formats), and `b` has length n. By default
+/// the method is chosen from an analysis of `A`. If `A` is singular and `b` is consistent, the
+/// result is one of the solutions, and [`Accuracy::undetermined`] describes the others.
 ///
 /// # Errors
-/// Invalid input, a method that does not suit `A`, a system without a solution, or a limit in `options`. See
-/// [`ErrorKind`](crate::ErrorKind).
+/// Fails if the input is invalid, the method is unsuitable for `A`, the system has no solution, or
+/// a limit in `options` is reached. See [`ErrorKind`](crate::ErrorKind).
 ///
+/// # Examples
 /// ```
 /// use weir_solver::{Matrix, Options, solve};
 ///
@@ -44,19 +45,20 @@ pub fn solve(
     Ok(solver.solution())
 }
 
-/// A solution with its accuracy.
+/// A solution vector with its residual norm and accuracy.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Solution {
-    /// The unknowns, length n. All are finite.
+    /// The solution vector, of length n. All entries are finite.
     pub x: Vec<f64>,
     /// `‖b − A x‖₂`, computed from this `x`.
     pub residual_norm: f64,
     /// The error bound, an accuracy warning if there is one, and the null space of a singular `A`.
     pub accuracy: Accuracy,
-    /// The method in use. `hybrid` is replaced by the method that it chose.
+    /// The method that produced `x`. If `hybrid` was requested, this is the method that it
+    /// selected.
     pub method: MethodName,
-    /// Iterations of all methods so far. A solve with a factorization counts as one.
+    /// The total number of iterations, over all methods. A direct solve counts as one iteration.
     pub iterations: u64,
 }
 
@@ -67,29 +69,32 @@ impl Solution {
     }
 }
 
-/// The state in which [`Solver::step`] leaves the solver.
+/// The state of the solver after a call to [`Solver::step`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     /// `x` does not solve the current system yet.
     Solving,
-    /// `x` solves the current system. Further steps prepare for later updates or prove the error bound.
+    /// `x` solves the current system. Further steps prepare for later updates or prove the error
+    /// bound.
     Settled,
     /// `x` solves the current system, and there is nothing to do before the next update.
     Idle,
 }
 
-/// A system `A x = b` that stays solved while `A` and `b` change.
+/// An incremental solver that keeps `A x = b` solved while `A` and `b` change.
 ///
-/// [`apply`](Self::apply) changes the system, and [`settle`](Self::settle) or [`step`](Self::step) brings `x` up to
-/// date. For each update a planner picks the cheapest of local relaxation, an update of a factorization, and a
-/// warm-started iterative method.
+/// [`apply`](Self::apply) changes the system, and [`settle`](Self::settle) or [`step`](Self::step)
+/// brings `x` up to date. For each update, a planner picks the cheapest of three strategies: local
+/// relaxation, a factor update, or a warm-started iterative method.
 ///
-/// A solver owns all its data and is `Send` and `Sync`. It starts no threads, except that large products use the rayon
-/// pool if the `rayon` feature is on. Unless [`set_clock`](Self::set_clock) is called, the same calls give the same bits
+/// A solver owns all its data and is `Send` and `Sync`. It starts no threads, but large products
+/// use the rayon thread pool if the `rayon` feature is enabled. Unless
+/// [`set_clock`](Self::set_clock) is called, the same sequence of calls gives bit-identical results
 /// on any number of threads.
 ///
-/// Reads take `&mut self` because they may compute a residual or a bound, which is cached.
-/// [`SolverExt`](crate::advanced::SolverExt) has further methods, for example to see which strategy ran.
+/// Methods that read results take `&mut self` because they may compute and cache a residual or a
+/// bound. [`SolverExt`](crate::advanced::SolverExt) has further methods, for example to see which
+/// strategy ran.
 pub struct Solver {
     pub(crate) phases: Phases,
     cancel: CancelToken,
@@ -97,13 +102,15 @@ pub struct Solver {
 }
 
 impl Solver {
-    /// Validates and analyzes the system, and chooses a method. Does not solve it yet: `x` starts at zero. O(nnz).
+    /// Creates a solver: validates and analyzes the system and chooses a method, in O(nnz). The
+    /// system is not solved yet, and `x` starts at zero.
     ///
-    /// `a` is square, n × n (see [`Matrix`] for the accepted forms), and `b` has length n.
+    /// `a` is square, n × n (see [`Matrix`] for the accepted formats), and `b` has length n.
     ///
     /// # Errors
-    /// Invalid input or options, a method that does not suit `A`, or a system whose largest entry of `A` or of `b` has
-    /// a magnitude outside 1e-30 to 1e30. [`solve`] scales such a system and accepts it.
+    /// Fails if the input or options are invalid, the method is unsuitable for `A`, or the largest
+    /// entry of `A` or of `b` has a magnitude outside the range 1e-30 to 1e30. [`solve`] accepts
+    /// such a system by scaling it.
     pub fn new(
         a: impl Into<Matrix>,
         b: impl Into<Vec<f64>>,
@@ -112,11 +119,11 @@ impl Solver {
         Self::with_mode(a.into(), b.into(), None, options, Mode::Live)
     }
 
-    /// Creates a solver like [`new`](Self::new) that starts from `x0`, of length n. A guess that is worse than zero
-    /// is ignored.
+    /// Creates a solver like [`new`](Self::new) that starts from `x0`, of length n. A guess that is
+    /// worse than the zero vector is ignored.
     ///
     /// # Errors
-    /// As [`new`](Self::new), or `x0` has the wrong length or is not finite.
+    /// Same as [`new`](Self::new). Also fails if `x0` has the wrong length or is not finite.
     pub fn with_initial_guess(
         a: impl Into<Matrix>,
         b: impl Into<Vec<f64>>,
@@ -158,43 +165,49 @@ impl Solver {
         }
     }
 
-    /// Applies all edits of `update` or none, and returns the new [`version`](Self::version).
+    /// Applies all edits of `update` atomically, and returns the new [`version`](Self::version).
     ///
-    /// `x` does not follow until the next [`settle`](Self::settle) or [`step`](Self::step), so several updates can be
-    /// solved together. Updates are accepted at any time, also before the first solution and after a failed solve.
-    /// O(1) per edit. The first call also takes O(nnz), and resets an unfinished first solve to its best iterate.
+    /// `x` is not recomputed until the next [`settle`](Self::settle) or [`step`](Self::step), so
+    /// several updates can be solved together. Updates are accepted at any time, even before the
+    /// first solution and after a failed solve. Takes O(1) per edit. The first call also takes
+    /// O(nnz), and resets an unfinished initial solve to its best iterate.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidUpdate`](crate::ErrorKind::InvalidUpdate) for an index out of range, a value that is not
-    /// finite or exceeds 1e30, a failed compare-and-set, or too many new entries (`A` may grow to 4 nnz + 64 n, within the
-    /// memory limit). The system is then unchanged.
+    /// Returns [`ErrorKind::InvalidUpdate`](crate::ErrorKind::InvalidUpdate) for an index out of
+    /// range, a value that is not finite or exceeds 1e30, a failed compare-and-set, or too many new
+    /// entries (`A` may grow to 4 nnz + 64 n entries, within the memory limit). The system is then
+    /// unchanged.
     pub fn apply(&mut self, update: &Update) -> Result<u64, Error> {
         let live = self.phases.go_live()?;
         live.apply(update).map_err(Diagnosis::Update)?;
         Ok(live.state().version())
     }
 
-    /// Works until `x` solves the current system and the solver is [idle](Status::Idle).
+    /// Runs until `x` solves the current system and the solver is [idle](Status::Idle).
     ///
-    /// That includes setups for later updates, so the call after the first update may take several times as long as a
-    /// solve from scratch. To get `x` as early as possible, use [`step`](Self::step).
+    /// This includes setups that speed up later updates, so the call after the first update may
+    /// take several times as long as a solve from scratch. To get `x` as early as possible, use
+    /// [`step`](Self::step).
     ///
     /// # Errors
-    /// As [`step`](Self::step).
+    /// Same as [`step`](Self::step).
     pub fn settle(&mut self) -> Result<(), Error> {
         self.step(u64::MAX).map(drop)
     }
 
-    /// Works until the solver is idle or has touched `budget` matrix entries. A million entries take about 2 ms.
+    /// Runs until the solver is idle or has touched `budget` matrix entries. A million entries take
+    /// about 2 ms.
     ///
-    /// Every call makes progress. The budget is checked between pieces of work, so a call can exceed it by one piece:
-    /// an iteration, about 130,000 entries of relaxation, or a setup such as a factorization. Use a [`CancelToken`] to
-    /// interrupt a long setup.
+    /// Every call makes progress. The budget is checked between units of work, so a call can exceed
+    /// it by one unit: an iteration, about 130,000 entries of relaxation, or a setup such as a
+    /// factorization. Use a [`CancelToken`] to interrupt a long setup.
     ///
     /// # Errors
-    /// The current system cannot be solved, or the solve was cancelled. The solver stays usable: `x` is its best
-    /// iterate, and the next update starts a new attempt. A cancelled solve resumes after [`CancelToken::reset`].
+    /// Fails if the current system cannot be solved or the solve was cancelled. The solver remains
+    /// usable: `x` is its best iterate, and the next update starts a new attempt. A cancelled solve
+    /// can be resumed after [`CancelToken::reset`].
     ///
+    /// # Examples
     /// ```
     /// use weir_solver::{CancelToken, Options, Solver, Status, gallery};
     ///
@@ -229,11 +242,15 @@ impl Solver {
             (None, true) => Ok(Status::Idle),
             (Some(_), true) => Ok(Status::Settled),
             (Some(_), false) => Ok(Status::Solving),
-            (None, false) => Err(self.phases.error().expect("a solver stops only with a reason")),
+            (None, false) => Err(self
+                .phases
+                .error()
+                .expect("an unsettled solver with no work left has an error")),
         }
     }
 
-    /// Returns whether `x` solves the current system to the tolerances, or as accurately as rounding allows. O(1).
+    /// Returns whether `x` solves the current system to the tolerances, or as accurately as
+    /// rounding allows. O(1).
     pub fn is_settled(&self) -> bool {
         match self.phases.get() {
             Phase::Cold(cold) => matches!(cold.outcome(), Some(Outcome::Converged { .. })),
@@ -249,8 +266,9 @@ impl Solver {
         }
     }
 
-    /// Returns `x[index]` and a bound on its error, or `None` if `index ≥ n`. The first read after an update may take
-    /// O(nnz) to compute the bound. Further reads of a settled system with a proven bound take O(1).
+    /// Returns `x[index]` and a bound on its error, or `None` if `index ≥ n`. The first read after
+    /// an update may take O(nnz) to compute the bound. Further reads of a settled system with a
+    /// proven bound take O(1).
     pub fn entry(&mut self, index: usize) -> Option<(f64, ErrorBound)> {
         match self.phases.get_mut() {
             Phase::Cold(cold) => {
@@ -262,11 +280,12 @@ impl Solver {
         }
     }
 
-    /// Returns an upper bound on the absolute error of each entry of `x`, against the exact solution of the current
-    /// system. O(nnz) at most.
+    /// Returns an upper bound on the absolute error of each entry of `x`, compared with the exact
+    /// solution of the current system. O(nnz) at most.
     ///
-    /// A proven bound holds at any time, also while updates are not settled. An estimated bound is meant for a settled
-    /// system: a pending update can excite a direction of `A` that the estimate has not seen yet.
+    /// A proven bound always holds, even while updates are pending. An estimated bound is reliable
+    /// only for a settled system: a pending update can excite a direction of `A` that the estimate
+    /// has not yet sampled.
     pub fn error_bound(&mut self) -> ErrorBound {
         match self.phases.get_mut() {
             Phase::Cold(cold) => cold.current_error_bound(),
@@ -282,7 +301,8 @@ impl Solver {
         }
     }
 
-    /// Returns a copy of the current `x` with its residual and accuracy, whether or not it is settled. O(nnz) at most.
+    /// Returns a copy of the current `x` with its residual and accuracy, whether or not it is
+    /// settled. O(nnz) at most.
     pub fn solution(&mut self) -> Solution {
         let residual_norm = self.residual_norm();
         let accuracy = self.phases.accuracy();
@@ -312,7 +332,8 @@ impl Solver {
         }
     }
 
-    /// Returns the version of the system: 0 at first, and one more for each accepted update.
+    /// Returns the version of the system, which starts at 0 and increases by one with each accepted
+    /// update.
     pub fn version(&self) -> u64 {
         self.phases.version()
     }
@@ -325,8 +346,9 @@ impl Solver {
         }
     }
 
-    /// Makes [`step`](Self::step) and [`settle`](Self::settle) return
-    /// [`ErrorKind::Cancelled`](crate::ErrorKind::Cancelled) instead of working, while `token` is cancelled.
+    /// Sets the cancel token. While `token` is cancelled, [`step`](Self::step) and
+    /// [`settle`](Self::settle) return [`ErrorKind::Cancelled`](crate::ErrorKind::Cancelled)
+    /// instead of doing work.
     pub fn set_cancel_token(&mut self, token: CancelToken) {
         match self.phases.get_mut() {
             Phase::Cold(cold) => cold.set_cancel_token(token.clone()),
@@ -335,11 +357,14 @@ impl Solver {
         self.cancel = token;
     }
 
-    /// Lets the planner compare strategies by measured time instead of by the number of matrix entries they touch.
+    /// Sets a clock, so that the planner compares strategies by measured time instead of by the
+    /// number of matrix entries they touch.
     ///
-    /// `now` returns the time since any fixed instant. The choice of strategy, and so the last digits of `x`, then
-    /// depend on timing. On graphs with hubs, such as PageRank, updates were up to twice as fast with a clock.
+    /// `now` returns the time since any fixed instant. The choice of strategy, and therefore the
+    /// last digits of `x`, then depend on timing. On graphs with hubs, such as PageRank, updates
+    /// were up to twice as fast with a clock.
     ///
+    /// # Examples
     /// ```
     /// # let a = weir_solver::Matrix::from_triplets(1, [(0, 0, 1.0)]);
     /// # let mut solver = weir_solver::Solver::new(a, [1.0], Default::default())?;

@@ -1,7 +1,8 @@
-//! The way from a session to the socket that serves one of its listeners: a queue that conflates, which the
-//! session fills without waiting and the socket empties as it takes data.
+//! The channel from a session to one subscriber's socket: a conflating queue that the session fills
+//! without blocking and the socket drains at its own pace.
 //!
-//! There is no actor between the two. The session wakes the socket's task directly, and only if that task waits.
+//! No actor sits in between. The session wakes the socket's task directly, and only if that task is
+//! waiting.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -19,15 +20,16 @@ use crate::stream::outbound_queue::{FrameBatch, OutboundQueue};
 use crate::stream::position::StreamPosition;
 use crate::stream::wake_batch::wake_soon;
 
-/// A client's socket, as far as those who send over it must know: whether it takes anything, and whether
-/// it was given up. All streams that go over one socket share it, so that none of them is taken for
-/// stalled while the client takes another's frames.
+/// Shared state of a client's socket: its write progress and whether it has been aborted.
+///
+/// All streams on one socket share this state, so no stream is considered stalled while the client
+/// is reading another.
 #[derive(Debug, Clone, Default)]
 pub struct ClientSocket(Arc<SocketState>);
 
 #[derive(Debug, Default)]
 struct SocketState {
-    /// Counts up whenever the socket took something.
+    /// Incremented on every write to the socket.
     writes: AtomicU64,
     abort: Notify,
     is_aborted: AtomicBool,
@@ -35,7 +37,7 @@ struct SocketState {
 }
 
 impl ClientSocket {
-    /// That of a client of another node, which alone sees whether it has stalled.
+    /// Creates the stand-in for a socket on another node. Only that node can detect a stall.
     pub fn remote() -> Self {
         Self(Arc::new(SocketState { is_remote: true, ..SocketState::default() }))
     }
@@ -44,13 +46,13 @@ impl ClientSocket {
         self.0.is_remote
     }
 
-    /// To be called for every piece that the socket took.
+    /// Records write progress. Call this for every chunk that the socket accepts.
     pub fn record_write(&self) {
         self.0.writes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Resolves when a session gave the client up, because it took nothing for too long: its connection
-    /// must be shut down.
+    /// Resolves when a session aborts the client for stalling. The caller must then close the
+    /// connection.
     pub async fn aborted(&self) {
         while !self.0.is_aborted.load(Ordering::Relaxed) {
             self.0.abort.notified().await;
@@ -58,25 +60,26 @@ impl ClientSocket {
     }
 }
 
-/// The session's end. Dropping it ends the stream after what has been sent.
+/// The session's half of a frame channel. Dropping it ends the stream after the queued frames.
 #[derive(Debug)]
 pub struct FrameSender {
     channel: Arc<Channel>,
     socket: ClientSocket,
 }
 
-/// The socket's end. Dropping it tells the session that the listener has gone.
+/// The socket's half of a frame channel. Dropping it notifies the session that the subscriber has
+/// left.
 #[derive(Debug)]
 pub struct FrameReceiver {
     channel: Arc<Channel>,
     socket: ClientSocket,
     ended: bool,
-    /// Its place among the streams of the node.
+    /// The stream's slot under the node's limit on concurrent streams.
     _permit: Option<OwnedSemaphorePermit>,
     resumption: Option<Box<Resumption>>,
 }
 
-/// How a stream goes on that has broken off.
+/// The position and callback needed to resume an interrupted stream.
 struct Resumption {
     position: StreamPosition,
     resume: Box<dyn Fn(StreamPosition, FrameSender) + Send + Sync>,
@@ -88,7 +91,7 @@ impl fmt::Debug for Resumption {
     }
 }
 
-/// How a listener fares, for whoever decides when it has gone.
+/// A view of a subscriber's progress, used to detect disconnects and stalls.
 #[derive(Debug)]
 pub struct SubscriberMonitor {
     channel: Arc<Channel>,
@@ -104,26 +107,26 @@ struct Channel {
 #[derive(Debug)]
 struct State {
     queue: OutboundQueue,
-    /// Wakes the socket's task, which has taken everything and waits for more.
+    /// Wakes the socket's task when it is waiting on an empty queue.
     receiver_waker: Option<Waker>,
-    /// The socket's task is still writing the last batch.
+    /// Whether the socket's task is still writing the last batch.
     is_writing: bool,
     is_closed: bool,
     is_receiver_dropped: bool,
     has_received_end: bool,
-    /// Its way here has broken, and it may come back.
+    /// Whether the subscriber lost its connection to this node and may reconnect.
     is_interrupted: bool,
     conflated: u64,
     is_lossless: bool,
-    /// The listener is yet to get the present `x`, or to be told of a gap.
+    /// Whether the subscriber is still waiting for its snapshot of `x` or its `gap` frame.
     is_catching_up: bool,
-    /// Its end is one from which the stream cannot go on.
+    /// Whether the stream must not be resumed after its `end` frame.
     is_final: bool,
-    /// Wakes a sender that waits until the socket has taken everything.
+    /// Wakes a sender that is waiting for the queue to drain.
     sender_waker: Option<Waker>,
 }
 
-/// A connected pair, for a stream that goes over `socket`.
+/// Creates the two halves of a frame channel for a stream on `socket`.
 pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
     let state = State {
         queue: OutboundQueue::new(PartialXLimit::All),
@@ -155,11 +158,12 @@ pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
 
 impl Channel {
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing that could panic leaves a queue half changed.
+        // Poisoning is harmless: no panic can leave the queue partly modified.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the queue. Returns the waker of the socket's task if that waits; the caller must wake it.
+    /// Modifies the channel state. Returns the waker of the socket's task if it is waiting; the
+    /// caller must wake it.
     fn modify(&self, modify: impl FnOnce(&mut State)) -> Option<Waker> {
         let mut state = self.state();
         modify(&mut state);
@@ -168,19 +172,21 @@ impl Channel {
 }
 
 impl FrameSender {
-    /// Updates that take the place of others carry at most so many entries of `x`. To be said before anything
-    /// is sent.
+    /// Limits the number of entries of `x` in a conflated iteration update. Call this before
+    /// sending any frame.
     pub fn set_max_entries(&self, x_partial: PartialXLimit) {
         let mut state = self.channel.state();
         (state.queue, state.is_lossless) =
             (OutboundQueue::new(x_partial), x_partial == PartialXLimit::All);
     }
 
+    /// Returns whether iteration updates carry every changed entry of `x`.
     pub fn is_lossless(&self) -> bool {
         self.channel.state().is_lossless
     }
 
-    /// What is sent until [`finish_catch_up`](Self::finish_catch_up) is of use only as a whole.
+    /// Holds back the initial batch until [`finish_catch_up`](Self::finish_catch_up), because the
+    /// catch-up frames are only useful together.
     pub fn begin_catch_up(&self) {
         self.channel.state().is_catching_up = true;
     }
@@ -189,13 +195,13 @@ impl FrameSender {
         self.modify(node, |state| state.is_catching_up = false);
     }
 
-    /// Sends an end after which the stream is not resumed, whatever its reason.
+    /// Sends an `end` frame and prevents the stream from resuming, whatever the end reason.
     pub fn end_with(self, end: Frame, node: NodeId) {
         self.channel.state().is_final = true;
         self.send(&Arc::new(PublishedFrames::new(vec![Arc::new(end)])), node);
     }
 
-    /// Resolves when the socket has taken all that was sent.
+    /// Resolves when the socket has taken every queued frame.
     pub async fn drained(&self) {
         poll_fn(|context| {
             let mut state = self.channel.state();
@@ -205,7 +211,8 @@ impl FrameSender {
         .await;
     }
 
-    /// What the listener has missed; it gets all of it. To be called while nothing waits for it.
+    /// Queues the frames that the subscriber missed, exempt from conflation. The queue must be
+    /// empty.
     pub fn replay(&self, missed: Vec<Arc<PublishedFrames>>, node: NodeId) {
         self.modify(node, |state| state.queue.replay(missed));
     }
@@ -223,7 +230,7 @@ impl FrameSender {
         self.channel.modify(modify).into_iter().for_each(|waker| wake_soon(node, waker));
     }
 
-    /// Whether the listener has yet to take something.
+    /// Returns whether any frames are queued for the subscriber.
     pub fn is_lagging(&self) -> bool {
         !self.channel.state().queue.is_empty()
     }
@@ -235,34 +242,35 @@ impl FrameSender {
 
 impl Drop for FrameSender {
     fn drop(&mut self) {
-        // At once: the thread may be at its end.
+        // Wake immediately instead of batching: the thread may be exiting.
         self.channel.modify(|state| state.is_closed = true).into_iter().for_each(Waker::wake);
     }
 }
 
 impl SubscriberMonitor {
-    /// Counts up whenever the socket takes something.
+    /// Returns the number of writes to the socket so far.
     pub fn write_count(&self) -> u64 {
         self.socket.0.writes.load(Ordering::Relaxed)
     }
 
-    /// Whether the socket has taken all that there was for it, as far as this node can see.
+    /// Returns whether the socket has written everything queued for it. A remote socket always
+    /// counts as idle.
     pub fn is_idle(&self) -> bool {
         let state = self.channel.state();
         self.socket.is_remote() || !state.is_writing && state.queue.is_empty()
     }
 
-    /// Whether it has left only because its way here has broken.
+    /// Returns whether the subscriber left only because its connection to this node broke.
     pub fn is_interrupted(&self) -> bool {
         self.channel.state().is_interrupted
     }
 
-    /// Frames that took the place of others.
+    /// Returns the number of frames replaced by conflation so far.
     pub fn conflated(&self) -> u64 {
         self.channel.state().conflated
     }
 
-    /// Resolves when the socket needs nothing more; tells whether it had the end frame.
+    /// Resolves when the receiver is dropped. Returns whether it received the `end` frame.
     pub async fn closed(&self) -> bool {
         loop {
             let dropped = self.channel.receiver_dropped.notified();
@@ -277,7 +285,7 @@ impl SubscriberMonitor {
         }
     }
 
-    /// Tells the socket side to give up on a client that takes nothing.
+    /// Signals the socket's task to disconnect a stalled client.
     pub fn abort(&self) {
         self.socket.0.is_aborted.store(true, Ordering::Relaxed);
         self.socket.0.abort.notify_one();
@@ -285,14 +293,16 @@ impl SubscriberMonitor {
 }
 
 impl FrameReceiver {
-    /// The same, with a place that is given back when it is dropped.
+    /// Attaches a permit that is released when the receiver is dropped.
     pub fn with_permit(mut self, permit: OwnedSemaphorePermit) -> Self {
         self._permit = Some(permit);
         self
     }
 
-    /// The same for a stream that goes on if its sender is dropped before the end, or if its session moves or is parked.
-    /// `resume` is then given a new sender, and told where the listener stands.
+    /// Makes the stream resume if its sender is dropped before the `end` frame, or if its session
+    /// moves or is evicted.
+    ///
+    /// `resume` is then called with the subscriber's position and a new sender.
     pub fn with_resume(
         mut self,
         position: StreamPosition,
@@ -302,8 +312,9 @@ impl FrameReceiver {
         self
     }
 
-    /// The first frames in one batch, with the present `x` and the gap that belong to them. A stream that was resumed
-    /// between these would lack both, without anybody knowing.
+    /// Returns the first frames as one batch, including any snapshot and `gap` frame.
+    ///
+    /// A stream that was resumed partway through these frames would silently miss both.
     pub async fn initial_batch(&mut self) -> Option<FrameBatch> {
         poll_fn(|context| {
             let mut state = self.channel.state();
@@ -321,12 +332,13 @@ impl FrameReceiver {
         .await
     }
 
-    /// The next frames; `None` after the end frame, or when the session is no more. Cancel safe.
+    /// Returns the next batch, or `None` after the `end` frame or once the session is gone. Cancel
+    /// safe.
     pub async fn next(&mut self) -> Option<FrameBatch> {
         poll_fn(|context| self.poll_next(context)).await
     }
 
-    /// Poll form of [`next`](Self::next), for bodies that are polled by a socket.
+    /// Polls for the next batch like [`next`](Self::next), for use in response bodies.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<FrameBatch>> {
         while !self.ended {
             let mut batch = ready!(self.poll_channel(context));
@@ -353,7 +365,8 @@ impl FrameReceiver {
     }
 
     fn poll_channel(&mut self, context: &mut Context<'_>) -> Poll<Option<FrameBatch>> {
-        // Blocks for the lock: with `try_lock`, a socket that is about to close could miss its end frame.
+        // Block on the lock: with `try_lock`, a socket that is about to close could miss its `end`
+        // frame.
         let mut state = self.channel.state();
         state.is_writing = !state.queue.is_empty();
         if state.is_writing {
@@ -377,12 +390,13 @@ impl FrameReceiver {
         Poll::Pending
     }
 
-    /// Leaves, and has a session that ends with its listeners wait for this one to come back.
+    /// Drops the receiver as interrupted, so that a session that ends with its last subscriber
+    /// waits for a reconnect.
     pub fn interrupt(self) {
         self.channel.state().is_interrupted = true;
     }
 
-    /// The socket that takes these frames.
+    /// Returns the socket that this stream is written to.
     pub fn socket(&self) -> &ClientSocket {
         &self.socket
     }
@@ -392,7 +406,7 @@ impl Drop for FrameReceiver {
     fn drop(&mut self) {
         let mut state = self.channel.state();
         state.is_receiver_dropped = true;
-        // Nobody takes what is left, and letting go of it takes a while.
+        // Freeing the unsent frames can be slow, so do it outside the lock.
         let unsent = std::mem::replace(&mut state.queue, OutboundQueue::new(PartialXLimit::All));
         drop(state);
         drop(unsent);

@@ -1,7 +1,7 @@
-//! The latest frames of a session, so that who comes again gets what it has missed.
+//! A bounded history of a session's recent frames, replayed to subscribers that reconnect.
 //!
-//! Rendered texts are most of what a frame takes in memory. They are freed when all listeners have taken them, and
-//! rendered again, once for all, when somebody comes back.
+//! Rendered text accounts for most of a frame's memory. It is freed once every subscriber has taken
+//! the frame, and rendered again on replay, once for all subscribers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,11 +9,12 @@ use std::sync::Arc;
 use crate::ids::FrameSequence;
 use crate::protocol::published_frames::PublishedFrames;
 
-/// Frames without a gap up to the latest, within a limit of memory, as they were announced.
+/// The most recent frames of a session, contiguous, grouped as they were published, and bounded in
+/// bytes.
 #[derive(Debug)]
 pub struct FrameHistory {
     published: VecDeque<Arc<PublishedFrames>>,
-    /// The latest so many may hold texts.
+    /// Number of trailing groups that may still cache rendered text.
     rendered_count: usize,
     frames: usize,
     bytes: usize,
@@ -25,7 +26,8 @@ impl FrameHistory {
         Self { published: VecDeque::new(), rendered_count: 0, frames: 0, bytes: 0, max_bytes }
     }
 
-    /// Adds the next frames; the oldest give way. O(1) on average.
+    /// Appends a group of frames and drops the oldest groups that exceed the memory limit.
+    /// Amortized O(1).
     pub fn push(&mut self, published: Arc<PublishedFrames>) {
         self.release_texts();
         self.frames += published.frames().len();
@@ -40,7 +42,7 @@ impl FrameHistory {
         }
     }
 
-    /// Frees the texts that all who listen have taken.
+    /// Frees the rendered text of groups that no subscriber still references.
     fn release_texts(&mut self) {
         let len = self.published.len();
         let from = len.saturating_sub(self.rendered_count);
@@ -54,8 +56,10 @@ impl FrameHistory {
         self.rendered_count = len - first_needed;
     }
 
-    /// The frames from this one on, `latest` being the number of the last there was; `None` where they are
-    /// not all kept. Who asks for the same is sent the same texts. Linear in what is kept.
+    /// Returns the frames from sequence `from` onward, or `None` if any of them is unavailable.
+    ///
+    /// `latest` is the sequence number of the last published frame. Subscribers that replay the
+    /// same groups share their rendered text. Linear in the size of the history.
     pub fn since(
         &mut self,
         from: FrameSequence,
@@ -101,7 +105,8 @@ mod tests {
         })
     }
 
-    /// Of frames that were announced `together` at a time.
+    /// Builds a history from `frames` heartbeats, published in groups of `group_size`, with room
+    /// for `capacity` frames.
     fn history(frames: u64, group_size: usize, capacity: usize) -> FrameHistory {
         let frames: Vec<_> = (1..=frames).map(heartbeat).collect();
         let groups = frames.chunks(group_size).map(|group| PublishedFrames::new(group.to_vec()));
@@ -111,7 +116,7 @@ mod tests {
         history
     }
 
-    /// Their numbers, by announcement.
+    /// Returns the replayed sequence numbers, grouped as they were published.
     fn since(history: &mut FrameHistory, from: u64, latest: u64) -> Option<Vec<Vec<u64>>> {
         let missed = history.since(FrameSequence(from), FrameSequence(latest))?;
         let numbers = |published: &Arc<PublishedFrames>| {
@@ -128,7 +133,7 @@ mod tests {
         assert_eq!(since(11), Some(vec![]), "nothing was missed");
         assert_eq!(since(6), None);
         assert_eq!(since(0), None);
-        assert_eq!(since(12), None, "what has never been said was not missed");
+        assert_eq!(since(12), None, "a future sequence number cannot be replayed");
     }
 
     #[test]
@@ -140,7 +145,7 @@ mod tests {
         assert_eq!(since(11), Some(vec![vec![11]]));
         assert_eq!(since(3), None);
         let all = [4, 7].map(|from| history.since(FrameSequence(from), FrameSequence(11)).unwrap());
-        assert!(Arc::ptr_eq(&all[0][1], &all[1][0]), "with the text that it has");
+        assert!(Arc::ptr_eq(&all[0][1], &all[1][0]), "replays share a group and its rendered text");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! How frames reach those who listen to a session: what they are told and when, what a slow reader is spared, and from
-//! where a lost connection goes on.
+//! Delivery of a session's frames to its subscribers: publishing, conflation for slow subscribers,
+//! and resumption after a lost connection.
 
 pub mod frame_channel;
 pub mod frame_history;

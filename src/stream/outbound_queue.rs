@@ -1,8 +1,11 @@
-//! What waits for one listener. Facts are kept; iteration updates are kept while there is room, then
-//! the newest takes the place of the one before it and its entries are owed, so that a slow reader
-//! costs bounded memory and still gets the latest state. So do signals of convergence; acceptances of
-//! changes are added up. Which of the owed entries an update carries
-//! is decided by `pending_entries`.
+//! The queue of frames for one subscriber, with conflation.
+//!
+//! Once the queue is full, a new iteration update or convergence signal replaces the previous one,
+//! and `costs_accepted` frames are summed. Other frames are never dropped. A slow subscriber
+//! therefore uses bounded memory and still receives the latest state.
+//!
+//! The entries of `x` in a replaced iteration update stay pending; `pending_entries` selects those
+//! that the next one carries.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,16 +18,18 @@ use crate::protocol::frame::{
 use crate::protocol::published_frames::PublishedFrames;
 use crate::stream::pending_entries::PendingEntries;
 
-/// Frames that can be conflated held before conflation starts.
+/// Number of queued conflatable frames at which conflation starts.
 const MAX_CONFLATABLE: usize = 256;
-/// Entries of `x` held in updates before conflation starts, about 5 MB; one update may hold more.
+/// Number of queued entries of `x` at which conflation starts (about 5 MB). A single iteration
+/// update may exceed it.
 const MAX_ENTRIES: usize = 1 << 18;
-/// Frames handed over at a time, and less than one announcement more.
+/// Number of frames at which a batch is complete. Published groups are not split, so the last one
+/// may overshoot.
 const MAX_BATCH_FRAMES: usize = 128;
-/// Entries of `x` handed over at a time, unless one update holds more.
+/// Number of entries of `x` at which a batch is complete. The last group may overshoot.
 const MAX_BATCH_ENTRIES: usize = 1 << 16;
 
-/// What travels together, in order; at least one frame.
+/// A non-empty run of frames, in order, that is handed to the socket at once.
 #[derive(Debug)]
 pub struct FrameBatch(pub Vec<Arc<PublishedFrames>>);
 
@@ -33,7 +38,8 @@ impl FrameBatch {
         self.0.iter().flat_map(|published| published.frames())
     }
 
-    /// Takes the end off if it has this reason, which may leave no frame. Tells whether it had.
+    /// Removes a trailing `end` frame with the given reason and returns whether there was one. The
+    /// batch may become empty.
     pub fn drop_end(&mut self, reason: EndReason) -> bool {
         let has_reason =
             |frame: &Arc<Frame>| matches!(&frame.body, FrameBody::End(end) if end.reason == reason);
@@ -44,29 +50,34 @@ impl FrameBatch {
         true
     }
 
-    /// Whether nothing follows.
+    /// Returns whether the batch finishes with an `end` frame.
     pub fn is_last(&self) -> bool {
         let last = self.0.last().and_then(|published| published.frames().last());
         last.is_some_and(|frame| matches!(frame.body, FrameBody::End(_)))
     }
 }
 
-/// A first-in, first-out queue of frames with conflation at its end. What was announced together stays together
-/// as long as it is not touched, so that its text is shared with other listeners.
+/// A FIFO queue of frames that conflates at its tail.
+///
+/// A published group that needs no conflation is queued intact, so its rendered text is shared with
+/// other subscribers.
 #[derive(Debug)]
 pub struct OutboundQueue {
-    /// What the listener has missed and the session still had. It goes first, and nothing takes its place.
+    /// Frames replayed from the session's history. They are sent first and never conflated.
     missed: VecDeque<Arc<PublishedFrames>>,
     queue: VecDeque<Arc<PublishedFrames>>,
-    /// After these, frames that only this listener gets, or gets so.
+    /// Frames that follow `queue` and are not part of a shared group.
     private: Vec<Arc<Frame>>,
-    /// The newest update, without entries: they are chosen when it leaves or another frame follows.
+    /// The newest iteration update, without its entries. These are selected when it is dequeued or
+    /// another frame follows it.
     tail: Option<Frame>,
-    /// Acceptances and the newest signal that came after all frames.
+    /// The summed `costs_accepted` frame and the newest convergence signal. Both follow all queued
+    /// frames.
     accepted: Option<Frame>,
     signal: Option<Frame>,
     pending: PendingEntries,
-    /// Frames in `announcements` and `own` that can be conflated, and the entries of updates among them.
+    /// Number of conflatable frames in `queue` and `private`, and of the entries of `x` that they
+    /// carry.
     conflatable: usize,
     entries: usize,
 }
@@ -91,13 +102,15 @@ impl OutboundQueue {
         is_caught_up && self.private.is_empty() && !self.has_conflated()
     }
 
-    /// Has these go first. To be called before anything is pushed.
+    /// Sets the frames to replay ahead of all others. Call this before pushing any frame.
     pub fn replay(&mut self, missed: Vec<Arc<PublishedFrames>>) {
         self.missed = missed.into();
     }
 
-    /// Appends frames and tells how many of them took the place of one before. O(1) while there is room and
-    /// nothing is owed, else as [`PendingEntries::merge`] for each.
+    /// Appends frames and returns the number of frames replaced by conflation.
+    ///
+    /// O(1) while the queue has capacity and no entries are pending; otherwise one
+    /// [`PendingEntries::merge`] per frame.
     pub fn push(&mut self, published: &Arc<PublishedFrames>) -> u64 {
         if !self.is_full() {
             self.flush_conflated();
@@ -118,7 +131,7 @@ impl OutboundQueue {
         published.frames().iter().map(|frame| u64::from(self.push_one(frame))).sum()
     }
 
-    /// Appends a frame and tells whether it took the place of the one before it.
+    /// Appends a frame and returns whether it replaced an earlier one.
     fn push_one(&mut self, frame: &Arc<Frame>) -> bool {
         match &frame.body {
             FrameBody::IterationUpdate(update) => self.push_update(frame, update),
@@ -148,7 +161,7 @@ impl OutboundQueue {
         self.replace_tail(frame, update) > 0
     }
 
-    /// Makes this update the tail; tells how many updates it took the place of there, 0 or 1.
+    /// Makes `update` the tail and returns the number of frames that it replaced (0 or 1).
     fn replace_tail(&mut self, frame: &Frame, update: &IterationUpdate) -> u64 {
         let replaced = self.tail.take().and_then(|tail| skipped(&tail)).map(|skipped| skipped + 1);
         self.set_tail(frame, update, replaced.unwrap_or(0));
@@ -176,8 +189,8 @@ impl OutboundQueue {
         replaced.is_some()
     }
 
-    /// Takes the oldest frames out, at least one announcement if there is any, at most about as many as travel
-    /// together.
+    /// Dequeues the oldest groups of frames, up to about the batch limits. Returns at least one
+    /// group unless the queue is empty.
     pub fn take_batch(&mut self) -> FrameBatch {
         let mut batch = vec![];
         let (mut frames, mut entries) = (0, 0);
@@ -223,7 +236,7 @@ impl OutboundQueue {
         self.private.clear();
     }
 
-    /// Makes this update the tail, in the place of `replaced` older ones.
+    /// Makes `update` the tail and adds `replaced` to its `skipped` count.
     fn set_tail(&mut self, frame: &Frame, update: &IterationUpdate, replaced: u64) {
         self.pending.merge(&update.x_partial);
         let skipped = update.skipped + replaced;
@@ -235,8 +248,8 @@ impl OutboundQueue {
         self.tail.is_some() || self.accepted.is_some() || self.signal.is_some()
     }
 
-    /// Appends what could still have been conflated, in the order of its numbers; the tail gets its
-    /// entries now that nothing takes its place any more.
+    /// Queues the frames held for conflation, in sequence order. The tail can no longer be
+    /// replaced, so it receives its entries.
     fn flush_conflated(&mut self) {
         if !self.has_conflated() {
             return;
@@ -253,7 +266,7 @@ impl OutboundQueue {
     }
 }
 
-/// Of an update, how many it replaces.
+/// Returns the `skipped` count of an iteration update, or `None` for any other frame.
 fn skipped(frame: &Frame) -> Option<u64> {
     match &frame.body {
         FrameBody::IterationUpdate(update) => Some(update.skipped),
@@ -352,7 +365,7 @@ mod tests {
         push(&mut queue, heartbeat(1_000));
         push(&mut queue, update(1_001, &[]));
         let frames = drain(&mut queue);
-        // One that stands for all that there was no room for, the second fact, and what came after it.
+        // The last three: the conflated overflow, the second heartbeat and the update after it.
         assert_eq!(frames.len(), 1 + MAX_CONFLATABLE + 1 + 1 + 1);
         assert_eq!(frames[MAX_CONFLATABLE + 2].sequence, FrameSequence(1_000));
         let FrameBody::IterationUpdate(last) = &frames[MAX_CONFLATABLE + 1].body else { panic!() };
@@ -370,7 +383,7 @@ mod tests {
         let first = take(&mut queue);
         assert_eq!(first.len(), 1);
         let rest = drain(&mut queue);
-        assert!(rest.len() <= MAX_ENTRIES / 100_000 + 1, "{} updates were held", rest.len());
+        assert!(rest.len() <= MAX_ENTRIES / 100_000 + 1, "{} updates were queued", rest.len());
         assert_eq!(rest.last().unwrap().sequence, FrameSequence(99));
         assert_eq!((queue.conflatable, queue.entries), (0, 0));
     }
@@ -433,7 +446,10 @@ mod tests {
         }
         let taken = drain(&mut queue);
         assert!(taken.iter().zip(missed).all(|(taken, missed)| Arc::ptr_eq(taken, missed)));
-        assert!(taken.len() < missed.len() + later.len(), "the others are conflated as ever");
+        assert!(
+            taken.len() < missed.len() + later.len(),
+            "frames pushed after the replay are still conflated"
+        );
     }
 
     proptest! {
@@ -466,7 +482,8 @@ mod tests {
             prop_assert_eq!(represented, updates.len() as u64);
         }
 
-        /// A reader that takes a batch now and then, of updates that carry at most `limit` entries.
+        /// Models a subscriber that reads only occasionally, with at most `limit` entries per
+        /// iteration update.
         #[test]
         fn limited_update_carries_largest_unsent_changes(
             updates in prop::collection::vec(
@@ -497,7 +514,8 @@ mod tests {
         }
     }
 
-    /// Knows every announced state, and what one listener made of the updates that it got.
+    /// Test oracle: every published state, and the `x` that one subscriber reconstructs from its
+    /// frames.
     struct Subscriber {
         limit: usize,
         states: Vec<[f64; 30]>,

@@ -1,5 +1,7 @@
-//! What a slow listener has yet to be told of `x`: the entries of the updates that it did not get,
-//! united. Decides which of them the next update carries when it may not carry them all.
+//! The entries of `x` that a slow subscriber has not received yet: the union of the iteration
+//! updates that it skipped.
+//!
+//! If iteration updates are limited in size, the entries that changed most are sent first.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,24 +10,26 @@ use weir_solver::advanced::PartialXLimit;
 
 use crate::protocol::frame::XPartial;
 
-/// Entries that may wait for one listener, about 6 MB; beyond it the smallest changes are given up.
+/// Maximum number of pending entries per subscriber (about 6 MB). Beyond it, the smallest changes
+/// are dropped.
 const MAX_PENDING_ENTRIES: usize = 1 << 16;
 
-/// Entries that differ from what the listener was last sent.
+/// The entries of `x` that differ from the values last sent to a subscriber.
 #[derive(Debug)]
 pub enum PendingEntries {
-    /// Of a lossless listener: all of them go with the next update.
+    /// Pending entries of a lossless stream, all of which go into the next iteration update.
     All(XPartial),
     Limited(LimitedEntries),
 }
 
-/// Entries of which an update carries at most `limit`: those that differ most.
+/// Pending entries of a stream whose iteration updates carry only the `limit` largest changes.
 #[derive(Debug)]
 pub struct LimitedEntries {
     limit: usize,
     max_pending: usize,
     by_index: BTreeMap<u32, PendingEntry>,
-    /// The same entries: the bits of `|value − before|`, which sort as the numbers do, then the index.
+    /// The entries of `by_index`, ordered by decreasing `|value − before|` (whose bits sort like
+    /// the number), then by index.
     by_change: BTreeSet<(Reverse<u64>, u32)>,
     dropped: u64,
 }
@@ -33,7 +37,7 @@ pub struct LimitedEntries {
 #[derive(Debug, Clone, Copy)]
 struct PendingEntry {
     value: f64,
-    /// What the listener was last sent.
+    /// The value last sent to the subscriber.
     before: f64,
 }
 
@@ -45,7 +49,7 @@ impl PendingEntries {
         }
     }
 
-    /// Whether the listener has been told everything.
+    /// Returns whether the subscriber has been sent every change.
     pub fn is_in_sync(&self) -> bool {
         match self {
             Self::All(entries) => entries.indices.is_empty(),
@@ -53,8 +57,10 @@ impl PendingEntries {
         }
     }
 
-    /// Adds the entries of an update that is newer than all before it. O(k log m) for k of them among m
-    /// that wait; O(k + m) for a lossless listener, whose updates carry about as many as wait.
+    /// Merges in the entries of a newer iteration update.
+    ///
+    /// O(k log m) for k new and m pending entries. A lossless stream takes O(k + m), but there k is
+    /// close to m.
     pub fn merge(&mut self, newer: &XPartial) {
         match self {
             Self::All(entries) => *entries = merge_sorted(entries, newer),
@@ -62,7 +68,8 @@ impl PendingEntries {
         }
     }
 
-    /// Takes out what the next update carries. O(k log m) for k entries among m that wait.
+    /// Removes and returns the entries for the next iteration update. O(k log m) for k of m pending
+    /// entries.
     pub fn take(&mut self) -> XPartial {
         match self {
             Self::All(entries) => std::mem::take(entries),
@@ -70,7 +77,7 @@ impl PendingEntries {
         }
     }
 
-    /// Entries that the next update carries.
+    /// Returns the number of entries that the next iteration update will carry.
     pub fn next_count(&self) -> usize {
         match self {
             Self::All(entries) => entries.indices.len(),
@@ -78,7 +85,8 @@ impl PendingEntries {
         }
     }
 
-    /// Entries that wait, and changes that were given up and never come by themselves.
+    /// Returns the number of pending entries plus the number of dropped changes, which are never
+    /// resent.
     pub fn withheld(&self) -> u64 {
         match self {
             Self::All(entries) => entries.indices.len() as u64,
@@ -100,19 +108,26 @@ impl LimitedEntries {
 
     fn merge(&mut self, newer: &XPartial) {
         let XPartial { indices, values, previous } = newer;
-        assert_eq!(previous.len(), indices.len(), "an update with a limit says what was before");
+        assert_eq!(
+            previous.len(),
+            indices.len(),
+            "a size-limited update includes the previous values"
+        );
         for ((&index, &value), &before) in indices.iter().zip(values).zip(previous) {
             let older = self.remove(index);
             let pending =
                 PendingEntry { value, before: older.map_or(before, |older| older.before) };
-            // What went back to where it was is no news to this listener.
+            // The subscriber need not be sent an entry that returned to its last known value.
             if pending.value != pending.before {
                 self.by_index.insert(index, pending);
                 self.by_change.insert((pending.change(), index));
             }
         }
         while self.by_index.len() > self.max_pending {
-            let (_, smallest) = self.by_change.pop_last().expect("both hold the same entries");
+            let (_, smallest) = self
+                .by_change
+                .pop_last()
+                .expect("`by_index` and `by_change` hold the same entries");
             self.by_index.remove(&smallest);
             self.dropped += 1;
         }
@@ -124,14 +139,18 @@ impl LimitedEntries {
         Some(older)
     }
 
-    /// Of equal changes the lower index goes first, so that the choice is reproducible.
+    /// Removes and returns the `limit` largest changes. Ties go to the lower index, for
+    /// determinism.
     fn take_largest(&mut self) -> XPartial {
         let count = self.limit.min(self.by_change.len());
         let mut indices: Vec<u32> =
             std::iter::from_fn(|| self.by_change.pop_first()).take(count).map(|(_, i)| i).collect();
         indices.sort_unstable();
         let taken = indices.iter().map(|index| {
-            let pending = self.by_index.remove(index).expect("both hold the same entries");
+            let pending = self
+                .by_index
+                .remove(index)
+                .expect("`by_index` and `by_change` hold the same entries");
             (pending.value, pending.before)
         });
         let (values, previous) = taken.unzip();
@@ -145,8 +164,9 @@ impl PendingEntry {
     }
 }
 
-/// Union of both, the newer value where both have one, indices ascending. Of a lossless stream, which
-/// chooses nothing and so knows no `before`.
+/// Returns the union of two sorted entry lists, preferring values from `newer`.
+///
+/// `previous` is left empty: a lossless stream does not rank its entries.
 fn merge_sorted(older: &XPartial, newer: &XPartial) -> XPartial {
     let mut union = XPartial::default();
     let (mut old, mut new) = (0, 0);
@@ -210,10 +230,10 @@ mod tests {
             (limited.by_index.len(), limited.by_change.len()),
             (MAX_PENDING_ENTRIES, MAX_PENDING_ENTRIES)
         );
-        assert_eq!(limited.by_index.keys().next(), Some(&10), "the smallest changes were given up");
+        assert_eq!(limited.by_index.keys().next(), Some(&10), "the smallest changes were dropped");
         assert_eq!(pending.withheld(), MAX_PENDING_ENTRIES as u64 + 10);
         while !pending.take().indices.is_empty() {}
         assert_eq!(pending.withheld(), 10);
-        assert!(!pending.is_in_sync(), "the listener is told to the end");
+        assert!(!pending.is_in_sync(), "dropped changes are reported for the rest of the stream");
     }
 }

@@ -1,29 +1,29 @@
-//! Where a listener stands in its stream, so that the stream can go on from there at another owner.
+//! A subscriber's position in its stream, from which the stream can resume at another owner.
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::protocol::frame::{End, EndReason, Frame, FrameBody};
 use crate::protocol::timestamp::Timestamp;
 use crate::stream::outbound_queue::FrameBatch;
 
-/// What a listener has had.
+/// A summary of the frames that a subscriber has received.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct StreamPosition {
-    /// The first frame that it has not had; none before it has had any.
+    /// Sequence number of the next expected frame; `None` before the first frame.
     pub next: Option<FrameSequence>,
     system_version: SystemVersion,
     iterations: u64,
     flops: u64,
-    /// Of the last state: absolute and relative.
+    /// Absolute and relative residual norm of the last iteration update.
     residual: Option<(f64, f64)>,
 }
 
 impl StreamPosition {
-    /// Of a listener that wants the frames from this one on.
+    /// Creates the position of a subscriber that expects the frame `next`.
     pub fn starting_at(next: Option<FrameSequence>) -> Self {
         Self { next, ..Self::default() }
     }
 
-    /// The listener has had these frames, too.
+    /// Advances the position past `batch`.
     pub fn advance(&mut self, batch: &FrameBatch) {
         let latest_first = || batch.0.iter().rev().flat_map(|it| it.frames().iter().rev());
         if let Some(last) = latest_first().next() {
@@ -35,8 +35,10 @@ impl StreamPosition {
         }
     }
 
-    /// An end for this listener alone. It has the number of the frame before it, so that he misses nothing when he comes
-    /// back.
+    /// Builds an `end` frame for this subscriber only.
+    ///
+    /// The frame reuses the preceding sequence number, so the subscriber skips nothing when it
+    /// reconnects.
     pub fn end_frame(
         self,
         session_id: SessionId,

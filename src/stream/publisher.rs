@@ -1,8 +1,11 @@
-//! Numbers a session's frames and brings them to everyone who listens; keeps the facts so that a late
-//! listener learns what happened before it came, and the latest frames for one that comes again.
+//! Numbers a session's frames and fans them out to its subscribers.
 //!
-//! A listener that has missed frames for good gets the facts first, then the present `x`, and the `gap` last. So a
-//! listener that acts on the gap already has everything that it needs. Only an `end` comes after the gap.
+//! Frames that a late subscriber needs, such as setups, method changes and errors, are retained.
+//! Recent frames are also stored for replay after a reconnect.
+//!
+//! If the missed frames are no longer available, a subscriber receives the retained frames, then
+//! the current `x`, then a `gap` frame. It therefore has everything that it needs when it handles
+//! the gap. Only `end` follows `gap` in the catch-up.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -16,18 +19,19 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::stream::frame_channel::FrameSender;
 use crate::stream::frame_history::FrameHistory;
 
-/// Facts kept for late listeners. A solve has few set-ups and method changes; a live session may have any
-/// number, and keeps the newest of them.
+/// Maximum number of frames retained for late subscribers. A single solve has few setups and method
+/// changes, but a live session can have any number, so the oldest are dropped.
 const MAX_RETAINED_FRAMES: usize = 256;
 
-/// The frames of one session and the listeners they go to.
+/// The frame stream of one session and its subscribers.
 pub struct Publisher {
     session: SessionId,
     environment: Environment,
     sequence: FrameSequence,
     retained: Vec<Arc<Frame>>,
     history: FrameHistory,
-    /// The end of the life before, and the first frame of this one. No frame had the numbers between them.
+    /// The last sequence number of the previous epoch and the first of the current one. The numbers
+    /// in between were never used.
     sequence_jump: Option<(FrameSequence, FrameSequence)>,
     last_update: Option<Arc<Frame>>,
     last_signal: Option<Arc<Frame>>,
@@ -38,23 +42,26 @@ pub struct Publisher {
 struct Subscriber {
     frames: FrameSender,
     include_solution: bool,
-    /// Is sent nothing any more. By mistake only.
+    /// Whether the seeded bug `StarvesSlowSubscribers` has stopped all delivery to this subscriber.
     is_starved: Cell<bool>,
 }
 
-/// What a listener that was added has got.
+/// How a new subscriber was brought up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CatchUp {
-    /// The facts so far and the last update, or all frames of this life.
+    /// The subscriber received the retained frames and the last iteration update, or every frame of
+    /// the current epoch.
     Fresh,
-    /// Every frame that it had missed, or what there still is of a session that has ended.
+    /// The subscriber received every frame that it missed, or the remaining frames of an ended
+    /// session.
     Resumed,
-    /// The facts that it had missed and the last update. Of the rest it is yet to be told.
+    /// The subscriber received the retained frames that it missed and the last iteration update.
+    /// The `gap` frame has yet to be sent.
     Gap(Gap),
 }
 
 impl Publisher {
-    /// Keeps the latest frames within `max_history_bytes`.
+    /// Creates a publisher whose replay history uses at most `max_history_bytes`.
     pub fn new(session: SessionId, environment: Environment, max_history_bytes: usize) -> Self {
         Self {
             session,
@@ -70,15 +77,18 @@ impl Publisher {
         }
     }
 
-    /// Goes on after the frames of an earlier life.
-    /// With `final_sequence`, the last of them, there were none after it.
+    /// Continues numbering after `sequence`, for a restored session.
+    ///
+    /// `final_sequence` is the last frame of the previous epoch, if that epoch ended cleanly.
     pub fn resume_after(&mut self, sequence: FrameSequence, final_sequence: Option<FrameSequence>) {
         self.sequence = sequence;
         self.sequence_jump = final_sequence.map(|last| (last, sequence.next()));
     }
 
-    /// Adds a listener and sends it what it has not had: with `from`, the frames from this one on, and
-    /// where they are no longer all kept, as without it, the facts and the last update, in order.
+    /// Adds a subscriber and sends it the frames that it has not seen.
+    ///
+    /// Replays from sequence `from` if the history reaches back that far. Otherwise, or if `from`
+    /// is `None`, sends the retained frames and the last iteration update, in order.
     pub fn subscribe(
         &mut self,
         subscription: SubscriptionId,
@@ -95,7 +105,7 @@ impl Publisher {
             None => self.full_backlog(),
             Some(from) => match self.history.since(from, self.sequence) {
                 Some(missed) if missed.is_empty() => {
-                    // Who has had the end is told it again: nothing else would ever come.
+                    // Repeat the `end` frame, if any, or the subscriber would wait forever.
                     (Vec::from_iter(self.end_frame().cloned()), CatchUp::Resumed)
                 }
                 Some(missed) => {
@@ -104,7 +114,7 @@ impl Publisher {
                         false => without_solutions(&missed),
                     };
                     subscriber.frames.replay(missed, self.environment.node);
-                    // Its `x` is another than this life began with, so it needs the present one.
+                    // The subscriber's `x` differs from the one that this epoch started with.
                     let needs_snapshot = epoch_start.is_some() && self.end_frame().is_none();
                     (vec![], if needs_snapshot { CatchUp::Fresh } else { CatchUp::Resumed })
                 }
@@ -127,13 +137,14 @@ impl Publisher {
         self.retained.last().filter(|last| is_end(last))
     }
 
-    /// What there still is for a listener that wanted everything from this number on.
+    /// Returns the backlog for a subscriber whose frames from `from_sequence` onward cannot be
+    /// replayed.
     fn backlog_after_gap(&self, from_sequence: FrameSequence) -> (Vec<Arc<Frame>>, CatchUp) {
-        // A number that was never given names nothing that the listener could have had.
+        // A sequence number that was never issued says nothing about what the subscriber has seen.
         let is_known = from_sequence <= self.sequence;
         let since = if is_known { from_sequence } else { FrameSequence::default() };
         let mut frames = self.backlog(since);
-        // Nothing comes after an end.
+        // The `gap` frame must precede `end`.
         let end = frames.pop_if(|last| is_end(last));
         let Some(end) = end else {
             return (frames, CatchUp::Gap(Gap { from_sequence, continues_after: self.sequence }));
@@ -145,7 +156,8 @@ impl Publisher {
         (frames, CatchUp::Resumed)
     }
 
-    /// The facts and the latest of everything else, from this number on, in order.
+    /// Returns the retained frames and the latest iteration update, signal and verification result,
+    /// in order, from sequence `since` onward.
     fn backlog(&self, since: FrameSequence) -> Vec<Arc<Frame>> {
         let mut backlog = self.retained.clone();
         backlog.extend(self.last_update.clone());
@@ -160,8 +172,7 @@ impl Publisher {
         self.subscribers.remove(&subscription);
     }
 
-    /// Numbers these bodies, which speak of this version of the system, keeps the facts among them, and sends them to
-    /// every listener.
+    /// Turns `bodies` into numbered frames for `system_version` and sends them to every subscriber.
     pub fn publish(&mut self, system_version: SystemVersion, bodies: Vec<FrameBody>) {
         if bodies.is_empty() {
             return;
@@ -191,7 +202,7 @@ impl Publisher {
             }
             frames.push(frame);
         }
-        // What is the same for several listeners is sent as one, so that its text is rendered once.
+        // Subscribers share each group of frames, so its text is rendered only once.
         let full: Vec<_> = PublishedFrames::batches(&frames).collect();
         full.iter().for_each(|published| self.history.push(Arc::clone(published)));
         let without_solution = without_solutions(&full);
@@ -204,7 +215,8 @@ impl Publisher {
         }
     }
 
-    /// Says that [`publish_to`](Self::publish_to) is yet to come for a listener, with this gap if there is one.
+    /// Holds back a subscriber's initial batch until [`publish_to`](Self::publish_to), if it
+    /// expects a snapshot or a `gap` frame.
     pub fn begin_catch_up(&self, subscription: SubscriptionId, gap: Option<Gap>) {
         if let Some(Subscriber { frames, .. }) = self.subscribers.get(&subscription)
             && (gap.is_some() || frames.is_lossless())
@@ -213,7 +225,8 @@ impl Publisher {
         }
     }
 
-    /// Sends one listener what only it needs, under the number of the last frame.
+    /// Sends frames to a single subscriber and completes its catch-up. They reuse the latest
+    /// sequence number.
     pub fn publish_to(
         &self,
         subscription: SubscriptionId,
@@ -237,7 +250,7 @@ impl Publisher {
 }
 
 impl Subscriber {
-    /// Sends what only this listener gets.
+    /// Sends frames that are not shared with other subscribers.
     fn send_private(&self, frames: &[Arc<Frame>], environment: &Environment) {
         let full: Vec<_> = PublishedFrames::batches(frames).collect();
         match self.include_solution {
@@ -273,7 +286,7 @@ fn is_solution(frame: &Frame) -> bool {
     matches!(frame.body, FrameBody::Solution(_))
 }
 
-/// The same for who has no use for solutions.
+/// Returns `batch` without its `solution` frames.
 fn without_solutions(batch: &[Arc<PublishedFrames>]) -> Vec<Arc<PublishedFrames>> {
     let strip_solution = |published: &Arc<PublishedFrames>| {
         if !published.has_solution() {
@@ -294,7 +307,7 @@ fn retain_frame(retained: &mut Vec<Arc<Frame>>, frame: Arc<Frame>) {
     retained.push(frame);
 }
 
-/// Whether it is of less use to a late listener the older it gets.
+/// Returns whether a retained frame loses relevance with age, so that it can be dropped first.
 fn is_transient(body: &FrameBody) -> bool {
     matches!(
         body,
@@ -306,7 +319,7 @@ fn is_transient(body: &FrameBody) -> bool {
     )
 }
 
-/// Whether a late listener must learn of it.
+/// Returns whether a frame must be retained for late subscribers.
 fn is_retained(body: &FrameBody) -> bool {
     match body {
         FrameBody::SessionOpened(_)

@@ -1,6 +1,7 @@
-//! Wakes the tasks of sockets, which live on other threads, for several frames at a time. To wake a thread that
-//! sleeps takes a call of the kernel on this side and two on the other: with a thousand sessions that change by
-//! turns that was a tenth of the work of telling them.
+//! Batched wakeups of socket tasks, which run on other threads.
+//!
+//! Waking a sleeping thread costs one system call on the waking side and two on the other. With a
+//! thousand sessions updated in turn, that was a tenth of the cost of publishing.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,17 +10,17 @@ use std::task::Waker;
 use crate::ids::NodeId;
 
 thread_local! {
-    /// Who is to be woken when a node has done on this thread what is ready now. In a simulated world nodes share
-    /// their thread, and one of them may stand still.
+    /// Wakers to fire once this thread has run a node's ready tasks. They are keyed by node because
+    /// simulated nodes share a thread, and one of them may be paused.
     static PENDING_WAKERS: RefCell<BTreeMap<NodeId, Vec<Waker>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Wakes whoever is waiting, also when the thread ends before that.
+/// Fires a node's pending wakers on drop, so that they fire even if the thread exits first.
 struct WakeGuard(NodeId);
 
 impl Drop for WakeGuard {
     fn drop(&mut self) {
-        // A thread lets go of its tasks before its variables, so nobody is forgotten among these.
+        // A thread drops its tasks before its thread-locals, so no waker is lost here.
         let take = |wakers: &RefCell<BTreeMap<_, Vec<_>>>| {
             wakers.borrow_mut().get_mut(&self.0).map(std::mem::take)
         };
@@ -28,7 +29,7 @@ impl Drop for WakeGuard {
     }
 }
 
-/// Wakes a task as soon as the thread of this actor has nothing else to do, or has polled some dozens of its tasks.
+/// Wakes a task once the current thread is idle or has polled a few dozen tasks.
 pub fn wake_soon(node: NodeId, waker: Waker) {
     let is_first = PENDING_WAKERS.with_borrow_mut(|wakers| {
         let wakers = wakers.entry(node).or_default();
@@ -38,7 +39,7 @@ pub fn wake_soon(node: NodeId, waker: Waker) {
     if is_first {
         let guard = WakeGuard(node);
         actix_rt::spawn(async move {
-            // Comes back when the thread has looked for events.
+            // Resumes after the runtime has polled for events.
             tokio::task::yield_now().await;
             drop(guard);
         });
@@ -77,7 +78,7 @@ mod tests {
             tasks.spawn_local(async move {
                 wake_soon(NodeId(0), Waker::from(Arc::clone(&counter)));
                 tokio::task::spawn_local(async move {
-                    assert_eq!(count(&counter), 0, "{before} others were ready");
+                    assert_eq!(count(&counter), 0, "woken too early, after {before} other tasks");
                 });
             });
         }

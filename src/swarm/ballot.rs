@@ -1,4 +1,5 @@
-//! The votes on one statement: which of them count, and what they come to.
+//! Vote counting for one proposal: verifies each validator's vote and builds the quorum
+//! certificate.
 
 use std::sync::Arc;
 
@@ -10,22 +11,23 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::swarm::evidence::Evidence;
 use crate::swarm::validator_message::{DeclineReason, Proposal, ValidatorReply};
 
+/// The tally of validator votes on one proposal.
 pub struct Ballot {
     proposal: Arc<Proposal>,
     quorum: usize,
     results: Vec<ValidatorReport>,
     confirmations: Vec<Vote>,
-    /// Genuine votes that do not confirm the statement.
+    /// Validly signed votes that do not confirm the proposed statement.
     objections: Vec<Vote>,
     counts_signer_twice: bool,
 }
 
-/// What has come of asking one witness.
+/// The result of requesting one validator's vote.
 #[derive(Debug)]
 pub struct ValidatorResult {
-    /// Its place in the list.
+    /// Index in the validator list.
     pub validator: usize,
-    /// None if it cannot be reached.
+    /// `None` if the validator is unreachable.
     pub reply: Option<ValidatorReply>,
     pub replica_fetched: bool,
 }
@@ -54,7 +56,11 @@ impl Ballot {
         }
     }
 
-    /// Counts the one answer of a witness. Gives its vote, if the witness itself has signed that.
+    /// Records a validator's reply. Returns its vote if the vote carries that validator's valid
+    /// signature.
+    ///
+    /// # Panics
+    /// Panics if a reply from this validator has already been recorded.
     pub fn record(&mut self, response: ValidatorResult, validators: &ValidatorSet) -> Option<Vote> {
         let report = &mut self.results[response.validator];
         assert_eq!(report.outcome, ValidatorOutcome::TimedOut);
@@ -73,7 +79,7 @@ impl Ballot {
                 return None;
             }
         };
-        // By their bytes: as numbers, −0 and 0 are equal.
+        // Compare the signed bytes, because −0 and 0 are equal as floats.
         let matches_proposal = vote.statement.signed_bytes(vote.stance)
             == self.proposal.statement.signed_bytes(vote.stance);
         report.outcome = match vote.stance {
@@ -94,12 +100,13 @@ impl Ballot {
         self.confirmations.len() >= self.quorum
     }
 
-    /// Whether every witness was heard.
+    /// Returns whether every validator has replied or is known to be unreachable.
     pub fn is_complete(&self) -> bool {
         self.results.iter().all(|result| result.outcome != ValidatorOutcome::TimedOut)
     }
 
-    /// Names those who contradict the quorum, if there is one.
+    /// Records evidence against validators that contradict the quorum. Does nothing until a quorum
+    /// is reached.
     pub fn report_outvoted(&self, evidence: &Evidence) {
         if self.is_certified() {
             self.objections
@@ -108,7 +115,8 @@ impl Ballot {
         }
     }
 
-    /// As it stands. A certificate comes with its `x`.
+    /// Returns the current tally. Once a quorum is reached, it includes the certificate and its
+    /// `x`.
     pub fn outcome(&self) -> Certification {
         let certificate = self.is_certified().then(|| Certificate {
             statement: self.proposal.statement.clone(),

@@ -1,49 +1,51 @@
-//! Messages in a stream of bytes. A long message goes in pieces, so that short ones can pass between them.
+//! Message framing for links between nodes. A long message is split into chunks so that short
+//! messages can be interleaved with it.
 //!
-//! Each piece has a head of four bytes: its [`ChunkKind`], then its length, most significant byte first. At most one long
-//! message is under way at a time.
+//! Each chunk has a four-byte header: its [`ChunkKind`], then its length as a 24-bit big-endian
+//! integer. At most one long message is in flight at a time.
 
 use bytes::{Buf, BytesMut};
 
-/// A message of more bytes is a long one.
+/// Maximum payload of a chunk. A larger message is a long message and is split.
 pub const MAX_CHUNK_BYTES: usize = 64 << 10;
-/// Enough for a solution of a hundred million unknowns.
+/// Maximum message size, enough for a solution with 100 million unknowns.
 pub const MAX_MESSAGE_BYTES: usize = 1 << 30;
 const HEADER_BYTES: usize = 4;
 
-/// What a piece is.
+/// The type byte of a chunk header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChunkKind {
-    /// A short message.
+    /// A complete short message.
     Whole = 0,
-    /// A part of a long message, but not its last.
+    /// Any chunk of a long message except the last.
     Part = 1,
     LastPart = 2,
-    /// A sign of life, which says nothing else.
+    /// A keepalive with no payload.
     Ping = 3,
 }
 
-/// Why the bytes from a peer are no message.
+/// A framing, decoding or protocol error in the data received from a peer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
-    #[error("{bytes} bytes are more than the {max_bytes} that are allowed")]
+    #[error("size of {bytes} bytes exceeds the limit of {max_bytes} bytes")]
     TooLong { bytes: usize, max_bytes: usize },
-    #[error("there is no piece of kind {0}")]
+    #[error("unknown chunk kind {0}")]
     UnknownKind(u8),
-    #[error("it cannot be read: {0}")]
+    #[error("decoding failed: {0}")]
     Decode(String),
-    #[error("it is not expected now")]
+    #[error("unexpected in the current protocol state")]
     Unexpected,
 }
 
-/// Appends one piece of at most [`MAX_CHUNK_BYTES`].
+/// Appends one chunk to `out`. Panics if the payload exceeds [`MAX_CHUNK_BYTES`].
 pub fn write_chunk(out: &mut Vec<u8>, kind: ChunkKind, bytes: &[u8]) {
     assert!(bytes.len() <= MAX_CHUNK_BYTES);
     out.extend(((kind as u32) << 24 | bytes.len() as u32).to_be_bytes());
     out.extend_from_slice(bytes);
 }
 
-/// Joins pieces. It holds only what has arrived, whatever a head claims.
+/// Reassembles messages from chunks. It allocates only for bytes received, never for the length
+/// that a header claims.
 #[derive(Debug)]
 pub struct ChunkReader {
     partial: BytesMut,
@@ -55,10 +57,12 @@ impl ChunkReader {
         Self { partial: BytesMut::new(), max_message_bytes }
     }
 
-    /// Takes pieces off `arrived` until a message is whole; none if more has to arrive first.
+    /// Consumes chunks from `buffer` and returns the next complete message, or `None` if more input
+    /// is needed.
     ///
     /// # Errors
-    /// A piece or a message is too long, or of no known kind. Nothing can be read after that.
+    /// Fails if a chunk or message is too long, or if a chunk kind is unknown. The stream is
+    /// unusable afterward.
     pub fn next_message(
         &mut self,
         buffer: &mut BytesMut,
@@ -101,7 +105,8 @@ fn check_length(bytes: usize, max_bytes: usize) -> Result<(), MessageError> {
 mod tests {
     use super::*;
 
-    /// The messages in these pieces, which arrive `read_size` bytes at a time.
+    /// Encodes `chunks`, feeds them to a reader `read_size` bytes at a time, and returns the
+    /// decoded messages.
     fn read(chunks: &[(ChunkKind, &str)], read_size: usize) -> Result<Vec<BytesMut>, MessageError> {
         let mut bytes = vec![];
         chunks.iter().for_each(|(kind, text)| write_chunk(&mut bytes, *kind, text.as_bytes()));

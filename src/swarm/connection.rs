@@ -1,11 +1,13 @@
-//! One connection between two nodes: it carries messages both ways until it breaks, and then says why.
+//! A bidirectional message connection between two nodes, with a handshake, keepalives and
+//! backpressure.
 //!
-//! Each side first sends its version and the milliseconds of its lease, in four bytes each. The longer lease counts. A side
-//! sends three signs of life in that time, and gives up a peer that is silent for all of it. So both ends learn of a
-//! break, also of one that the network does not report.
+//! In the handshake, each side sends its protocol version and its lease duration in milliseconds,
+//! four bytes each. The longer lease becomes the idle timeout. Each side sends three pings per
+//! timeout period and disconnects from a peer that is silent for a whole period, so both ends
+//! detect a failure even if the network does not report it.
 //!
-//! What waits to be sent is bounded: `MAX_QUEUED_MESSAGES` short messages and one long one. Further senders wait, and hold up
-//! nobody who uses another connection.
+//! The send queue is bounded to `MAX_QUEUED_MESSAGES` short messages and one long message. Further
+//! senders wait, without blocking other connections.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -28,35 +30,45 @@ use crate::swarm::chunk::{
 };
 use crate::swarm::message::{Message, VERSION};
 
-/// Short messages that wait to be written: 16 MiB at most.
+/// Maximum number of short messages in the send queue (at most 16 MiB).
 const MAX_QUEUED_MESSAGES: usize = 256;
-/// Calls that are open over one connection.
+/// Maximum number of concurrent calls per connection.
 pub const MAX_OPEN_CALLS: usize = 1 << 16;
-/// Signs of life in one lease.
+/// Number of keepalive pings per lease period.
 pub const PINGS_PER_LEASE: u32 = 3;
 
-/// Why a connection has ended, or does not carry a message.
+/// The reason why a connection closed or a message could not be sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
-    #[error("nobody listens at its port any more")]
+    #[error("connection refused; check that the peer is running")]
     ConnectionRefused,
-    #[error("the connection has ended")]
+    #[error("connection closed; check the peer and the network")]
     Closed,
-    #[error("it has been silent for a whole lease")]
+    #[error("the peer was silent for a full lease period; check the peer and the network")]
     TimedOut,
-    #[error("it is shutting down")]
+    #[error("the peer is shutting down; use another node")]
     ShuttingDown,
-    #[error("it has lost its lease")]
+    #[error("the peer has lost its lease; check its connection to the store")]
     LeaseLost,
-    #[error("no lease shows its key")]
+    #[error(
+        "the peer's key does not match any lease; check that both nodes use the same `--store`"
+    )]
     UnknownKey,
-    #[error("it speaks version {0} of the messages between nodes, and this node version {VERSION}")]
+    #[error(
+        "the peer uses cluster protocol version {0}, but this node uses version {VERSION}; \
+         upgrade the older node"
+    )]
     VersionMismatch(u32),
-    #[error("it has sent a broken message: {0}")]
+    #[error(
+        "invalid message from the peer ({0}); check that both nodes run compatible versions of weir"
+    )]
     Malformed(#[from] MessageError),
-    #[error("a message would have more than {MAX_MESSAGE_BYTES} bytes")]
+    #[error(
+        "the message exceeds the limit of {MAX_MESSAGE_BYTES} bytes; send the request directly to \
+         the session's owner"
+    )]
     TooLong,
-    #[error("{MAX_OPEN_CALLS} calls are open already")]
+    #[error("too many open calls on this connection (limit {MAX_OPEN_CALLS}); retry later")]
     TooManyCalls,
 }
 
@@ -70,11 +82,11 @@ impl From<io::Error> for LinkError {
     }
 }
 
-/// What all connections of a node have in common.
+/// State shared by all of a node's connections to its peers.
 #[derive(Debug)]
 pub struct LinkContext {
     pub environment: Environment,
-    /// How long a peer may be silent.
+    /// This node's lease duration, which is also the minimum idle timeout.
     pub lease: Duration,
     rejected: Mutex<RejectedLinks>,
 }
@@ -88,7 +100,8 @@ impl LinkContext {
         *self.rejected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts and records the end of a connection, if the peer is to blame for it.
+    /// Counts and logs a disconnect caused by an unknown key, a version mismatch or a malformed
+    /// message. Ignores other errors.
     pub fn record_disconnect(&self, peer: Option<SocketAddr>, error: &LinkError) {
         let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
         let count = match error {
@@ -104,7 +117,7 @@ impl LinkContext {
             | LinkError::TooManyCalls => return,
         };
         *count += 1;
-        // A stranger is not to fill the log.
+        // Log only at powers of two, so that an unauthenticated peer cannot flood the log.
         if count.is_power_of_two() {
             self.environment
                 .recorder
@@ -112,10 +125,11 @@ impl LinkContext {
         }
     }
 
-    /// Exchanges versions over a new connection.
+    /// Exchanges protocol versions and lease durations on a new connection.
     ///
     /// # Errors
-    /// The peer is not understood, or does not answer within a lease.
+    /// Fails if the versions are incompatible, the connection closes, or the peer does not respond
+    /// within one lease period.
     pub async fn handshake(
         &self,
         mut stream: Box<dyn ByteStream>,
@@ -135,15 +149,15 @@ impl LinkContext {
     }
 }
 
-/// A connection whose ends understand each other.
+/// A byte stream that has completed the handshake.
 pub struct EstablishedStream {
-    /// That of the peer.
+    /// The peer's protocol version.
     pub version: u32,
     stream: Box<dyn ByteStream>,
     idle_timeout: Duration,
 }
 
-/// Where messages for a peer are handed in, from any thread.
+/// The sending half of a connection. It can be cloned and used from any thread.
 #[derive(Debug, Clone)]
 pub struct Outbox {
     context: Arc<LinkContext>,
@@ -152,7 +166,7 @@ pub struct Outbox {
     long_permit: Arc<Semaphore>,
 }
 
-/// A message; without bytes it is a sign of life.
+/// An encoded message in the send queue. Empty `bytes` stand for a ping.
 #[derive(Debug)]
 struct Outgoing {
     bytes: Vec<u8>,
@@ -160,10 +174,12 @@ struct Outgoing {
 }
 
 impl Outbox {
-    /// Queues a message as soon as there is a place for it. A long one is encoded only then, and on another thread.
+    /// Waits for a slot in the send queue and enqueues `message`. A long message is encoded on the
+    /// blocking pool, after it has obtained its slot.
     ///
     /// # Errors
-    /// The connection has ended, or the message is too long. Nothing of it was sent.
+    /// Fails if the connection is closed or the message is too long. Nothing is sent in either
+    /// case.
     pub async fn send(&self, message: Message) -> Result<(), LinkError> {
         let permit = Arc::clone(&self.short_permits).acquire_owned().await.ok();
         let outgoing = match message.to_bytes(MAX_CHUNK_BYTES) {
@@ -181,22 +197,23 @@ impl Outbox {
         self.queue.send(outgoing).map_err(|_| LinkError::Closed)
     }
 
-    /// Queues a message of a few bytes at once. There is at most one of these for each other message.
+    /// Enqueues a small control message without waiting for a slot. The queue stays bounded because
+    /// there is at most one control message per regular message.
     pub fn send_control(&self, message: &Message) {
-        let bytes = message.to_bytes(MAX_CHUNK_BYTES).expect("a signal is short");
-        // Whoever runs the connection learns of its end.
+        let bytes = message.to_bytes(MAX_CHUNK_BYTES).expect("a control message fits in one chunk");
+        // A closed connection is reported by `Connection::run`.
         let _ = self.queue.send(Outgoing { bytes, _permit: None });
     }
 
     fn ping(&self) {
-        // Without a free place there is enough to be heard.
+        // If the queue is full, the queued messages serve as keepalives.
         if let Ok(permit) = Arc::clone(&self.short_permits).try_acquire_owned() {
             let _ = self.queue.send(Outgoing { bytes: vec![], _permit: Some(permit) });
         }
     }
 }
 
-/// A connection that is yet to be run.
+/// A connection's send queue. Nothing is sent until [`run`](Self::run) is called.
 #[derive(Debug)]
 pub struct Connection {
     outbox: Outbox,
@@ -215,7 +232,8 @@ impl Connection {
         (Self { outbox: outbox.clone(), queue }, outbox)
     }
 
-    /// Writes what is handed in, and gives `take` each message that arrives, until the connection ends.
+    /// Sends queued messages and passes each received message to `on_message`. Returns the error
+    /// that closed the connection.
     pub async fn run(
         self,
         EstablishedStream { stream, idle_timeout, .. }: EstablishedStream,
@@ -235,8 +253,9 @@ impl Connection {
     }
 }
 
-/// Signs of life that were sent since the peer was heard; none while this side does not listen. They are counted, not
-/// timed, so that a node which has stood still does not blame its peer.
+/// Number of pings sent since data was last received, or `None` while this side is not reading.
+/// Counting pings instead of measuring time keeps a node that was paused from timing out a healthy
+/// peer.
 type MissedPings = Cell<Option<u32>>;
 
 async fn keep_alive(
@@ -281,7 +300,7 @@ async fn read_loop(
     }
 }
 
-/// Writes the short messages that wait, then one piece of the long one, and so on.
+/// Alternates between writing the queued short messages and one chunk of the current long message.
 async fn write_loop(
     mut writer: impl AsyncWrite + Unpin,
     mut queue: mpsc::UnboundedReceiver<Outgoing>,

@@ -1,14 +1,14 @@
-//! The actor that has the states of one session certified (plan 3.5). It passes accepted updates on to the witnesses,
-//! proposes a solved state, checks each vote, and waits for the quorum or the deadline.
+//! The actor that obtains quorum certificates for one session. It replicates accepted updates to
+//! the validators, proposes a solution, verifies each vote, and waits for a quorum or the deadline.
 //!
-//! Routine ballots follow each other with a pause, until the present state has its certificate. A client that sends a
-//! nonce gets a ballot of its own.
+//! Routine ballots repeat, with a pause between them, until the current solution is certified. A
+//! client that sends a nonce gets a dedicated ballot.
 //!
-//! Witnesses never take a signature back. If they have signed another system for the present version, the session begins
-//! a new life, and with it new versions.
+//! Validators never retract a signature. If they have signed a different system for the current
+//! version, the session starts a new epoch, which gives it new version numbers.
 //!
-//! The coordinator has its own copy of the system. So the solve never stops for a digest, and a witness can be sent the
-//! very version that a proposal is about.
+//! The coordinator maintains its own replica of the system, so the solve never pauses for a digest,
+//! and a validator can be sent exactly the version that a proposal refers to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,18 +41,21 @@ use crate::swarm::evidence::Evidence;
 use crate::swarm::validator_link::{CallValidator, Round, ValidatorLink, ValidatorReplied};
 use crate::swarm::validator_message::{Proposal, UpdateBatch};
 
-/// Between the end of a routine ballot and the next one.
+/// Delay between the end of a routine ballot and the start of the next.
 const BALLOT_INTERVAL: Duration = Duration::from_secs(1);
-/// Updates are gathered for so long, or until they have so many edits.
+/// Maximum time for which updates are batched. A batch is sent earlier if it reaches
+/// `MAX_BATCH_EDITS`.
 const BATCH_WINDOW: Duration = Duration::from_millis(50);
 const MAX_BATCH_EDITS: usize = 1 << 13;
-/// Clients that may wait for a certificate, and for ballots of their own. Each ballot may hold a version of the system.
+/// Maximum number of clients waiting for a routine certificate. The limit for clients with a nonce
+/// is lower, because each of their ballots may retain a version of the system.
 const MAX_WAITING_READERS: usize = 256;
 const MAX_WAITING_CHALLENGERS: usize = 16;
-/// Claims are rounded up by this factor, so that a witness may round in another way.
+/// Factor by which the proposed residual bounds are inflated, to allow for different rounding at a
+/// validator.
 const ROUNDING_MARGIN: f64 = 1.001;
 
-/// What all coordinators of a node have in common.
+/// Dependencies shared by all of a node's consensus coordinators.
 #[derive(Clone)]
 pub struct CoordinatorContext {
     pub environment: Environment,
@@ -61,27 +64,29 @@ pub struct CoordinatorContext {
     pub call_validator: CallValidator,
 }
 
+/// The actor that runs the ballots for one session.
 pub struct ConsensusCoordinator {
     context: CoordinatorContext,
     id: SessionId,
-    /// Or why it takes no more questions.
+    /// The session's mailbox or, after the session has ended, the error to return to clients.
     session: Result<Recipient<FromCoordinator>, SessionError>,
-    /// There while the session runs.
+    /// The coordinator's replica of the system; present while the session is running.
     replica: Option<Replica>,
     version: SystemVersion,
-    /// That of the latest ballot.
+    /// System version of the latest ballot.
     proposed_version: Option<SystemVersion>,
     batch: Vec<Update>,
     batch_edits: usize,
     links: Vec<ValidatorLink>,
-    /// The last vote of each validator.
+    /// The latest vote of each validator, by name.
     last_votes: BTreeMap<String, Vote>,
     routine: RoutineState,
-    /// Numbers ballots and clients.
+    /// The last ID assigned to a ballot or a client.
     last_id: u64,
     ballots: BTreeMap<u64, OpenBallot>,
     clients: BTreeMap<u64, Client>,
-    /// The latest ballot that has found its quorum, and the latest that is decided either way.
+    /// The latest ballot that reached a quorum. `decided` is the latest one that finished, with or
+    /// without a quorum.
     certified: Option<(u64, Certification)>,
     decided: Option<(u64, Certification)>,
 }
@@ -90,28 +95,29 @@ pub struct ConsensusCoordinator {
 enum RoutineState {
     AwaitingState,
     AwaitingVotes(u64),
-    /// The last ballot takes late votes meanwhile.
+    /// Waiting for the next routine ballot. The previous ballot still accepts late votes.
     Paused,
 }
 
 struct OpenBallot {
     ballot: Ballot,
-    /// Witnesses are asked as long as it is held here.
+    /// Keeps the round alive. Validator links skip a round that has been dropped.
     _round: Arc<Round>,
 }
 
+/// A client waiting for a certificate.
 struct Client {
     request: CertificateRequest,
     reply: oneshot::Sender<Result<Certification, QueryError>>,
     /// Fires when the wait expires or is cancelled.
     deadline: SpawnHandle,
-    /// Its own, once there was a solved state.
+    /// The dedicated ballot of a client with a nonce, opened once a solution is available.
     ballot: Option<u64>,
     _token: Arc<()>,
 }
 
 impl Client {
-    /// Whether any certificate of this version would do.
+    /// Returns whether any certificate for `version` satisfies the request.
     fn is_satisfied_by(&self, version: Option<SystemVersion>) -> bool {
         matches!(self.request.freshness, Freshness::AtLeast(required) if required <= version)
     }
@@ -168,7 +174,8 @@ impl ConsensusCoordinator {
     fn apply_updates(&mut self, updates: Vec<Update>, ctx: &mut Context<Self>) {
         let Some(replica) = &mut self.replica else { return };
         if updates.iter().any(|update| replica.apply(update).is_err()) {
-            // The session has compared with a value that nobody has sent: its memory is altered.
+            // The session accepted an update by comparing against a value that no client sent, so
+            // its memory is corrupted.
             self.context
                 .environment
                 .recorder
@@ -198,7 +205,8 @@ impl ConsensusCoordinator {
         }
     }
 
-    /// Opens a ballot on a solved state for each who waits for one.
+    /// Proposes the solution `x`: opens the routine ballot if one is due, and one ballot for each
+    /// client with a nonce.
     fn propose(&mut self, x: Arc<Vec<f64>>, ctx: &mut Context<Self>) {
         let is_current = |it: &Certificate| {
             it.statement.system_version == self.version && it.x.as_ref() == Some(&x)
@@ -219,7 +227,8 @@ impl ConsensusCoordinator {
             (self.context.clone(), self.id, self.version);
         let build = move || (build_proposal(&keys, (id, version), &mut replica, x), replica);
         let built = async move { environment.spawn_blocking(build).await };
-        // Updates wait in the mailbox meanwhile, so that they reach the witnesses after the proposal.
+        // `wait` leaves new updates in the mailbox, so that they reach the validators after the
+        // proposal.
         ctx.wait(built.into_actor(self).map(move |built, coordinator, ctx| {
             let Ok((proposal, replica)) = built else {
                 return coordinator.end(SessionError::Stopped, ctx);
@@ -265,12 +274,12 @@ impl ConsensusCoordinator {
         round
     }
 
-    /// Takes no more votes on a ballot.
+    /// Stops accepting votes on a ballot and reports its outcome.
     fn close_ballot(&mut self, id: u64, ctx: &mut Context<Self>) {
         let Some(OpenBallot { ballot, .. }) = self.ballots.remove(&id) else { return };
         let outcome = ballot.outcome();
         if outcome.is_superseded() {
-            // Not at once: the next life may be superseded, too.
+            // Delay the request, because the next epoch may be superseded too.
             self.schedule(BALLOT_INTERVAL, ctx, |coordinator, _| {
                 if coordinator.decided.as_ref().is_some_and(|(_, latest)| !latest.certified) {
                     coordinator.notify_session(FromCoordinator::WantsNewEpoch);
@@ -281,7 +290,8 @@ impl ConsensusCoordinator {
         self.respond(|_, client| client.ballot == Some(id), &Ok(outcome), ctx);
     }
 
-    /// A ballot has found its quorum or is over. Late votes bring it here again.
+    /// Records the outcome of a ballot that has reached a quorum or closed. Called again for late
+    /// votes.
     fn decide(&mut self, id: u64, outcome: Certification, ctx: &mut Context<Self>) {
         let is_latest = |other: &Option<(u64, _)>| other.as_ref().is_none_or(|other| other.0 <= id);
         if outcome.certified && is_latest(&self.certified) {
@@ -354,7 +364,7 @@ impl ConsensusCoordinator {
         self.respond(|other, _| other == id, &Err(error), ctx);
     }
 
-    /// Tells a client how far it has come without what it wanted.
+    /// Responds to a client whose wait has expired, with the partial tally if there is one.
     fn expire_client(&mut self, id: u64, ctx: &mut Context<Self>) {
         let Some(client) = self.clients.get(&id) else { return };
         if let Some(ballot) = client.ballot {
@@ -378,23 +388,24 @@ impl ConsensusCoordinator {
     fn respond(
         &mut self,
         predicate: impl Fn(u64, &Client) -> bool,
-        respond: &Result<Certification, QueryError>,
+        result: &Result<Certification, QueryError>,
         ctx: &mut Context<Self>,
     ) {
         for (_, Client { request, reply: reply_to, deadline, .. }) in
             self.clients.extract_if(.., |id, client| predicate(*id, client))
         {
             ctx.cancel_future(deadline);
-            let mut respond = respond.clone();
+            let mut result = result.clone();
             if !request.include_solution {
-                respond.iter_mut().flat_map(|it| &mut it.certificate).for_each(|it| it.x = None);
+                result.iter_mut().flat_map(|it| &mut it.certificate).for_each(|it| it.x = None);
             }
-            // Who has gone by now needs no answer.
-            drop(reply_to.send(respond));
+            // The client may have disconnected.
+            drop(reply_to.send(result));
         }
     }
 
-    /// Keeps the latest certificate, unless the session goes on elsewhere.
+    /// Stops certification and fails all waiting clients. The latest certificate is retained only
+    /// if the session has ended for good.
     fn end(&mut self, reason: SessionError, ctx: &mut Context<Self>) {
         (self.session, self.replica, self.decided) = (Err(reason), None, None);
         self.certified.take_if(|_| reason != SessionError::Ended);
@@ -423,7 +434,8 @@ impl ConsensusCoordinator {
     }
 }
 
-/// What is true of `x`, as a proposal without nonce and signature. O(nnz).
+/// Builds an unsigned proposal for `x`, with digests and residual bounds but no nonce. Costs
+/// O(nnz).
 fn build_proposal(
     keys: &Keyring,
     (session_id, system_version): (SessionId, SystemVersion),

@@ -1,6 +1,8 @@
-//! Validators that this node has caught in a contradiction. It keeps the first case of each, for as long as it runs.
+//! Evidence against validators that this node has seen sign contradictory votes. The first case per
+//! validator is retained for the lifetime of the process.
 //!
-//! A node takes no evidence from others: a liar could blame an honest owner by refuting what is true.
+//! A node does not accept evidence from other nodes, because a Byzantine node could frame an honest
+//! owner by refuting a true statement.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +12,7 @@ use crate::protocol::certification::Contradiction;
 use crate::runtime::event::Event;
 use crate::runtime::recorder::Recorder;
 
-/// Clones are the same one.
+/// A node's record of contradictory votes. Clones share the same record.
 #[derive(Debug, Clone)]
 pub struct Evidence {
     recorder: Recorder,
@@ -22,7 +24,8 @@ impl Evidence {
         Self { recorder, cases: Arc::default() }
     }
 
-    /// Names the signer of `vote` if it contradicts the `others`, which agree with each other. All are genuine.
+    /// Records evidence against the signer of `vote` if it contradicts `others`. The votes in
+    /// `others` must agree with each other, and all signatures must have been verified.
     pub fn check_contradiction(&self, vote: &Vote, others: &[Vote]) {
         if !others.first().is_some_and(|other| vote.contradicts(other)) {
             return;

@@ -1,8 +1,10 @@
-//! What nodes say to each other. The node that has connected asks, and the other one answers.
+//! The wire protocol between nodes. The node that opens a connection sends requests, and the other
+//! node replies.
 //!
-//! Messages are MessagePack with named members, and a reader passes over members that it does not know. So the next
-//! version may add members that have a default. It has to read all that this version writes, and may send a new kind of
-//! message only to nodes of its own version. `tests/fuzz/corpus/link` holds messages as this version writes them.
+//! Messages are MessagePack with named fields, and readers ignore unknown fields, so the next
+//! protocol version may add fields that have defaults. It must read everything that this version
+//! writes, and may send new message kinds only to nodes of its own version.
+//! `tests/fuzz/corpus/link` contains messages as encoded by this version.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -26,37 +28,40 @@ use crate::swarm::chunk::{MAX_CHUNK_BYTES, MessageError};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 
-/// Of these messages. Nodes understand each other if their versions differ by one at most.
+/// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
 pub const VERSION: u32 = 2;
-/// Deeper than any message is nested.
+/// Nesting limit for decoding, above the depth of any valid message.
 const MAX_DEPTH: usize = 32;
-/// Edits or entries that still make a short message.
+/// Maximum number of edits or indices in a query of the short traffic class.
 const MAX_SHORT_ITEMS: usize = 512;
 
-/// Names a request and all that follows from it, within one connection.
+/// Identifies a request and its follow-up messages within one connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CallId(pub u64);
 
+/// A message on a link between two nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
-    /// Begins a call.
+    /// Starts a call.
     Request(CallId, Request),
-    /// The asker has room for one more batch of frames. That is the window of a stream.
+    /// Flow control for a stream: the requester can accept one more batch of frames.
     Credit(CallId),
-    /// The asker wants nothing more of this call.
+    /// Cancels a call.
     Cancel(CallId),
-    /// The same, but the listener has not left. It may come back, by any node.
+    /// Cancels a stream whose subscriber is still connected and may resume through any node.
     Detach(CallId),
     Reply(CallId, Reply),
-    /// The answering node is about to end. The asker begins no more calls, and hangs up after the last one.
+    /// The responding node is shutting down. The requester starts no new calls and disconnects when
+    /// the open ones finish.
     ShuttingDown,
 }
 
+/// An operation, with the context of the client request that caused it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Request {
-    /// On whose behalf. The asking node has checked his credential.
+    /// The client on whose behalf the request is made, as authenticated by the requesting node.
     pub caller: Arc<Caller>,
-    /// How often it was relayed, this time included.
+    /// Number of times the request has been relayed, including this hop.
     pub hops: u8,
     /// The version that the session must contain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,44 +69,46 @@ pub struct Request {
     pub operation: Operation,
 }
 
-/// What one node wants of another.
+/// An operation that one node requests from another.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Operation {
     Query(SessionId, Query),
-    /// Answered by [`Answer::Session`], and then by frames.
+    /// Subscribes to a session. The reply is [`Response::Session`], followed by frames.
     Subscribe(Subscription),
-    /// Answered by [`Answer::Session`], and then by frames if the session is attached to its listener.
+    /// Opens a session. The reply is [`Response::Session`], followed by frames if the session is
+    /// attached to its subscriber.
     Open {
-        /// A [`SessionRecord`](crate::protocol::record::SessionRecord) under the id 0.
+        /// An encoded [`SessionRecord`](crate::protocol::record::SessionRecord) with the
+        /// placeholder session ID 0.
         record: Arc<ByteBuf>,
         warnings: Vec<Warning>,
     },
-    /// Take up a session that the asker has let go of.
+    /// Takes over a session that the requester has released.
     TakeOver(SessionId),
-    /// Say whether you have this session, without asking the store.
+    /// Checks whether the node has the session, without consulting the store.
     Find(SessionId),
-    /// At most so many of your sessions.
+    /// Lists the node's sessions, up to the given limit.
     List(usize),
     GetCapacity,
-    /// Prove that you are a validator, if you are one.
+    /// Requests a signature that proves the node is a validator, if it is one.
     Identify,
     Validator(SessionId, ValidatorRequest),
 }
 
-/// What a listener wants of a session.
+/// The parameters of a subscription to a session's frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     pub session: SessionId,
     pub include_solution: bool,
-    /// The first frame that it has not had, where it had some before.
+    /// Sequence number from which a reconnecting subscriber resumes.
     pub from: Option<FrameSequence>,
 }
 
-/// What a client may want of a session, with one answer.
+/// A client request to a session that has exactly one response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Query {
     Status,
-    /// The status, when the session has decided on all that its feeds hold now.
+    /// Requests the status once the session has processed everything currently in its feeds.
     CatchUp,
     Residuals,
     Read {
@@ -118,6 +125,7 @@ pub enum Query {
 
 pub type Reply = Result<Response, NodeError>;
 
+/// The successful result of an [`Operation`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Response {
     Status(Box<SessionStatus>),
@@ -128,7 +136,7 @@ pub enum Response {
     Verification(Box<Verification>),
     Picture(Box<SessionPicture>),
     Deleted,
-    /// The answering node has this session.
+    /// Confirms that the responding node has this session.
     Session(SessionId),
     Frames(Vec<Arc<Frame>>),
     Sessions(Vec<SessionStatus>),
@@ -138,7 +146,8 @@ pub enum Response {
     Validator(ValidatorReply),
 }
 
-/// Which of the two connections to a node a call takes, so that short ones never wait behind a solution.
+/// Selects one of the two connections to a peer, so that short calls never queue behind a large
+/// transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TrafficClass {
     Short,
@@ -146,7 +155,7 @@ pub enum TrafficClass {
 }
 
 impl Operation {
-    /// The first [`VERSION`] that understands it.
+    /// Returns the earliest protocol [`VERSION`] that supports this operation.
     pub fn protocol_version(&self) -> u32 {
         match self {
             Self::Query(_, query) => query.protocol_version(),
@@ -171,7 +180,7 @@ impl Operation {
 }
 
 impl Query {
-    /// The right that its caller needs.
+    /// Returns the permission that the caller needs for this query.
     pub fn required_permission(&self) -> Permission {
         match self {
             Self::Update(_) => Permission::Change,
@@ -187,7 +196,7 @@ impl Query {
         }
     }
 
-    /// Whether it reads the current version instead of waiting for a given one.
+    /// Returns whether the query reads the current version instead of waiting for a given one.
     pub fn is_immediate_read(&self) -> bool {
         match self {
             Self::Status
@@ -232,17 +241,18 @@ impl Query {
 }
 
 impl Message {
-    /// None if it takes more than `max_bytes`. Linear in what is written.
+    /// Encodes the message, or returns `None` if it exceeds `max_bytes`. The cost is linear in the
+    /// bytes written.
     pub fn to_bytes(&self, max_bytes: usize) -> Option<Vec<u8>> {
         let mut out = BoundedWriter { bytes: Vec::with_capacity(1_024), max_bytes };
         rmp_serde::encode::write_named(&mut out, self).ok()?;
         Some(out.bytes)
     }
 
-    /// Linear in `bytes`, in time and in memory.
+    /// Decodes a message, using time and memory linear in the length of `bytes`.
     ///
     /// # Errors
-    /// They are not a message.
+    /// Returns [`MessageError::Decode`] if `bytes` is not a valid message.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, MessageError> {
         let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
         reader.set_max_depth(MAX_DEPTH);
@@ -253,7 +263,7 @@ impl Message {
     }
 }
 
-/// Takes so many bytes and no more.
+/// An in-memory writer that fails instead of growing beyond `max_bytes`.
 struct BoundedWriter {
     bytes: Vec<u8>,
     max_bytes: usize,
@@ -270,7 +280,8 @@ impl Write for BoundedWriter {
             return Err(io::ErrorKind::WriteZero.into());
         }
         if buf.len() > MAX_CHUNK_BYTES {
-            // Otherwise the few bytes behind a record would have all of it copied once more.
+            // Reserve extra space, or the few bytes after a large record would force a reallocation
+            // that copies it again.
             self.bytes.reserve(buf.len() + MAX_CHUNK_BYTES);
         }
         self.bytes.extend_from_slice(buf);

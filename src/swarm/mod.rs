@@ -1,10 +1,11 @@
-//! How the nodes of a swarm talk to each other. What a node asks, and of whom, is decided in `node/relay.rs`.
+//! Communication and consensus between the nodes of a cluster. Request routing is in
+//! `node/relay.rs`.
 //!
-//! From the bytes up: `pieces` cuts and joins messages, `message` says what they mean, `connection` carries them.
-//! `peers` is the side that asks, `answering` the side that is asked.
+//! Transport, from the bottom up: `chunk` frames messages, `message` defines them, and `connection`
+//! carries them. `peers` is the client side of a link, and `responder` is the server side.
 //!
-//! Certificates: the `consensus_coordinator` of a session sends each `witness` its `duty` over a `validator_link`, and counts
-//! the votes in a `ballot`. `evidence` keeps who has contradicted whom.
+//! Certification: a session's `consensus_coordinator` sends requests to each `validator` over a
+//! `validator_link` and counts the votes in a `ballot`. `evidence` records contradictory votes.
 
 mod ballot;
 pub mod chunk;

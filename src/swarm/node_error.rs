@@ -1,4 +1,4 @@
-//! Why a node did not do what it was asked, by a client or by another node.
+//! The error type of node operations, which is also sent between nodes.
 
 use actix::MailboxError;
 use serde::{Deserialize, Serialize};
@@ -10,57 +10,64 @@ use crate::runtime::feed_log::FeedError;
 use crate::runtime::storage::{NodeAddress, StorageError};
 use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
 
-/// Why a node did not do what it was asked.
+/// The reason why a node could not carry out a request from a client or another node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
 pub enum NodeError {
     #[error(transparent)]
     Rejected(#[from] OpenError),
-    #[error("there is no session {0}")]
+    #[error("session {0} not found; check the session ID, or open a new session")]
     UnknownSession(SessionId),
-    #[error("the caller may not `{0}`")]
+    #[error("the `{0}` permission is required; use an API key or token that grants it")]
     Forbidden(Permission),
     #[error(transparent)]
     SolutionUnavailable(#[from] SolutionError),
-    #[error("the store cannot be read: {0}")]
+    #[error("cannot read from the store ({0}); retry later")]
     Store(#[from] StorageError),
-    #[error("what is kept of session {session} cannot be gone on with: {error}")]
+    #[error("session {session} cannot be restored from the store ({error}); open a new session")]
     RestoreFailed { session: SessionId, error: String },
-    #[error("session {session} has ended, but the store still has it: {error}")]
+    #[error("session {session} has ended but could not be deleted from the store: {error}")]
     DeleteFailed { session: SessionId, error: StorageError },
-    #[error("session {session} is at the node {owner}")]
+    #[error("session {session} is owned by node {owner}; send the request to that node")]
     OwnedElsewhere { session: SessionId, owner: NodeAddress },
-    #[error("the node {owner} may have the session, and cannot be reached from this one")]
+    #[error(
+        "node {owner} may own the session but is unreachable from this node; retry later or send \
+         the request to that node"
+    )]
     Unreachable { owner: NodeAddress },
     #[error(transparent)]
     Feed(#[from] FeedError),
-    /// The session itself has refused.
+    /// The session itself rejected the request.
     #[error(transparent)]
     Unavailable(#[from] QueryError),
-    /// The answer is too long for a message, or the two nodes do not agree on what was asked.
-    #[error("the answer of another node cannot be passed on")]
+    /// The response exceeds the message size limit, or the two nodes disagree about the request.
+    #[error(
+        "cannot relay the response from another node; send the request directly to the session's \
+         owner"
+    )]
     RelayFailed,
-    #[error("the node has stopped")]
+    #[error("the server has stopped; retry later or use another server")]
     Stopped,
 }
 
 impl NodeError {
-    /// Whether the session has left the node, which has done nothing.
+    /// Returns whether the session has left the node, in which case the request had no effect.
     pub fn has_moved(&self) -> bool {
         matches!(self, Self::OwnedElsewhere { .. }) || *self == SessionError::Evicted.into()
     }
 
-    /// Whether the node has refused the request because it may no longer own the session.
+    /// Returns whether the node rejected the request because it may no longer own the session.
     pub fn is_lease_expired(&self) -> bool {
         *self == SessionError::LeaseExpired.into()
     }
 
-    /// Whether the version that the request requires is known to be lost.
+    /// Returns whether the version that the request requires is known to be lost.
     pub fn is_update_lost(&self) -> bool {
         use {QueryError::Session, SessionError::Version};
         matches!(self, Self::Unavailable(Session(Version(VersionError::Lost { .. }))))
     }
 
-    /// Whether the node is at its end, so that another one may go on with the session.
+    /// Returns whether the node is shutting down or has stopped, so that another node may take over
+    /// the session.
     pub fn is_draining(&self) -> bool {
         matches!(self, Self::Rejected(OpenError::Draining) | Self::Stopped)
             || *self == SessionError::Draining.into()

@@ -1,4 +1,5 @@
-//! The side of a node that asks others. It connects when it first has something to ask, and again after a break.
+//! The client side of links between nodes. A connection is opened on first use and reopened after a
+//! failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,29 +18,30 @@ use crate::swarm::connection::{
 use crate::swarm::message::{CallId, Message, Reply, Request, Response, TrafficClass};
 use crate::swarm::solution_cache::SolutionCache;
 
-/// Replies that a call may be sent before it takes one: the answer, and a first batch of frames.
+/// Maximum number of unread replies per call: the response and the first batch of frames.
 const MAX_BUFFERED_REPLIES: usize = 2;
 
-/// Tells whether the node of this key holds a lease, as far as is known.
+/// A callback that returns whether the node with the given key is known to hold a lease.
 pub type HasLease = Box<dyn Fn(PublicKey) -> bool + Send + Sync>;
 
-/// The connections over which a node asks.
+/// A node's pool of outgoing connections, one per peer and traffic class.
 pub struct Peers {
     context: Arc<LinkContext>,
     network: Arc<dyn Links>,
     spawner: Spawner,
     has_lease: HasLease,
     links: Mutex<BTreeMap<(PublicKey, TrafficClass), Arc<Link>>>,
-    /// Nodes that have answered at their addresses.
+    /// Keys of the peers that have completed a handshake at their advertised address.
     reached: Mutex<BTreeSet<PublicKey>>,
 }
 
 struct Link {
     outbox: Outbox,
-    /// None while it connects; then the version of the peer, as long as it takes new calls.
+    /// `None` while connecting, then the peer's protocol version, then the error once the link
+    /// stops accepting calls.
     state: Watched<Option<Result<u32, LinkError>>>,
     calls: Mutex<OpenCalls>,
-    /// Told when the last call to a node that leaves is over.
+    /// Notified when the last call to a peer that is shutting down has finished.
     drained: Notify,
 }
 
@@ -49,7 +51,7 @@ struct OpenCalls {
     open: BTreeMap<CallId, mpsc::Sender<Reply>>,
 }
 
-/// A request that was sent. Dropping it tells the peer that nothing more is wanted.
+/// An open call to a peer. Dropping it cancels the call.
 pub struct Call {
     id: CallId,
     link: Arc<Link>,
@@ -58,12 +60,12 @@ pub struct Call {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nothing that could panic leaves a map half changed.
+    // Poisoning is harmless: no panic can leave a map partially updated.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Peers {
-    /// Its connections run as tasks of `spawner`.
+    /// Creates an empty pool whose connections run as tasks on `spawner`.
     pub fn new(
         context: Arc<LinkContext>,
         network: Arc<dyn Links>,
@@ -80,10 +82,11 @@ impl Peers {
         })
     }
 
-    /// Sends a request.
+    /// Sends a request to `peer`, connecting first if necessary.
     ///
     /// # Errors
-    /// The peer cannot be reached, or would not understand. It has certainly not got the request.
+    /// Fails if the peer is unreachable or does not support the operation. The peer is guaranteed
+    /// not to have received the request.
     pub async fn call(
         self: &Arc<Self>,
         peer: Contact,
@@ -103,7 +106,8 @@ impl Peers {
         Ok(call)
     }
 
-    /// Connects to a peer that has never answered, and hangs up. If it answers, a refusal means from then on that it is dead.
+    /// Verifies the address of a peer that has not been reached yet by connecting and
+    /// disconnecting. After a success, a refused connection is taken to mean that the peer is dead.
     pub async fn first_contact(&self, peer: Contact) {
         let is_new = !lock(&self.reached).contains(&peer.key);
         if is_new && let Err(error) = self.connect(peer).await {
@@ -132,7 +136,7 @@ impl Peers {
     async fn run(&self, peer: Contact, link: &Link, connection: Connection) -> LinkError {
         let stream = match self.connect(peer).await {
             Ok(stream) => stream,
-            // The address may be wrong, and its node alive.
+            // The address is unverified, so the peer may be alive at a different one.
             Err(LinkError::ConnectionRefused) if !lock(&self.reached).contains(&peer.key) => {
                 return LinkError::Closed;
             }
@@ -161,8 +165,8 @@ impl Peers {
         Ok(established)
     }
 
-    /// Resolves when a peer has been without a lease for the length of one. It may still answer, but others go on with
-    /// its sessions.
+    /// Resolves when a peer has had no lease for a full lease period. The peer may still respond,
+    /// but other nodes take over its sessions.
     async fn wait_for_lease_loss(&self, key: PublicKey) -> LinkError {
         let LinkContext { environment, lease, .. } = &*self.context;
         let mut missed = 0;
@@ -181,7 +185,7 @@ impl Link {
 
     fn begin_call(self: Arc<Self>) -> Result<Call, LinkError> {
         let mut calls = lock(&self.calls);
-        // Looked at under the lock: a call that is let in is among those that hear of the end.
+        // Check under the lock, so that every registered call is notified when the link closes.
         self.error().map_or(Ok(()), Err)?;
         if calls.open.len() >= MAX_OPEN_CALLS {
             return Err(LinkError::TooManyCalls);
@@ -203,7 +207,7 @@ impl Link {
                 reply.iter_mut().for_each(|response| solutions.deduplicate(response));
                 match lock(&self.calls).open.get(&id) {
                     Some(call) => call.try_send(reply).map_err(|_| MessageError::Unexpected)?,
-                    // The first cancellation may have passed a long request.
+                    // Cancel again: the first `Cancel` may have overtaken a long request.
                     None if matches!(reply, Ok(Response::Session(_))) => {
                         self.outbox.send_control(&Message::Cancel(id))
                     }
@@ -229,10 +233,11 @@ impl Link {
 }
 
 impl Call {
-    /// The next reply. Cancel safe.
+    /// Waits for the next reply. This method is cancel safe.
     ///
     /// # Errors
-    /// The connection has ended. Nobody knows whether the peer has done what it was asked.
+    /// Fails if the connection has closed. It is then unknown whether the peer carried out the
+    /// request.
     pub async fn reply(&mut self) -> Result<Reply, LinkError> {
         let reply = self.replies.recv().await;
         let reply = reply.ok_or_else(|| self.link.error().unwrap_or(LinkError::Closed))?;
@@ -240,13 +245,13 @@ impl Call {
         Ok(reply)
     }
 
-    /// Ends a stream whose listener may come back by another node.
+    /// Ends a stream whose subscriber may resume through another node.
     pub fn detach(mut self) {
         self.link.outbox.send_control(&Message::Detach(self.id));
         self.is_open_at_peer = false;
     }
 
-    /// Asks for one more batch of frames.
+    /// Grants the peer credit for one more batch of frames.
     pub fn request_more(&self) {
         self.link.outbox.send_control(&Message::Credit(self.id));
     }
@@ -281,7 +286,7 @@ mod tests {
     use crate::runtime::tasks::TaskHost;
     use crate::swarm::message::Operation;
 
-    /// Leads to nodes that name version 1, and then only listen.
+    /// A fake network whose peers announce protocol version 1 and then discard all input.
     #[derive(Debug)]
     struct Version1Links;
 

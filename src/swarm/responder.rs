@@ -1,4 +1,5 @@
-//! The side of a node that is asked by another: hands on each request with the way back to its asker.
+//! The server side of links between nodes: passes each incoming request to a handler, together with
+//! a [`Responder`].
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use crate::swarm::connection::{Connection, LinkContext, LinkError, MAX_OPEN_CALL
 use crate::swarm::message::{CallId, Message, Reply, Request};
 use crate::swarm::node_error::NodeError;
 
-/// The other end of one call.
+/// The handle for replying to one incoming call.
 pub struct Responder {
     id: CallId,
     outbox: Outbox,
@@ -23,11 +24,11 @@ pub struct Responder {
     calls: OpenCalls,
 }
 
-/// Why nobody waits for a reply any more.
+/// The reason why the requester no longer expects a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CloseReason {
     Cancelled,
-    /// The connection or the asking node has ended, and its client may come again.
+    /// The connection closed or the requesting node is shutting down. Its client may reconnect.
     Disconnected,
 }
 
@@ -39,8 +40,9 @@ struct CallSignals {
 
 type OpenCalls = Rc<RefCell<BTreeMap<CallId, Rc<CallSignals>>>>;
 
-/// Gives `answer` each request that comes over a connection, until that ends. When `leaving` resolves, the peer is told
-/// to hang up as soon as it has all its answers.
+/// Passes each request on a connection to `handler` and returns the error that closed the
+/// connection. When `shutdown` resolves, the peer is asked to disconnect once its open calls have
+/// finished.
 pub async fn serve_calls(
     context: &Arc<LinkContext>,
     stream: Box<dyn ByteStream>,
@@ -95,23 +97,24 @@ impl CallSignals {
 }
 
 impl Responder {
-    /// Waits until the connection has a place for the reply. Its end is told by [`closed`](Self::closed).
+    /// Sends a reply, waiting for a slot in the send queue. A disconnect is reported only by
+    /// [`closed`](Self::closed).
     pub async fn reply(&self, reply: Reply) {
         if self.outbox.send(Message::Reply(self.id, reply)).await == Err(LinkError::TooLong) {
             self.outbox.send_control(&Message::Reply(self.id, Err(NodeError::RelayFailed)));
         }
     }
 
-    /// Resolves when the asker has room for one more batch of frames.
+    /// Waits until the requester can accept another batch of frames.
     pub async fn wait_for_credit(&self) {
         self.signals.credit.notified().await;
     }
 
-    /// Resolves when nobody waits for a reply any more.
+    /// Waits until the call is cancelled or the requester disconnects.
     pub async fn closed(&self) -> CloseReason {
         let mut closed = self.signals.closed.subscribe();
         let reason = closed.wait_for(Option::is_some).await.ok().and_then(|reason| *reason);
-        reason.expect("the sender lives as long as the asker")
+        reason.expect("the responder owns the sender")
     }
 }
 

@@ -1,20 +1,21 @@
-//! Has equal solutions from a peer held once. A thousand slow readers of one session would hold a thousand copies of its
-//! `x` otherwise.
+//! Deduplication of solution vectors received from a peer. Without it, a thousand slow readers of
+//! one session would hold a thousand copies of `x`.
 
 use std::sync::{Arc, Weak};
 
 use crate::protocol::frame::FrameBody;
 use crate::swarm::message::Response;
 
-/// A shorter `x` is not worth the search.
+/// Minimum length at which `x` is worth deduplicating.
 const MIN_UNKNOWNS: usize = 1_024;
 
-/// The solutions that have come over one connection, and that somebody still holds.
+/// Weak references to the solution vectors received on one connection.
 #[derive(Debug, Default)]
 pub struct SolutionCache(Vec<Weak<Vec<f64>>>);
 
 impl SolutionCache {
-    /// Replaces each `x` of an answer by an equal one that is held already. Linear in what is held, at worst.
+    /// Replaces each `x` in `response` with a bitwise equal cached vector, if there is one. The
+    /// worst-case cost is linear in the total size of the cached vectors.
     pub fn deduplicate(&mut self, response: &mut Response) {
         if let Response::ReadResult(result) = response {
             result.state.iter_mut().for_each(|state| self.intern(&mut state.x));

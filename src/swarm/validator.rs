@@ -1,7 +1,9 @@
-//! The actor of a validator. It holds `A` and `b` of sessions, checks an `x` against them, writes down what it is about to
-//! sign, and signs. It solves nothing. It has a thread of its own, because its ledger blocks.
+//! The validator actor. It holds replicas of sessions' `A` and `b`, checks a proposed `x` against
+//! them, and records each vote in its ledger before releasing the signature. It never solves a
+//! system. It runs on a dedicated thread because ledger I/O blocks.
 //!
-//! Copies are a cache: one that is lost or evicted is sent again. Only the ledger has to last.
+//! Replicas are a cache: the owner resends one that was lost or evicted. Only the ledger must be
+//! durable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,12 +29,13 @@ use crate::swarm::validator_message::{
     DeclineReason, Proposal, UpdateBatch, ValidatorReply, ValidatorRequest,
 };
 
-/// What a copy takes beside its numbers.
+/// Fixed memory overhead charged per replica.
 const OVERHEAD_BYTES: u64 = 1 << 10;
-/// A full ledger keeps a session for so long beyond the longest duration, in case clocks are wrong.
+/// Time beyond the maximum session duration for which a full ledger retains a session, to allow for
+/// clock errors.
 const RETENTION_MARGIN: Duration = Duration::from_secs(3_600);
 
-/// Owner of a session → Witness. An owner has one of these out for each session.
+/// Session owner → Validator: a request. An owner has at most one in flight per session.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ValidatorCall {
@@ -41,11 +44,13 @@ pub struct ValidatorCall {
     pub reply: oneshot::Sender<ValidatorReply>,
 }
 
-/// Witness → itself, behind what waits in its mailbox: one sync then serves all votes.
+/// Validator → Validator: commits the ledger. Queued behind pending requests, so that one sync
+/// covers all their votes.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Commit;
 
+/// The actor that verifies proposed solutions and signs votes.
 pub struct Validator {
     environment: Environment,
     validators: ValidatorSet,
@@ -55,9 +60,9 @@ pub struct Validator {
     replicas: BTreeMap<SessionId, CachedReplica>,
     bytes: u64,
     max_bytes: u64,
-    /// Votes that nobody may see before the ledger has them.
+    /// Votes that must not be sent until the ledger has been committed.
     uncommitted: Vec<(Vote, oneshot::Sender<ValidatorReply>)>,
-    /// A fault of the ledger is told once.
+    /// Whether the ledger is failing, so that an outage is reported only once.
     is_failing: bool,
 }
 
@@ -65,7 +70,7 @@ struct CachedReplica {
     replica: Replica,
     version: SystemVersion,
     last_used: Moment,
-    /// What the owner has claimed last.
+    /// The owner's latest signed proposal, retained to detect contradictions.
     proposed: Option<Vote>,
 }
 
@@ -91,7 +96,8 @@ impl Validator {
         }
     }
 
-    /// `current` is the copy of the session, which is out of the map meanwhile.
+    /// Executes a request. `cached` is the session's replica, which the caller has temporarily
+    /// removed from `replicas`.
     fn execute(
         &mut self,
         session: SessionId,
@@ -177,7 +183,8 @@ impl Validator {
         Ok(vote)
     }
 
-    /// Makes sure that a proposal fits together. Gives the vote of its proposer, if it has one.
+    /// Checks that a proposal is well formed. Returns the proposer's vote if the proposal is
+    /// signed.
     fn validate_proposal(
         &self,
         session: SessionId,
@@ -200,7 +207,7 @@ impl Validator {
         if is_valid { Ok(proposed) } else { Err(DeclineReason::Malformed) }
     }
 
-    /// What the copy says of a proposal. O(nnz).
+    /// Checks a proposal's digests and residual bounds against the replica. Costs O(nnz).
     fn evaluate(
         &self,
         proposal: &Proposal,
@@ -242,7 +249,7 @@ impl Validator {
         self.replicas.remove(&session).inspect(|cached| self.bytes -= cached.bytes())
     }
 
-    /// Evicts the copies that were used longest ago, until this one has room.
+    /// Inserts a replica, evicting the least recently used ones until it fits.
     fn insert_replica(&mut self, session: SessionId, cached: CachedReplica) {
         while self.bytes + cached.bytes() > self.max_bytes
             && let Some((&oldest, _)) =
@@ -289,7 +296,7 @@ impl Handler<ValidatorCall> for Validator {
                 }
                 self.uncommitted.push((vote, reply));
             }
-            // Who has gone by now needs no answer.
+            // The requester may have disconnected.
             Ok(None) => drop(reply.send(ValidatorReply::Done)),
             Err(reason) => drop(reply.send(ValidatorReply::Declined(reason))),
         }

@@ -1,7 +1,9 @@
-//! The way from one session to one witness: updates and proposals go in their order, one call at a time.
+//! The channel from one session to one validator. Updates and proposals are delivered in order, one
+//! call at a time.
 //!
-//! A witness holds up nobody. One that is slow or away misses updates, and nothing is sent again. At the next proposal it
-//! says that it has no such copy, and gets the whole system.
+//! A validator never blocks the session. A slow or unreachable validator misses updates, which are
+//! not retransmitted. At the next proposal it reports that it lacks the replica and is sent the
+//! whole system.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,19 +21,21 @@ use crate::swarm::validator_message::{
     DeclineReason, Proposal, UpdateBatch, ValidatorReply, ValidatorRequest,
 };
 
-/// Edits that may wait for one witness, unless one batch holds more. All witnesses share the same batches.
+/// Maximum number of edits queued for one validator, unless a single batch is larger. Batches are
+/// shared among validators.
 const MAX_QUEUED_EDITS: usize = 1 << 17;
-/// A witness is given time to take a copy at this rate.
+/// Replica transfer rate assumed when computing a round's timeout.
 const MIN_TRANSFER_BYTES_PER_SECOND: u64 = 5 << 20;
 
-/// Asks the validator at this place in the list. Resolves to none if that cannot be reached, and may never resolve.
+/// A callback that sends a request to the validator at the given list index. It resolves to `None`
+/// if the validator is unreachable, and may never resolve.
 pub type CallValidator = Arc<
     dyn Fn(usize, SessionId, ValidatorRequest) -> LocalBoxFuture<'static, Option<ValidatorReply>>
         + Send
         + Sync,
 >;
 
-/// A proposal with the system that it is about.
+/// A proposal, together with a replica of the system that it refers to.
 pub struct Round {
     pub ballot: u64,
     pub proposal: Arc<Proposal>,
@@ -39,7 +43,7 @@ pub struct Round {
     pub reply_to: WeakRecipient<ValidatorReplied>,
 }
 
-/// WitnessLink → ConsensusCoordinator, once at most for each ballot.
+/// ValidatorLink → ConsensusCoordinator: a validator's result, sent at most once per ballot.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ValidatorReplied {
@@ -47,7 +51,8 @@ pub struct ValidatorReplied {
     pub result: ValidatorResult,
 }
 
-/// Dropping it has the witness forget its copy.
+/// An ordered queue of updates and proposals for one validator. Dropping it tells the validator to
+/// drop its replica.
 pub struct ValidatorLink {
     queue: mpsc::UnboundedSender<QueueItem>,
     edit_permits: Arc<Semaphore>,
@@ -55,7 +60,7 @@ pub struct ValidatorLink {
 
 enum QueueItem {
     Updates(Arc<UpdateBatch>, OwnedSemaphorePermit),
-    /// One whose ballot is over is passed over.
+    /// A proposal, which is skipped if its ballot has already closed.
     Round(Weak<Round>),
 }
 
@@ -65,14 +70,14 @@ struct LinkTask {
     validator: usize,
     session: SessionId,
     timeout: Duration,
-    /// Whether the witness has had all updates since its last vote.
+    /// Whether the validator has received every update since its last vote.
     is_in_sync: bool,
-    /// A version of which it was sent a copy.
+    /// Version of the last full replica sent to the validator.
     installed_version: Option<SystemVersion>,
 }
 
 impl Round {
-    /// How long a witness may take for it.
+    /// Returns the timeout for a validator's vote, including the time to transfer the replica.
     pub fn timeout(&self) -> Duration {
         DEFAULT_TIMEOUT
             + Duration::from_secs(self.proposal.replica_bytes / MIN_TRANSFER_BYTES_PER_SECOND)
@@ -80,7 +85,7 @@ impl Round {
 }
 
 impl ValidatorLink {
-    /// Runs as a task of this thread.
+    /// Starts the link's task on the current thread.
     pub fn start(call: CallValidator, clock: Clock, validator: usize, session: SessionId) -> Self {
         let (queue, receiver) = mpsc::unbounded_channel();
         let task = LinkTask {
@@ -96,11 +101,11 @@ impl ValidatorLink {
         Self { queue, edit_permits: Arc::new(Semaphore::new(MAX_QUEUED_EDITS)) }
     }
 
-    /// Leaves them out if too many edits wait already.
+    /// Enqueues a batch of updates, or drops it if the queue is full.
     pub fn send(&self, updates: &Arc<UpdateBatch>, edits: usize) {
         let edits = edits.min(MAX_QUEUED_EDITS) as u32;
         if let Ok(permit) = Arc::clone(&self.edit_permits).try_acquire_many_owned(edits) {
-            // The task ends only with its node.
+            // The task stops only when the node does.
             let _ = self.queue.send(QueueItem::Updates(Arc::clone(updates), permit));
         }
     }

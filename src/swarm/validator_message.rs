@@ -1,4 +1,4 @@
-//! What the owner of a session wants of a witness, and what that answers.
+//! Messages between a session's owner and a validator.
 
 use std::sync::Arc;
 
@@ -9,19 +9,20 @@ use weir_solver::advanced::Replica;
 use crate::ids::SystemVersion;
 use crate::protocol::certificate::{Statement, ValidatorSignature, Vote};
 
+/// A request from a session's owner to a validator.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ValidatorRequest {
-    /// Take this copy in the place of yours.
+    /// Replaces the validator's replica.
     InstallReplica(SystemVersion, #[serde(with = "csr_arrays")] Replica),
-    /// Bring your copy up to date.
+    /// Applies updates to the replica.
     ApplyUpdates(Vec<Arc<UpdateBatch>>),
-    /// Check this against your copy, and vote.
+    /// Checks a proposal against the replica and votes on it.
     Validate(Arc<Proposal>),
-    /// The life of the session that has come to this version is over.
+    /// Drops the replica because the session epoch that contains this version has ended.
     DropReplica(SystemVersion),
 }
 
-/// Accepted updates in their order. Each makes one version.
+/// Accepted updates, in order. Each one increments the system version.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct UpdateBatch {
     pub base_version: SystemVersion,
@@ -29,17 +30,18 @@ pub struct UpdateBatch {
     pub updates: Vec<Update>,
 }
 
-/// An `x`, and what its owner claims of it.
+/// A solution `x` and the statement that the session's owner makes about it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
     pub statement: Statement,
     pub x: Arc<Vec<f64>>,
-    /// An owner that is a validator answers for its claim.
+    /// The owner's signature on the statement, if the owner is itself a validator.
     pub proposer: Option<ValidatorSignature>,
-    /// What a copy takes, so that none is sent to a witness without room for it.
+    /// Memory needed for the replica, so that it is not sent to a validator that cannot hold it.
     pub replica_bytes: u64,
 }
 
+/// A validator's reply to a [`ValidatorRequest`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ValidatorReply {
     Done,
@@ -47,20 +49,23 @@ pub enum ValidatorReply {
     Declined(DeclineReason),
 }
 
-/// Why a witness has not done what was wanted.
+/// The reason why a validator declined a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeclineReason {
-    /// Its copy is missing, of another version, or has other digests. It wants a new one.
+    /// The replica is missing, is at another version, or has different digests. The owner should
+    /// send a new one.
     NoReplica,
-    /// It knows a later life of the session, or has signed a later version or another system for this one.
+    /// The validator knows a later epoch of the session, or has signed a later version or a
+    /// different system for this version.
     Superseded,
     OutOfMemory,
     LedgerFailed,
-    /// The proposal does not fit its `x`, its session or the list of validators.
+    /// The proposal is inconsistent with its `x`, its session or the validator list.
     Malformed,
 }
 
-/// Deltas without the names of their members, which would be four fifths of a storm.
+/// Encodes updates without field names, which would make up four fifths of the traffic in a cost
+/// storm.
 mod packed {
     use serde::{Deserialize, Deserializer, Serializer, de, ser};
     use serde_bytes::ByteBuf;
@@ -78,7 +83,7 @@ mod packed {
     }
 }
 
-/// A copy as compressed rows and `b`. What is read is checked as any system is.
+/// Encodes a replica as CSR arrays and `b`. Decoding validates them like any other input system.
 mod csr_arrays {
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
     use weir_solver::CsrMatrix;
@@ -101,6 +106,8 @@ mod csr_arrays {
                 CsrMatrix::try_new((rhs.len(), rhs.len()), pointers, indices, values).ok()?;
             LinearSystem::new(matrix, rhs).ok()
         };
-        system().map(Replica::from).ok_or_else(|| de::Error::custom("the arrays are no system"))
+        system()
+            .map(Replica::from)
+            .ok_or_else(|| de::Error::custom("the replica's arrays are not a valid linear system"))
     }
 }

@@ -1,20 +1,20 @@
-// Starts Debian's Chromium through playwright-core, which `.ci/run setup` puts into .tools.
+// Launches the system's Chromium with playwright-core, which `.ci/run setup` installs in `.tools`.
 import { createRequire } from 'node:module';
 
-/** For what `.ci/run setup` has installed. */
+/** Loads a package from `.tools`. */
 export const require = createRequire(new URL('../../.tools/package.json', import.meta.url));
 const { chromium } = require('playwright-core');
 
-/** Prints what `visit` finds on a page of its own. */
-export async function withPage(visit, options) {
+/** Runs `run` on a new page and prints its result as JSON. `options` are Playwright's page options. */
+export async function withPage(run, options) {
   const browser = await chromium.launch({
     executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
     args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage'],
   });
   try {
-    // Certificates of the tests vouch for themselves.
+    // The tests use self-signed TLS certificates.
     const page = await browser.newPage({ ignoreHTTPSErrors: true, ...options });
-    process.stdout.write(JSON.stringify(await visit(page)));
+    process.stdout.write(JSON.stringify(await run(page)));
   } finally {
     await browser.close();
   }

@@ -1,5 +1,5 @@
-// Opens a session with fetch, listens to it with an EventSource that nobody closes until it gives up
-// by itself; prints every event and how often the source connected.
+// Opens a session with fetch and subscribes with an EventSource. The script never calls `close()`: it waits
+// until the EventSource stops reconnecting, then prints every event and the number of connections.
 import { withPage } from './chromium.mjs';
 
 const url = process.argv[2];
@@ -11,22 +11,22 @@ await withPage(async page => {
       method: 'jacobi', options: { update_every: 1 },
     });
     const headers = { 'content-type': 'application/json' };
-    const opened = await fetch('/api/v1/sessions', { method: 'POST', headers, body });
-    const source = new EventSource(opened.headers.get('location') + '/stream');
-    const kinds = ['session_opened', 'iteration_update', 'prepared', 'method_changed',
+    const response = await fetch('/api/v1/sessions', { method: 'POST', headers, body });
+    const source = new EventSource(response.headers.get('location') + '/stream');
+    const frameTypes = ['session_opened', 'iteration_update', 'prepared', 'method_changed',
       'convergence_signal', 'solution', 'heartbeat', 'end'];
     const events = [];
     let connections = 0;
     source.onopen = () => connections++;
     return new Promise((resolve, reject) => {
-      for (const kind of kinds) {
-        source.addEventListener(kind, event => {
+      for (const type of frameTypes) {
+        source.addEventListener(type, event => {
           events.push({ ...JSON.parse(event.data), id: event.lastEventId });
         });
       }
       source.onerror = () => {
-        const last = events.at(-1)?.type;
-        if (last !== 'end') reject(new Error(`the event source failed after ${last}`));
+        const lastType = events.at(-1)?.type;
+        if (lastType !== 'end') reject(new Error(`the EventSource failed after the frame ${lastType}`));
         if (source.readyState === EventSource.CLOSED) resolve({ events, connections });
       };
     });

@@ -1,11 +1,11 @@
-// Two streams over one connection of HTTP/2. One is not read until the server has given it up; prints
-// how far the other came meanwhile and how each of them ended.
+// Opens two streams on one HTTP/2 connection and does not read the first until the server has ended its
+// session. Prints how the stalled stream ended and how many bytes the other one received afterward.
 import http2 from 'node:http2';
 
 const client = http2.connect(process.argv[2]);
 client.on('error', error => { throw error; });
 
-function open(method, path, body) {
+function request(method, path, body) {
   const headers = { ':method': method, ':path': path, 'content-type': 'application/json' };
   const stream = client.request(headers, { endStream: body === undefined });
   if (body !== undefined) stream.end(body);
@@ -17,14 +17,14 @@ function open(method, path, body) {
   return { stream, closed, responded };
 }
 
-async function status(session) {
-  const { stream } = open('GET', `/api/v1/status/${session}`);
+async function fetchStatus(sessionId) {
+  const { stream } = request('GET', `/api/v1/status/${sessionId}`);
   let text = '';
-  for await (const piece of stream) text += piece;
+  for await (const chunk of stream) text += chunk;
   return JSON.parse(text);
 }
 
-// Enough iterations for minutes, each announced with the whole of x, a thousand numbers.
+// This solve runs for minutes and publishes all 1,000 entries of x after every iteration.
 const n = 1000;
 const range = [...Array(n).keys()];
 const body = JSON.stringify({
@@ -38,23 +38,23 @@ const body = JSON.stringify({
     max_x_partial_entries: 'all' },
 });
 
-const stalled = open('POST', '/api/v1/solve-stream', body);
-const read = open('POST', '/api/v1/solve-stream', body);
+const stalled = request('POST', '/api/v1/solve-stream', body);
+const active = request('POST', '/api/v1/solve-stream', body);
 let bytes = 0;
-read.stream.on('data', piece => { bytes += piece.length; });
-const session = (await stalled.responded)['weir-session-id'];
-let state;
-do state = await status(session); while (state.state !== 'ended');
-const at_the_cut = bytes;
+active.stream.on('data', chunk => { bytes += chunk.length; });
+const sessionId = (await stalled.responded)['weir-session-id'];
+let status;
+do status = await fetchStatus(sessionId); while (status.state !== 'ended');
+const bytesAtReset = bytes;
 await new Promise(resolve => {
-  read.stream.on('data', () => { if (bytes > at_the_cut + 1e6) resolve(); });
-  read.stream.on('close', resolve);
+  active.stream.on('data', () => { if (bytes > bytesAtReset + 1e6) resolve(); });
+  active.stream.on('close', resolve);
 });
-const more = bytes - at_the_cut;
+const bytes_after_reset = bytes - bytesAtReset;
 stalled.stream.resume();
-const code = await stalled.closed;
+const reset_code = await stalled.closed;
 const connection_closed = client.closed || client.destroyed;
-read.stream.close();
+active.stream.close();
 client.destroy();
-console.log(JSON.stringify({ reason: state.end_reason, more, code, connection_closed }));
+console.log(JSON.stringify({ reason: status.end_reason, bytes_after_reset, reset_code, connection_closed }));
 process.exit(0);

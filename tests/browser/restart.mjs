@@ -1,58 +1,58 @@
-// Follows a session by an EventSource and by a WebSocket while its server is restarted; prints a line when
-// both have the first solution, and what each has put together when both have a state of the second life
-// in which the first unknown is 3.
+// Subscribes to a session with both an EventSource and a WebSocket while the test restarts the server.
+// Prints `ready` when both have received the first solution. Prints what each has received once both have
+// seen the session restored and x[0] = 3.
 import { withPage } from './chromium.mjs';
 
-const [url, session] = process.argv.slice(2);
+const [url, sessionId] = process.argv.slice(2);
 await withPage(async page => {
   await page.exposeFunction('ready', () => process.stdout.write('ready\n'));
   await page.goto(url);
-  return page.evaluate(async session => {
-    const kinds = ['session_opened', 'iteration_update', 'costs_accepted', 'convergence_signal',
+  return page.evaluate(async sessionId => {
+    const frameTypes = ['session_opened', 'iteration_update', 'costs_accepted', 'convergence_signal',
       'verification_result', 'prepared', 'solution', 'snapshot', 'gap', 'restored', 'durability',
       'heartbeat', 'error', 'end'];
-    const follower = () => ({ x: [], kinds: [], sequences: [], gaps: [], connections: 0 });
-    const followers = { source: follower(), socket: follower() };
-    let tell, wasReady = false;
-    const done = new Promise(resolve => { tell = resolve; });
-    const take = (who, frame) => {
-      who.kinds.push(frame.type);
-      who.sequences.push(frame.sequence);
-      who.version = frame.system_version;
-      if (frame.type === 'gap') who.gaps.push(frame.from_sequence);
-      if (frame.x) who.x = frame.x;
-      frame.x_partial?.indices.forEach((at, i) => { who.x[at] = frame.x_partial.values[i]; });
-      const both = Object.values(followers);
-      if (!wasReady && both.every(one => one.kinds.includes('solution'))) {
-        wasReady = true;
+    const newSubscriber = () => ({ x: [], kinds: [], sequences: [], gaps: [], connections: 0 });
+    const subscribers = { source: newSubscriber(), socket: newSubscriber() };
+    let finish, isReady = false;
+    const finished = new Promise(resolve => { finish = resolve; });
+    const recordFrame = (subscriber, frame) => {
+      subscriber.kinds.push(frame.type);
+      subscriber.sequences.push(frame.sequence);
+      subscriber.version = frame.system_version;
+      if (frame.type === 'gap') subscriber.gaps.push(frame.from_sequence);
+      if (frame.x) subscriber.x = frame.x;
+      frame.x_partial?.indices.forEach((index, i) => { subscriber.x[index] = frame.x_partial.values[i]; });
+      const both = Object.values(subscribers);
+      if (!isReady && both.every(({ kinds }) => kinds.includes('solution'))) {
+        isReady = true;
         window.ready();
       }
-      if (both.every(one => one.kinds.includes('restored') && Math.abs(one.x[0] - 3) < 1e-6)) tell();
+      if (both.every(({ kinds, x }) => kinds.includes('restored') && Math.abs(x[0] - 3) < 1e-6)) finish();
     };
 
-    const source = new EventSource(`/api/v1/sessions/${session}/stream`);
-    source.onopen = () => followers.source.connections++;
-    kinds.forEach(kind => source.addEventListener(kind, event => {
-      take(followers.source, JSON.parse(event.data));
+    const source = new EventSource(`/api/v1/sessions/${sessionId}/stream`);
+    source.onopen = () => subscribers.source.connections++;
+    frameTypes.forEach(type => source.addEventListener(type, event => {
+      recordFrame(subscribers.source, JSON.parse(event.data));
     }));
 
     const connect = () => {
-      const who = followers.socket;
+      const subscriber = subscribers.socket;
       const socket = new WebSocket(`${location.origin.replace('http', 'ws')}/ws/solver`);
       socket.onopen = () => {
-        who.connections++;
-        const last = who.sequences.at(-1);
+        subscriber.connections++;
+        const last = subscriber.sequences.at(-1);
         const from_sequence = last === undefined ? undefined : last + 1;
-        socket.send(JSON.stringify({ type: 'subscribe', session_id: session, from_sequence }));
+        socket.send(JSON.stringify({ type: 'subscribe', session_id: sessionId, from_sequence }));
       };
       socket.onmessage = ({ data }) => {
         const message = JSON.parse(data);
-        if (message.sequence !== undefined) take(who, message);
+        if (message.sequence !== undefined) recordFrame(subscriber, message);
       };
       socket.onclose = () => setTimeout(connect, 100);
     };
     connect();
-    await done;
-    return followers;
-  }, session);
+    await finished;
+    return subscribers;
+  }, sessionId);
 });

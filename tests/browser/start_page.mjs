@@ -1,142 +1,156 @@
-// Pulls a node of the start page, clicks a line, does the same by keyboard and with a finger, runs the lines that the
-// page gives for it, and has axe look at the page. Prints what a person would see beside what the server says.
+// Edits a system on the start page with the mouse, the keyboard and touch, runs the client code that the page shows,
+// and checks accessibility with axe. Prints how the drawn solution compares with the server's.
+// With a second argument, it saves screenshots under that prefix.
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { require, withPage } from './chromium.mjs';
 
-const url = process.argv[2];
+const [url, screenshots] = process.argv.slice(2);
+const maxDifference = (a, b) => Math.max(...a.map((value, i) => Math.abs(value - b[i])));
+
 await withPage(async page => {
   const errors = [];
-  const foreign_requests = [];
+  const external_requests = [];
   page.on('pageerror', error => errors.push(String(error)));
   page.on('console', message => message.type() === 'error' && errors.push(message.text()));
-  page.on('request', request => request.url().startsWith(url) || foreign_requests.push(request.url()));
+  page.on('request', request => request.url().startsWith(url) || external_requests.push(request.url()));
   await page.setViewportSize({ width: 1280, height: 800 });
   await page.goto(url);
-  await page.waitForFunction(() => picture.target && hand.session && /proven/.test($('verdict').textContent));
+  await page.waitForFunction(() => picture.values && editor.session && /proven/.test($('status').textContent));
 
-  const solution = async () => {
+  const fetchFromSession = async path => {
     const id = await page.evaluate(() => session.id);
-    return (await (await fetch(`${url}api/v1/sessions/${id}/solution?settled=1`)).json()).x;
+    return (await fetch(`${url}api/v1/sessions/${id}/${path}`)).json();
   };
-  /** What is drawn when nothing moves any more, beside what the server says. */
-  const compared = async () => {
-    await page.waitForFunction(() => !hand.isPulling && !picture.waiting && !session.isReading);
-    const x = await solution();
-    const heights = await page.evaluate(() => [...picture.heights]);
-    return { x, off: Math.max(...heights.map((height, node) => Math.abs(height - x[node]))) };
+  const fetchSolution = async () => (await fetchFromSession('solution?settled=1')).x;
+  /** Waits until the page is idle. Returns the server's x and its largest difference from the drawn heights. */
+  const compareWithServer = async () => {
+    await page.waitForFunction(() => !editor.isMoving && !picture.pendingPaint && !session.isPolling);
+    const x = await fetchSolution();
+    return { x, mismatch: maxDifference(await page.evaluate(() => [...picture.heights]), x) };
   };
-  /** Nodes and lines move until the server has answered. */
+  /** Undoes all edits and waits for the server's reply, because nodes and edges move until then. */
   const undo = async () => {
     await page.click('#undo');
-    await page.waitForFunction(() => !hand.added.size && !hand.opened.size);
+    await page.waitForFunction(() => !editor.rhsDeltas.size && !editor.disconnected.size);
   };
-  const opened = await compared();
+  const toPagePoint = async ([left, top]) => {
+    const bounds = await page.locator('#picture').boundingBox();
+    return { x: bounds.x + left, y: bounds.y + top };
+  };
+  const nodePoint = async node => toPagePoint(await page.evaluate(node => picture.project(node), node));
+  const initial = await compareWithServer();
 
-  // A node is pulled up, and is where the pointer is.
+  // A dragged node follows the pointer.
   const node = 29;
-  const onPage = ([left, top], corner) => ({ x: corner.x + left, y: corner.y + top });
-  const corner = await page.locator('#picture').boundingBox();
-  const start = onPage(await page.evaluate(node => picture.place(node), node), corner);
+  const start = await nodePoint(node);
   await page.mouse.move(start.x, start.y);
   await page.mouse.down();
   await page.mouse.move(start.x, start.y - 30);
   await page.mouse.move(start.x, start.y - 60, { steps: 5 });
-  const held = await compared();
-  const [place, pixel, colour] = await page.evaluate(node => {
-    const [left, top] = picture.place(node), scale = devicePixelRatio;
-    const { data } = picture.pen.getImageData(left * scale, top * scale, 1, 1);
-    return [[left, top], `rgb(${[...data].slice(0, 3)})`, picture.colours[picture.shade(picture.heights[node])]];
+  const afterDrag = await compareWithServer();
+  const [pixel, expected_color] = await page.evaluate(node => {
+    const [left, top] = picture.project(node), scale = devicePixelRatio;
+    const { data } = picture.context.getImageData(left * scale, top * scale, 1, 1);
+    return [`rgb(${[...data].slice(0, 3)})`, picture.colorOf(picture.heights[node])];
   }, node);
-  await page.mouse.up();
-  const pulled = {
-    off: held.off,
-    moved: held.x[node] - opened.x[node],
-    from_pointer: onPage(place, corner).y - (start.y - 60),
+  const drag = {
+    mismatch: afterDrag.mismatch,
+    moved: afterDrag.x[node] - initial.x[node],
+    pointer_offset: (await nodePoint(node)).y - (start.y - 60),
     pixel,
-    colour,
+    expected_color,
   };
+  await page.mouse.up();
 
-  // The lines that did it do it again.
-  const verdict = await page.textContent('#verdict');
-  const programs = {};
-  let before = held.x;
+  // Each snippet repeats the update that the drag made.
+  const status = await page.textContent('#status');
+  const snippets = {};
+  let before = afterDrag.x;
   for (const [language, run] of [
-    ['curl', text => execFileSync('sh', ['-c', text])],
-    ['python', text => execFileSync('.tools/python/bin/python', ['-c', text], { env: { ...process.env, PYTHONPATH: 'clients/python/python' } })],
-    ['javascript', text => execFileSync('node', ['--input-type=module', '--eval', text])],
+    ['curl', code => execFileSync('sh', ['-c', code])],
+    ['python', code => execFileSync('.tools/python/bin/python', ['-c', code], { env: { ...process.env, PYTHONPATH: 'clients/python/python' } })],
+    ['javascript', code => execFileSync('node', ['--input-type=module', '--eval', code])],
   ]) {
     await page.click(`#tab-${language}`);
-    const printed = String(run(await page.textContent('#program')));
-    const x = await solution();
-    programs[language] = { moved: x[node] - before[node], printed_x: printed.includes(String(x[node])) };
+    const output = String(run(await page.textContent('#snippet')));
+    const x = await fetchSolution();
+    snippets[language] = { moved: x[node] - before[node], printed_x: output.includes(String(x[node])) };
     before = x;
   }
   await undo();
-  const undone = await compared();
+  const afterUndo = await compareWithServer();
 
-  // A line is clicked; where it was there is none in the matrix.
-  const [edge, middle] = await page.evaluate(() => {
-    const middles = picture.edges.map(edge => {
-      const [one, other] = edge.map(node => picture.place(node));
-      return [(one[0] + other[0]) / 2, (one[1] + other[1]) / 2];
+  // Clicking an edge zeroes its entries in the matrix.
+  const [edge, midpoint] = await page.evaluate(() => {
+    const midpoints = picture.edges.map(ends => {
+      const [from, to] = ends.map(node => picture.project(node));
+      return [(from[0] + to[0]) / 2, (from[1] + to[1]) / 2];
     });
-    const edge = middles.findIndex((middle, edge) => {
-      const found = picture.at(middle, 14);
-      return found.isEdge && found.edge === edge && picture.edges[edge].every(node => picture.lines[node].length > 2);
+    const edge = midpoints.findIndex((midpoint, edge) => {
+      const hit = picture.hitTest(midpoint, MOUSE_RADIUS_PX);
+      return hit.isEdge && hit.edge === edge && picture.edges[edge].every(node => picture.incidentEdges[node].length > 2);
     });
-    return [edge, middles[edge]];
+    return [edge, midpoints[edge]];
   });
   const ends = await page.evaluate(edge => picture.edges[edge], edge);
-  const coupling = async () => {
-    const drawn = await (await fetch(`${url}api/v1/sessions/${await page.evaluate(() => session.id)}/picture`)).json();
-    const at = drawn.edges.findIndex(edge => edge.join() === ends.join());
-    return drawn.couplings[at] ?? [0, 0];
+  const fetchCouplings = async () => {
+    const { edges, couplings } = await fetchFromSession('picture');
+    return couplings[edges.findIndex(edge => edge.join() === ends.join())] ?? [0, 0];
   };
-  const closed = await coupling();
-  const spot = onPage(middle, corner);
-  await page.mouse.click(spot.x, spot.y);
-  await page.waitForFunction(edge => hand.opened.has(edge), edge);
-  const cut = await compared();
-  const clicked = { off: cut.off, moved: Math.max(...cut.x.map((x, at) => Math.abs(x - undone.x[at]))), closed, open: await coupling() };
+  const couplings_before = await fetchCouplings();
+  const clickPoint = await toPagePoint(midpoint);
+  await page.mouse.click(clickPoint.x, clickPoint.y);
+  await page.waitForFunction(edge => editor.disconnected.has(edge), edge);
+  const afterClick = await compareWithServer();
+  const click = {
+    mismatch: afterClick.mismatch,
+    moved: maxDifference(afterClick.x, afterUndo.x),
+    couplings_before,
+    couplings_after: await fetchCouplings(),
+  };
 
-  // The same without a mouse.
-  const press = async (key, isThere) => {
-    for (let presses = 0; !await page.evaluate(isThere); presses++) {
-      if (presses === 100) throw new Error(`${key} does not lead to ${isThere}`);
-      await page.keyboard.press(key);
+  // Both kinds of edit work with the keyboard alone.
+  const tabUntil = async hasFocus => {
+    for (let presses = 0; !await page.evaluate(hasFocus); presses++) {
+      if (presses === 100) throw new Error(`no element in the tab order satisfies ${hasFocus}`);
+      await page.keyboard.press('Tab');
     }
   };
   await page.evaluate(() => document.activeElement.blur());
-  await press('Tab', () => document.activeElement.id === 'node');
+  await tabUntil(() => document.activeElement.id === 'node');
   await page.keyboard.type('5');
-  await press('Tab', () => document.activeElement.id === 'height');
-  const chosen = await page.evaluate(() => picture.selected);
+  await tabUntil(() => document.activeElement.id === 'value-slider');
+  const selected = await page.evaluate(() => picture.selected);
   for (let presses = 0; presses < 5; presses++) await page.keyboard.press('ArrowUp');
-  const raised = await compared();
-  await press('Tab', () => document.activeElement.classList.contains('line'));
+  const afterSlider = await compareWithServer();
+  await tabUntil(() => document.activeElement.classList.contains('edge'));
   await page.keyboard.press('Enter');
-  await page.waitForFunction(() => hand.opened.size === 2);
-  const parted = await compared();
+  await page.waitForFunction(() => editor.disconnected.size === 2);
+  const afterDisconnect = await compareWithServer();
   const keyboard = {
-    off: Math.max(raised.off, parted.off),
-    moved: raised.x[chosen] - cut.x[chosen],
-    parted: Math.max(...parted.x.map((x, at) => Math.abs(x - raised.x[at]))),
+    mismatch: Math.max(afterSlider.mismatch, afterDisconnect.mismatch),
+    moved: afterSlider.x[selected] - afterClick.x[selected],
+    moved_by_disconnect: maxDifference(afterDisconnect.x, afterSlider.x),
   };
 
-  // And with a finger, on a phone.
+  // Dragging works by touch on a phone-sized screen.
   await page.setViewportSize({ width: 390, height: 844 });
   await undo();
   await page.evaluate(() => scrollTo(0, 0));
-  const flat = await compared();
-  const finger = await page.context().newCDPSession(page);
-  const touch = (type, ...touchPoints) => finger.send('Input.dispatchTouchEvent', { type, touchPoints });
-  const under = onPage(await page.evaluate(node => picture.place(node), node), await page.locator('#picture').boundingBox());
-  await touch('touchStart', under);
-  for (const way of [10, 30, 50]) await touch('touchMove', { x: under.x, y: under.y - way });
-  await touch('touchEnd');
-  const lifted = await compared();
-  const touched = { off: lifted.off, moved: lifted.x[node] - flat.x[node], scrolled: await page.evaluate(() => scrollY) };
+  const beforeTouch = await compareWithServer();
+  const devtools = await page.context().newCDPSession(page);
+  const dispatchTouch = (type, ...touchPoints) => devtools.send('Input.dispatchTouchEvent', { type, touchPoints });
+  const touchStart = await nodePoint(node);
+  await dispatchTouch('touchStart', touchStart);
+  for (const distance of [10, 30, 50]) await dispatchTouch('touchMove', { x: touchStart.x, y: touchStart.y - distance });
+  await dispatchTouch('touchEnd');
+  const afterTouch = await compareWithServer();
+  const touch = {
+    mismatch: afterTouch.mismatch,
+    moved: afterTouch.x[node] - beforeTouch.x[node],
+    scrolled: await page.evaluate(() => scrollY),
+  };
 
   const violations = [];
   await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));
@@ -144,10 +158,10 @@ await withPage(async page => {
     for (const colorScheme of ['light', 'dark']) {
       await page.setViewportSize({ width, height: 844 });
       await page.emulateMedia({ colorScheme });
-      const found = await page.evaluate(() => axe.run());
-      violations.push(...found.violations.map(({ id, nodes }) => `${width} ${colorScheme} ${id}: ${nodes[0].html}`));
-      if (process.argv[3]) await page.screenshot({ path: `${process.argv[3]}-${width}-${colorScheme}.png` });
+      const results = await page.evaluate(() => axe.run());
+      violations.push(...results.violations.map(({ id, nodes }) => `${width} ${colorScheme} ${id}: ${nodes[0].html}`));
+      if (screenshots) await page.screenshot({ path: `${screenshots}-${width}-${colorScheme}.png` });
     }
   }
-  return { verdict, opened: opened.off, pulled, programs, clicked, keyboard, touched, violations, errors, foreign_requests };
+  return { status, initial_mismatch: initial.mismatch, drag, snippets, click, keyboard, touch, violations, errors, external_requests };
 }, { hasTouch: true });

@@ -1,7 +1,8 @@
-//! What must hold for any bytes at the doors through which systems, changes and checks arrive: no panic, what is accepted is
-//! well formed, what is well formed survives a round trip to the bit, what is refused says why.
+//! Invariants that the input decoders must satisfy for arbitrary bytes: nothing panics, accepted
+//! input is well formed, well-formed data round-trips bit for bit, and every rejection has an error
+//! message.
 
-#![allow(dead_code, reason = "each fuzz target uses one of the doors")]
+#![allow(dead_code, reason = "each fuzz target uses only one decoder")]
 
 use std::pin::pin;
 use std::sync::LazyLock;
@@ -28,14 +29,14 @@ use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs, write_matri
 use weir_solver::advanced::{Edit, LinearSystem, Rows, SolverExt, assemble};
 use weir_solver::{Change, CsrMatrix, Update};
 
-/// Keeps a run within memory, and reaches the limits themselves.
+/// Limits that are low enough to bound the fuzzer's memory and for the fuzzer to reach them.
 const LIMITS: ReadLimits = ReadLimits { max_order: 1 << 20, max_entries: 1 << 20 };
-/// The one key of the server at which headers arrive.
+/// The only API key that the fuzzed authenticator accepts.
 const API_KEY: &str = "weir_fuzz";
-/// Unknowns of the system that right-hand sides are read for.
+/// Expected length of a right-hand side.
 const ORDER: usize = 3;
 
-/// Reads `bytes` as a matrix and as a right-hand side; true when either was accepted.
+/// Parses `bytes` both as a matrix and as a right-hand side. Returns `true` if either is accepted.
 pub fn matrix_market(bytes: &[u8]) -> bool {
     let matrix = match read_matrix(bytes, LIMITS) {
         Ok(parsed) => {
@@ -48,7 +49,7 @@ pub fn matrix_market(bytes: &[u8]) -> bool {
                     true
                 }
                 Err(errors) => {
-                    assert!(!errors.is_empty(), "refused without a fault");
+                    assert!(!errors.is_empty(), "a rejection must list at least one error");
                     false
                 }
             }
@@ -63,8 +64,8 @@ pub fn matrix_market(bytes: &[u8]) -> bool {
             assert_eq!(values.len(), ORDER);
             assert!(values.iter().all(|value| value.is_finite()));
             let mut text = vec![];
-            write_vector(&mut text, &values, &[]).expect("a vector takes all bytes");
-            let reparsed = read_rhs(&text[..], ORDER).expect("what was written is read");
+            write_vector(&mut text, &values, &[]).expect("writing to a `Vec` cannot fail");
+            let reparsed = read_rhs(&text[..], ORDER).expect("the written vector can be parsed");
             assert!(reparsed.iter().zip(&values).all(|(a, b)| a.to_bits() == b.to_bits()));
             true
         }
@@ -76,16 +77,16 @@ pub fn matrix_market(bytes: &[u8]) -> bool {
     matrix || rhs
 }
 
-/// Reads `bytes` as a request to solve and prepares it; true when it was accepted.
+/// Parses `bytes` as a solve request and prepares its session. Returns `true` if it is accepted.
 pub fn json_system(bytes: &[u8]) -> bool {
     try_prepare(SolveRequest::from_json(bytes))
 }
 
-/// Between the matrix and the right-hand side of an upload.
+/// Separates the matrix from the right-hand side in the input of [`upload`].
 const PART_SEPARATOR: &[u8] = b"\n--\n";
 
-/// Reads `bytes` as an uploaded matrix with a right-hand side behind a line `--`, or without one, and
-/// prepares it; true when it was accepted.
+/// Parses `bytes` as an uploaded matrix, optionally followed by a `--` line and a right-hand side,
+/// and prepares its session. Returns `true` if it is accepted.
 pub fn upload(bytes: &[u8]) -> bool {
     let end = bytes.windows(PART_SEPARATOR.len()).position(|window| window == PART_SEPARATOR);
     let (matrix, vector) = match end {
@@ -95,7 +96,7 @@ pub fn upload(bytes: &[u8]) -> bool {
     try_prepare(SolveRequest::from_files(matrix, vector, RequestOptions::default()))
 }
 
-/// Reads `bytes` as a request for a check; true when it was accepted.
+/// Parses `bytes` as a verification request. Returns `true` if it is accepted.
 pub fn verify(bytes: &[u8]) -> bool {
     match VerifyRequest::from_json(bytes) {
         Ok(VerifyRequest { selection: RowSelection::Rows(rows), .. }) => {
@@ -114,18 +115,22 @@ pub fn verify(bytes: &[u8]) -> bool {
     }
 }
 
-/// Longest line of a stream, short enough for a run to meet it.
+/// Maximum line length of an update stream, low enough for the fuzzer to reach it.
 const MAX_LINE_BYTES: usize = 512;
 
-/// Reads `bytes` as a body of updates of costs, and as a stream of lines; true when an update was
-/// accepted.
+/// Parses `bytes` both as a cost update body and as an NDJSON stream of updates. Returns `true` if
+/// any update is accepted.
 pub fn costs(bytes: &[u8]) -> bool {
     let session = Some(SessionId::from_random_bits(1));
     let mut any_accepted = false;
     match read_body(bytes, session) {
         Ok(CostBody::One(update)) => {
             assert_valid_update(&update);
-            assert_eq!(read_line(bytes, session), Ok(update), "one update is one line");
+            assert_eq!(
+                read_line(bytes, session),
+                Ok(update),
+                "a single update parses the same as a line"
+            );
             any_accepted = true;
         }
         Ok(CostBody::Array(updates)) => {
@@ -134,8 +139,10 @@ pub fn costs(bytes: &[u8]) -> bool {
             let mut text = vec![];
             write_acknowledgements(&mut text, &outcomes);
             let document: serde_json::Value =
-                serde_json::from_slice(&text).expect("an answer is a JSON document");
-            let results = document["results"].as_array().expect("an array is answered by one");
+                serde_json::from_slice(&text).expect("the response is valid JSON");
+            let results = document["results"]
+                .as_array()
+                .expect("an array of updates gets an array of results");
             assert_eq!(results.len(), outcomes.len());
         }
         Err(problem) => assert_valid_problem(&problem),
@@ -143,7 +150,7 @@ pub fn costs(bytes: &[u8]) -> bool {
     let mut buffer = LineBuffer::new(MAX_LINE_BYTES);
     let mut last = 0;
     let mut line = |line: Line<'_>| {
-        assert!(line.number > last, "lines are counted");
+        assert!(line.number > last, "line numbers must increase");
         last = line.number;
         let Some(text) = line.text else { return };
         assert!(text.len() <= MAX_LINE_BYTES && !text.contains(&b'\n'));
@@ -152,7 +159,7 @@ pub fn costs(bytes: &[u8]) -> bool {
         let mut text = vec![];
         write_acknowledgement(&mut text, Some(line.number), &receipt, &outcome);
         assert!(!text.contains(&b'\n'), "an acknowledgement is one line");
-        serde_json::from_slice::<serde_json::Value>(&text).expect("an answer is a JSON document");
+        serde_json::from_slice::<serde_json::Value>(&text).expect("the response is valid JSON");
     };
     bytes.chunks(37).for_each(|chunk| buffer.feed(chunk, &mut line));
     buffer.finish(&mut line);
@@ -195,12 +202,14 @@ fn assert_finite(update: &Update) {
     update.entries().iter().for_each(check);
 }
 
-/// Reads the first line as `Authorization`, the second as the query of an address, and the rest as `access.yaml`; true
-/// when somebody was let in or the file can be used. Nobody is let in but by the one key.
+/// Parses the first line as an `Authorization` header, the second as a URL query, and the rest as
+/// `access.yaml`. Returns `true` if the request is authenticated or the file is usable.
+///
+/// Asserts that no credential other than [`API_KEY`] is accepted.
 pub fn access(bytes: &[u8]) -> bool {
     static AUTHENTICATOR: LazyLock<Authenticator> = LazyLock::new(|| {
         let source = KeySource { file: None, key: Some(API_KEY.to_owned()) };
-        Authenticator::new(source, [7; 32], Clock::system()).expect("there is a key")
+        Authenticator::new(source, [7; 32], Clock::system()).expect("an API key is configured")
     });
     let mut lines = bytes.splitn(3, |byte| *byte == b'\n');
     let [header, query, file] = [(); 3].map(|()| lines.next().unwrap_or_default());
@@ -208,7 +217,7 @@ pub fn access(bytes: &[u8]) -> bool {
     let query = String::from_utf8_lossy(query);
     let is_authenticated = match Credential::from_request_parts(header.as_ref(), &query) {
         Ok(Some(credential)) => {
-            // Nobody else is asked, so the answer is there at once.
+            // No token issuer is configured, so the future is ready on the first poll.
             let identify = pin!(AUTHENTICATOR.identify(&credential));
             match identify.poll(&mut Context::from_waker(Waker::noop())) {
                 Poll::Ready(Ok(_)) => {
@@ -219,7 +228,7 @@ pub fn access(bytes: &[u8]) -> bool {
                     assert_valid_problem(&problem);
                     false
                 }
-                Poll::Pending => panic!("somebody is waited for"),
+                Poll::Pending => panic!("authentication must not wait without a token issuer"),
             }
         }
         Ok(None) => false,
@@ -240,7 +249,7 @@ pub fn access(bytes: &[u8]) -> bool {
 
 fn assert_valid_problem(problem: &Problem) {
     let document: serde_json::Value =
-        serde_json::from_slice(&problem.to_json()).expect("a problem is a JSON document");
+        serde_json::from_slice(&problem.to_json()).expect("a problem is valid JSON");
     let status = document["status"].as_u64().expect("a problem has a status");
     assert!((400..500).contains(&status), "status {status} for bad input");
     assert!(document["detail"].is_string() || document["title"].is_string());
@@ -273,7 +282,10 @@ fn assert_well_formed(matrix: &CsrMatrix) {
     assert!(rows.pointers.is_sorted());
     for row in 0..matrix.rows() {
         let cols = rows.cols(row);
-        assert!(cols.windows(2).all(|pair| pair[0] < pair[1]), "row {row} ascends");
+        assert!(
+            cols.windows(2).all(|pair| pair[0] < pair[1]),
+            "column indices of row {row} must be ascending"
+        );
         assert!(cols.last().is_none_or(|last| (*last as usize) < matrix.cols()));
     }
     assert!(rows.values.iter().all(|value| value.is_finite()));
@@ -281,17 +293,19 @@ fn assert_well_formed(matrix: &CsrMatrix) {
 
 fn assert_round_trip(matrix: &CsrMatrix) {
     let mut text = vec![];
-    write_matrix(&mut text, matrix, &[]).expect("a vector takes all bytes");
-    let parsed = read_matrix(&text[..], ReadLimits::default()).expect("what was written is read");
+    write_matrix(&mut text, matrix, &[]).expect("writing to a `Vec` cannot fail");
+    let parsed =
+        read_matrix(&text[..], ReadLimits::default()).expect("the written matrix can be parsed");
     let reparsed =
-        assemble(parsed.rows, parsed.cols, parsed.arrays).expect("what was written is a matrix");
+        assemble(parsed.rows, parsed.cols, parsed.arrays).expect("the written matrix is valid");
     let (actual, expected) = (Rows::from_matrix(&reparsed), Rows::from_matrix(matrix));
     assert_eq!((actual.pointers, actual.indices), (expected.pointers, expected.indices));
     let bits = |values: &[f64]| values.iter().map(|value| value.to_bits()).collect::<Vec<_>>();
     assert_eq!(bits(actual.values), bits(expected.values));
 }
 
-/// What another node sends, as the bytes of a connection and as those of one message.
+/// Parses `bytes` both as the chunk stream of a cluster link and as a single message. Returns
+/// `true` if the single message is accepted.
 pub fn link(bytes: &[u8]) -> bool {
     const MAX_BYTES: usize = 1_000;
     let (mut reader, mut input) = (ChunkReader::new(MAX_BYTES), bytes.into());
@@ -304,8 +318,8 @@ pub fn link(bytes: &[u8]) -> bool {
 
 fn link_message(bytes: &[u8]) -> bool {
     let Ok(message) = Message::from_bytes(bytes) else { return false };
-    let encoded = message.to_bytes(usize::MAX).expect("what was read can be written");
-    let reparsed = Message::from_bytes(&encoded).expect("what was written can be read");
+    let encoded = message.to_bytes(usize::MAX).expect("a decoded message can be encoded");
+    let reparsed = Message::from_bytes(&encoded).expect("an encoded message can be decoded");
     assert_eq!(reparsed.to_bytes(encoded.len()).as_ref(), Some(&encoded));
     assert_eq!(reparsed.to_bytes(encoded.len() - 1), None);
     true

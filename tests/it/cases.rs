@@ -1,5 +1,8 @@
-//! Systems that people have reported to be solved wrongly by others, each for its whole kind. What is right was found
-//! without weir: exactly, with 60 digits, or by SciPy 1.17.1 (`scipy.sparse.linalg.spsolve(mmread(A), mmread(b))`).
+//! Regression cases: systems that other solvers are reported to solve incorrectly, each
+//! representing a class of problems.
+//!
+//! The expected values are independent of weir. They were computed exactly, with 60 digits, or by
+//! SciPy 1.17.1 (`scipy.sparse.linalg.spsolve(mmread(A), mmread(b))`).
 
 use std::process::{Command, Stdio};
 
@@ -9,7 +12,7 @@ fn case_path(name: &str) -> String {
     format!("{}/tests/it/cases/{name}.mtx", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Runs `weir solve CASE ARGUMENTS… --json`; exit code, document and `x`.
+/// Runs `weir solve CASE ARGUMENTS… --json` and returns the exit code, the JSON report and `x`.
 fn solve(name: &str, arguments: &[&str]) -> (i32, Value, Vec<f64>) {
     let directory = tempfile::TempDir::new().unwrap();
     let output = directory.path().join("x.mtx");
@@ -18,15 +21,16 @@ fn solve(name: &str, arguments: &[&str]) -> (i32, Value, Vec<f64>) {
         .args(arguments)
         .stdin(Stdio::null())
         .output()
-        .expect("the binary was built for this test");
+        .expect("Cargo builds the binary for integration tests");
     let report: Value =
         serde_json::from_slice(&run.stdout).unwrap_or_else(|error| panic!("{error}: {run:?}"));
-    let text = std::fs::read_to_string(&output).expect("x was written");
+    let text = std::fs::read_to_string(&output).expect("the solution file was written");
     let numbers = text.lines().filter(|line| !line.starts_with('%')).skip(1);
     (run.status.code().unwrap(), report, numbers.map(|line| line.parse().unwrap()).collect())
 }
 
-/// The case converges, to what is known of `x`.
+/// Asserts that the case converges and that `x` matches the `(index, value)` pairs in `expected`
+/// within the absolute `tolerance`. Returns the JSON report.
 fn assert_converges(
     name: &str,
     arguments: &[&str],
@@ -38,7 +42,7 @@ fn assert_converges(
     for &(index, value) in expected {
         assert!(
             (x[index] - value).abs() <= tolerance,
-            "x[{index}] = {}, not {value}: {report:#}",
+            "x[{index}] = {}, expected {value}: {report:#}",
             x[index]
         );
     }
@@ -71,7 +75,7 @@ fn ill_conditioned_direct_solve_reports_its_accuracy() {
 
     let expected = [(0, 0.9999999712869407), (7, 1.250404479048926), (8, 0.7069454941952766)];
     let report = assert_converges("hilbert-12", &[], &expected, 1e-9);
-    assert!(text(&report["accuracy_warning"]).contains("no digit"), "{report:#}");
+    assert!(text(&report["accuracy_warning"]).contains("no correct digits"), "{report:#}");
 }
 
 #[test]
@@ -80,7 +84,7 @@ fn accurate_solution_converges_at_the_rounding_floor() {
     assert_eq!((code, &report["end_reason"]), (0, &Value::from("converged")), "{report:#}");
     assert!(report["relative_residual"].as_f64().unwrap() > 1e-8, "{report:#}");
     for (x, expected) in x.iter().zip([-0.2, -0.2, -0.4]) {
-        assert!((x - expected).abs() < 1e-11, "{x} is not {expected}");
+        assert!((x - expected).abs() < 1e-11, "expected {expected}, found {x}");
     }
     assert!(report["error_bound"]["absolute"].as_f64().unwrap() < 1e-10, "{report:#}");
     assert_eq!(report["rounding_limited"], true, "{report:#}");
@@ -93,17 +97,17 @@ fn accurate_solution_converges_at_the_rounding_floor() {
 
 #[test]
 fn consistent_singular_systems_are_solved() {
-    // Least squares by SVD, `numpy.linalg.lstsq`, and by hand.
+    // The least-squares solution, computed by SVD (`numpy.linalg.lstsq`) and checked by hand.
     let grid = [0.0256140350877193, -0.04175438596491228, 0.01614035087719298];
     let report = assert_converges("no-slack-balanced", &[], &indexed(&grid), 1e-12);
     assert_eq!(report["undetermined"][0]["freedom"], "constant", "{report:#}");
 
-    // A x = b, and of least norm: nothing of [1, -2, 1] is in it.
+    // The minimum-norm solution, which is orthogonal to the null vector [1, -2, 1].
     let min_norm = [-1.0 / 18.0, 1.0 / 9.0, 5.0 / 18.0];
     let report = assert_converges("ranks-123", &[], &indexed(&min_norm), 1e-12);
     assert_eq!(report["undetermined"][0]["freedom"], "vector", "{report:#}");
 
-    // x[i] = i + 1 solves it: each entry with both of its neighbours.
+    // Row i sums x[i] and its two neighbors, and x[i] = i + 1 is a solution.
     let (code, report, x) = solve("ring", &[]);
     assert_eq!(code, 0, "{report:#}");
     for i in 0..12 {
@@ -122,7 +126,7 @@ fn inconsistent_singular_system_reports_its_imbalance() {
     let imbalance = report["undetermined"][0]["excess"].as_f64().unwrap();
     assert!((imbalance + 2.0).abs() < 1e-9, "{report:#}");
     let hint = text(&report["hint"]);
-    assert!(hint.contains("balance") && hint.contains("or hold x["), "{hint}");
+    assert!(hint.contains("balance") && hint.contains("or ground x["), "{hint}");
     assert!(x.iter().all(|x| x.abs() < 10.0), "{x:?}");
 }
 
@@ -139,10 +143,10 @@ fn arrowhead_matrix_solves_in_little_memory_and_by_krylov_methods() {
     assert_converges("arrow", &["--memory-limit", "1", "-m", "direct"], &ones, 1e-9);
     for method in ["gmres", "bicgstab"] {
         assert_converges("arrow", &["-m", method], &ones, 1e-6);
-        // What leads out of a preconditioner that was asked for is just that.
+        // If the requested preconditioner is the cause of the failure, the hint is to omit it.
         let (code, report, _) = solve("arrow", &["-m", method, "-p", "ilu"]);
         assert_eq!((code, text(&report["end_reason"])), (1, "unsuitable_preconditioner"));
         let hint = text(&report["hint"]);
-        assert!(hint.contains("leave the preconditioner out"), "{hint}");
+        assert!(hint.contains("omit `preconditioner`"), "{hint}");
     }
 }

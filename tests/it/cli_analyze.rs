@@ -1,4 +1,4 @@
-//! `weir analyze` and `weir generate` as a person or a script starts them.
+//! End-to-end tests of `weir analyze` and `weir generate`.
 
 use std::process::{Command, Output, Stdio};
 
@@ -12,7 +12,7 @@ fn weir(directory: &TempDir, arguments: &[&str]) -> Output {
         .current_dir(directory.path())
         .stdin(Stdio::null())
         .output()
-        .expect("the binary was built for this test")
+        .expect("Cargo builds the binary for integration tests")
 }
 
 fn grid_path(name: &str) -> String {
@@ -29,25 +29,25 @@ fn report_shows_the_decisive_matrix_properties() {
     assert_eq!(output.status.code(), Some(0));
     let report = text(&output.stdout);
     for part in [
-        "9,240 by 9,240, 37,644 entries",
-        "25 of 9,240 rows fall short",
+        "9,240 by 9,240, 37,644 nonzeros",
+        "violated in 25 of 9,240 rows",
         "cg            impossible",
         "(322, 322) is -87.72",
     ] {
-        assert!(report.contains(part), "no `{part}` in\n{report}");
+        assert!(report.contains(part), "`{part}` not found in:\n{report}");
     }
     assert!(report.lines().all(|line| line.chars().count() <= 110), "{report}");
 }
 
-/// Three buses without a slack: singular, but that one row adds up to 7e-15.
+/// A three-bus grid without a slack bus is singular, but rounding makes one row sum to 7e-15.
 #[test]
 fn rounding_error_does_not_prove_strict_dominance() {
     let case = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cases/no-slack-unbalanced.mtx");
     let output = weir(&TempDir::new().unwrap(), &["analyze", case]);
     let report = text(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(report.contains("weakly dominant: 0 of 3 rows strictly"), "{report}");
+    assert!(report.contains("weakly dominant: strict in 0 of 3 rows"), "{report}");
     for claim in ["certain", "M-matrix", "H-matrix (", "nonsingular:", "definiteness positive"] {
-        assert!(!report.contains(claim), "`{claim}` in\n{report}");
+        assert!(!report.contains(claim), "unexpected `{claim}` in:\n{report}");
     }
 }
 
@@ -75,13 +75,13 @@ fn sparsity_pattern_renders_as_svg_and_png() {
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     }
     let svg = std::fs::read_to_string(directory.path().join("pattern.svg")).unwrap();
-    assert!(svg.starts_with("<svg") && svg.contains("n = 117   463 entries"));
+    assert!(svg.starts_with("<svg") && svg.contains("n = 117   463 nonzeros"));
     let png = std::fs::File::open(directory.path().join("pattern.png")).unwrap();
     let mut reader = png::Decoder::new(std::io::BufReader::new(png)).read_info().unwrap();
     let mut pixels = vec![0; reader.output_buffer_size().unwrap()];
     let frame = reader.next_frame(&mut pixels).unwrap();
     assert!(frame.width > 700 && frame.height > 700);
-    assert!(pixels.iter().any(|channel| *channel < 0x30), "something dark is drawn");
+    assert!(pixels.iter().any(|channel| *channel < 0x30), "the image has no dark pixels");
 }
 
 #[test]
@@ -94,11 +94,11 @@ fn invalid_input_reports_what_to_fix() {
     .unwrap();
     for (arguments, message) in [
         (&["analyze", "absent.mtx"][..], "absent.mtx: "),
-        (&["analyze", "wide.mtx"], "cols: expected as many columns as rows, 2, found 3"),
-        (&["analyze", "wide.mtx", "--picture", "x.jpg"], "must end in .svg or .png"),
-        (&["generate", "poisson-2d", "--side", "0"], "`side` must be 1 to "),
+        (&["analyze", "wide.mtx"], "cols: expected 2 (the matrix must be square), found 3"),
+        (&["analyze", "wide.mtx", "--picture", "x.jpg"], "ends in .svg or .png"),
+        (&["generate", "poisson-2d", "--side", "0"], "`side` must be from 1 to "),
         (&["generate", "poisson-2d", "-o", "no/such/place.mtx"], "cannot write no/such/place.mtx"),
-        (&["generate", "dominant", "-o", "-", "--known-solution"], "only the matrix fits"),
+        (&["generate", "dominant", "-o", "-", "--known-solution"], "writes only the matrix"),
     ] {
         let output = weir(&directory, arguments);
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");

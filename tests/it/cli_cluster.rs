@@ -1,4 +1,4 @@
-//! `weir cluster` does what it says, and so do the commands that it prints.
+//! End-to-end tests of `weir cluster` and of the example commands that it prints.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::symlink;
@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 use crate::http::process::Process;
 use crate::storage::Redis;
 
-/// All that it prints until it waits, and the process.
+/// Starts `weir cluster`. Returns the process and its output up to the point where it waits for
+/// Ctrl-C.
 fn start(arguments: &[&str]) -> (Process, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
     command.args(["cluster", "--port", "0", "--lease", "300ms"]).args(arguments);
@@ -16,7 +17,8 @@ fn start(arguments: &[&str]) -> (Process, String) {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut stdout = String::new();
     while !stdout.contains("Ctrl-C") {
-        stdout += &lines.next().expect("it goes on").unwrap();
+        stdout +=
+            &lines.next().expect("the cluster prints its instructions before exiting").unwrap();
         stdout.push('\n');
     }
     (Process::from_child(child), stdout)
@@ -25,7 +27,10 @@ fn start(arguments: &[&str]) -> (Process, String) {
 #[test]
 fn printed_commands_read_the_session_from_every_surviving_node() {
     let (mut cluster, stdout) = start(&[]);
-    assert!(stdout.starts_with("3 servers share a Redis:\n"), "{stdout}");
+    assert!(
+        stdout.starts_with("Started a cluster on a shared Redis store (nodes: 3):\n"),
+        "{stdout}"
+    );
     let commands: Vec<&str> =
         stdout.lines().filter(|line| line.starts_with("  ")).skip(3).collect();
     let script = format!("set -e\n{}", commands.join("\n"));
@@ -40,15 +45,18 @@ fn printed_commands_read_the_session_from_every_surviving_node() {
 fn cluster_uses_given_redis_and_reports_startup_errors() {
     let redis = Redis::start();
     let (_cluster, printed) = start(&["--nodes", "2", "--store", &redis.address()]);
-    assert!(printed.starts_with("2 servers share a Redis:\n"), "{printed}");
-    // A machine without a Redis.
+    assert!(
+        printed.starts_with("Started a cluster on a shared Redis store (nodes: 2):\n"),
+        "{printed}"
+    );
+    // A `PATH` without `redis-server`.
     let directory = tempfile::tempdir().unwrap();
     for program in ["sh", "cat"] {
         symlink(Path::new("/bin").join(program), directory.path().join(program)).unwrap();
     }
     for (arguments, reason) in [
         (vec![], "apt-get install redis-server"),
-        (vec!["--store", "redis://127.0.0.1:1"], "sessions cannot be kept in that Redis"),
+        (vec!["--store", "redis://127.0.0.1:1"], "cannot open the store in Redis"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         command.args(["cluster", "--port", "0"]).args(arguments).env("PATH", directory.path());

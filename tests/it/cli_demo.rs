@@ -1,4 +1,4 @@
-//! `weir demo` as a person starts it: the real binary, to its end.
+//! End-to-end tests of `weir demo`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
@@ -11,7 +11,7 @@ fn demo(arguments: &[&str]) -> Output {
         .args(arguments)
         .stdin(Stdio::null())
         .output()
-        .expect("the binary was built for this test")
+        .expect("Cargo builds the binary for integration tests")
 }
 
 #[test]
@@ -25,14 +25,14 @@ fn demo_completes_and_all_claims_hold() {
         String::from_utf8_lossy(&output.stderr)
     );
     for expected in [
-        "9,240 unknowns, 37,644 entries, symmetric, INDEFINITE",
-        "cg cannot solve it",
+        "9,240 unknowns, 37,644 nonzeros, symmetric indefinite",
+        "cg is unsuitable",
         "422",
-        "All 7 claims held",
+        "All 7 checks passed",
         "curl -N -F matrix=@scenarios/systems/case9241pegase.mtx",
         "┤",
     ] {
-        assert!(text.contains(expected), "`{expected}` is not in:\n{text}");
+        assert!(text.contains(expected), "`{expected}` not found in:\n{text}");
     }
     assert!(!text.contains('✗') && !text.contains('\x1b'), "{text}");
 }
@@ -42,7 +42,7 @@ fn out_of_range_grid_size_is_a_usage_error() {
     assert_eq!(demo(&["--side", "1"]).status.code(), Some(2));
 }
 
-/// A demo that stays up; killed when the test is over.
+/// A child process that is killed when the test ends.
 struct KillOnDrop(Child);
 
 impl Drop for KillOnDrop {
@@ -64,21 +64,25 @@ fn demo_with_serve_runs_until_interrupted() {
     let mut lines = BufReader::new(demo.0.stdout.take().unwrap()).lines().map(Result::unwrap);
     let mut stdout = String::new();
     let address = loop {
-        let line = lines.next().unwrap_or_else(|| panic!("no invitation in:\n{stdout}"));
-        if let Some((_, rest)) = line.split_once("the page is http://") {
+        let line = lines.next().unwrap_or_else(|| panic!("no server URL in:\n{stdout}"));
+        if let Some((_, rest)) = line.split_once("Open http://") {
             break rest.split('/').next().unwrap().parse().unwrap();
         }
         stdout += &format!("{line}\n");
     };
-    assert!(stdout.contains("All 7 claims held"), "{stdout}");
-    assert!(get(address, "/").text().contains("<title>"), "the page is served");
+    assert!(stdout.contains("All 7 checks passed"), "{stdout}");
+    assert!(get(address, "/").text().contains("<title>"), "the start page is served");
     let status = get(address, "/api/v1/status").json();
-    assert_eq!(status["sessions"].as_array().map(Vec::len), Some(4), "what was shown: {status}");
-    // The invitation's last line says how to end it; only then does it listen for that.
-    assert!(lines.any(|line| line.contains("ctrl-c")));
+    assert_eq!(
+        status["sessions"].as_array().map(Vec::len),
+        Some(4),
+        "the demo's sessions remain: {status}"
+    );
+    // Once the instructions have been printed, the SIGINT handler is installed.
+    assert!(lines.any(|line| line.contains("Ctrl-C")));
 
     let id = demo.0.id().to_string();
     assert!(Command::new("kill").args(["-INT", &id]).status().unwrap().success());
     assert_eq!(demo.0.wait().unwrap().code(), Some(0));
-    assert_eq!(lines.next(), None, "it ends without another word");
+    assert_eq!(lines.next(), None, "the demo exits without further output");
 }

@@ -1,4 +1,4 @@
-//! `weir solve --entries` as a person or a script starts it.
+//! End-to-end tests of `weir solve --entries`.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -17,7 +17,7 @@ fn weir(arguments: &[&str]) -> Output {
         .args(arguments)
         .stdin(Stdio::null())
         .output()
-        .expect("the binary was built for this test")
+        .expect("Cargo builds the binary for integration tests")
 }
 
 fn parse_report(output: &Output) -> Value {
@@ -68,8 +68,8 @@ fn text_output_reports_fallback_to_a_full_solve() {
     let output = weir(&[&grid_path("case9241pegase"), "--entries", "17", "--accuracy", "1e-7"]);
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(0), "{text}");
-    for part in ["9,240 unknowns", "x[17]", "estimated", "solve: ", "over the whole system"] {
-        assert!(text.contains(part), "`{part}` is not in: {text}");
+    for part in ["9,240 unknowns", "x[17]", "estimated", "solve: ", "solved the whole system"] {
+        assert!(text.contains(part), "`{part}` not found in: {text}");
     }
 }
 
@@ -111,14 +111,14 @@ fn missed_accuracy_exits_with_1_and_invalid_input_with_2() {
         "100000",
     ]);
     assert_eq!(over_budget.status.code(), Some(1), "{over_budget:?}");
-    assert!(String::from_utf8_lossy(&over_budget.stdout).contains("budget"), "{over_budget:?}");
+    assert!(String::from_utf8_lossy(&over_budget.stdout).contains("work limit"), "{over_budget:?}");
     let ieee = grid_path("ieee118");
     let too_many = vec!["1"; 1_001].join(",");
     for (arguments, expected) in [
         (vec!["--entries", "5,900"], "900"),
         (vec!["--entries", "x"], "x"),
         (vec!["--entries", &too_many], "1000"),
-        (vec!["--entries", "1", "--accuracy", "2"], "below 1"),
+        (vec!["--entries", "1", "--accuracy", "2"], "less than 1"),
         (vec!["--entries", "1", "--confidence", "0.1"], "0.5"),
         (vec!["--entries", "1", "--method", "cg"], "--method"),
         (vec!["--accuracy", "1e-3"], "--entries"),
@@ -126,6 +126,6 @@ fn missed_accuracy_exits_with_1_and_invalid_input_with_2() {
         let output = weir(&[&[ieee.as_str()], arguments.as_slice()].concat());
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {error}");
-        assert!(error.contains(expected), "{arguments:?}: `{expected}` is not in: {error}");
+        assert!(error.contains(expected), "{arguments:?}: `{expected}` not found in: {error}");
     }
 }

@@ -1,4 +1,4 @@
-//! `weir solve` as a person or a script starts it: the real binary, files, exit codes, documents.
+//! End-to-end tests of `weir solve`: input and output files, exit codes and JSON reports.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,10 @@ fn weir(arguments: &[&str]) -> Output {
         .args(arguments)
         .stdin(Stdio::null())
         .output()
-        .expect("the binary was built for this test")
+        .expect("Cargo builds the binary for integration tests")
 }
 
-/// Runs `weir solve … --json` and returns the exit code and the document.
+/// Runs `weir solve … --json` and returns the exit code and the JSON report.
 fn solve(arguments: &[&str]) -> (Option<i32>, Value) {
     let output = weir(&[&["solve", "--json"], arguments].concat());
     let report = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| {
@@ -29,7 +29,8 @@ fn solve(arguments: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), report)
 }
 
-/// The plan's 9.1 example, mended: x = 2.5, 4, 3.5.
+/// Example 9.1 of the specification, corrected. With [`RHS_3X3`], the solution is x = (2.5, 4,
+/// 3.5).
 const MATRIX_3X3: &str = "%%MatrixMarket matrix coordinate real symmetric
 3 3 5
 1 1 2
@@ -59,7 +60,7 @@ impl TempFiles {
         path.to_str().unwrap().to_owned()
     }
 
-    /// `NAME.mtx` with `NAME_b.mtx` beside it.
+    /// Writes `NAME.mtx` and `NAME_b.mtx`, and returns the path of the matrix file.
     fn write_system(&self, name: &str, system: &LinearSystem) -> String {
         let path = self.path(&format!("{name}.mtx"));
         write_matrix(&mut fs::File::create(&path).unwrap(), system.matrix(), &[]).unwrap();
@@ -126,7 +127,7 @@ fn piped_solve_has_no_progress_bar() {
     let output = weir(&["solve", &matrix]);
     assert_eq!(output.status.code(), Some(0));
     assert!(output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert!(!output.stdout.contains(&0x1b), "no escapes in a pipe");
+    assert!(!output.stdout.contains(&0x1b), "piped output must not contain ANSI escapes");
 }
 
 #[test]
@@ -150,7 +151,7 @@ fn time_budget_is_enforced() {
     assert_eq!(code, Some(1));
     assert_eq!(report["end_reason"], "time_budget");
     let iterate = report["seconds"]["iterate"].as_f64().unwrap();
-    // A busy machine may take longer to stop; without a budget it takes weeks.
+    // A busy machine may be slow to stop. Without the time budget, the solve would take weeks.
     assert!((0.9..60.0).contains(&iterate), "{iterate} s");
     assert!(report["iterations"].as_u64().unwrap() > 10);
 }
@@ -169,21 +170,25 @@ fn interrupted_solve_writes_its_last_iterate() {
         .unwrap();
     let pid = child.id();
     while !has_sigint_handler(pid) {
-        assert_eq!(child.try_wait().unwrap(), None, "it solves until it is interrupted");
+        assert_eq!(child.try_wait().unwrap(), None, "the solve must run until it is interrupted");
         std::thread::yield_now();
     }
     assert!(Command::new("kill").args(["-INT", &pid.to_string()]).status().unwrap().success());
     let output = child.wait_with_output().unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((output.status.code(), &report["end_reason"]), (Some(1), &"interrupted".into()));
-    // How far it came is the machine's affair; what it wrote is what it tells of.
+    // Progress depends on the machine, so check only that the reported residual is that of the
+    // written x.
     let x = weir_formats::numpy::read_rhs(&fs::read(solution).unwrap(), 90_000).unwrap();
     let relative = residual_norm(&system, &x) / residual_norm(&system, &vec![0.0; x.len()]);
     let reported = report["relative_residual"].as_f64().unwrap();
-    assert!((relative - reported).abs() < 1e-9, "{reported} is told, {relative} is written");
+    assert!(
+        (relative - reported).abs() < 1e-9,
+        "reported residual {reported}, but the written x has {relative}"
+    );
 }
 
-/// Whether a process has a handler for Ctrl-C by now.
+/// Returns whether the process has installed a SIGINT handler yet.
 fn has_sigint_handler(pid: u32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
@@ -194,7 +199,7 @@ fn has_sigint_handler(pid: u32) -> bool {
 #[test]
 fn edge_table_is_solved_as_a_network() {
     let files = TempFiles::new();
-    // By hand: 2 ohm to `a`, from there 4 and 6 ohm side by side, which are 2.4.
+    // Solved by hand: 2 ohms to `a`, then 4 and 6 ohms in parallel, which gives 2.4 ohms.
     let edges = "from,to,ohm\nbattery,a,2\na,b,1\nb,earth,3\na,earth,6\n";
     let table = files.write_text("edges.csv", edges);
     let solution = files.path("x.csv");
@@ -215,15 +220,15 @@ fn edge_table_is_solved_as_a_network() {
     let (code, report) = solve(&[&table, "--inject", "battery=1"]);
     let (detail, hint) = (report["detail"].as_str().unwrap(), report["hint"].as_str().unwrap());
     assert!(code == Some(1) && hint.contains("--ground"), "{hint}");
-    assert!(detail.contains("nothing holds battery, a, b, earth"), "{detail}");
+    assert!(detail.contains("battery, a, b, earth are not grounded"), "{detail}");
     assert_input_error(&[&table, "--ground", "earth"], &["--inject battery=1"]);
     assert_input_error(
         &[&table, "--ground", "earht", "--inject", "a=1"],
         &["did you mean `earth`"],
     );
     let matrix = files.write_text("three.mtx", MATRIX_3X3);
-    assert_input_error(&[&matrix, "--ground", "1"], &["table of edges"]);
-    // A thousandth of an ohm beside ten million: 1 A from the battery to earth.
+    assert_input_error(&[&matrix, "--ground", "1"], &["edge table"]);
+    // Badly scaled: 1 A flows through 1e-3 ohms and 1e7 ohms in series.
     let badly_scaled = files.write_text("uneven.csv", "from,to,ohm\nbattery,a,1e-3\na,earth,1e7\n");
     let (code, report) = solve(&[&badly_scaled, "--ground", "earth", "--inject", "battery=1"]);
     let battery = report["potentials"][0]["potential"].as_f64().unwrap();
@@ -254,13 +259,13 @@ fn strictly_dominant_system_has_proven_error_bound() {
     let solution = files.path("x.mtx");
     let (code, report) = solve(&[&matrix, "-o", solution.to_str().unwrap()]);
     assert_eq!(code, Some(0));
-    let bound = report["error_bound"]["absolute"].as_f64().expect("a bound");
+    let bound = report["error_bound"]["absolute"].as_f64().expect("the report has an error bound");
     let x = read_rhs(fs::read(solution).unwrap().as_slice(), 500).unwrap();
     let error = x.iter().zip(&expected).map(|(a, b)| (a - b).abs()).fold(0.0, f64::max);
     assert!(error <= bound && bound < 1e-5, "error {error:e}, bound {bound:e}");
     let text = weir(&["solve", &matrix]).stdout;
-    assert!(String::from_utf8_lossy(&text).contains("of the solution: proven"), "{text:?}");
-    // Dominant, but not strictly in every row.
+    assert!(String::from_utf8_lossy(&text).contains("in every entry of x (proven)"), "{text:?}");
+    // Only weakly diagonally dominant.
     let weak = files.write_system("weak", &gallery::poisson_2d(10, 1).unwrap());
     assert_eq!(solve(&[&weak]).1["error_bound"]["kind"], "estimated");
 }
@@ -303,7 +308,10 @@ fn hybrid_solves_every_real_grid() {
         assert_eq!(report["unknowns"], unknowns);
         assert_eq!(report["rhs_source"], "sibling");
         assert!(report["relative_residual"].as_f64().unwrap() <= 1e-8, "{report}");
-        assert!(!report["reasons"].as_array().unwrap().is_empty(), "says why");
+        assert!(
+            !report["reasons"].as_array().unwrap().is_empty(),
+            "the method choice must be explained"
+        );
     }
 }
 
@@ -311,28 +319,29 @@ fn hybrid_solves_every_real_grid() {
 fn unsuitable_methods_reject_indefinite_grids_with_evidence() {
     for name in ["case300", "case6470rte", "case6515rte", "case9241pegase"] {
         for (method, class) in [
-            ("cg", "needs a positive definite matrix"),
+            ("cg", "requires a positive definite matrix"),
             ("jacobi", "not an H-matrix"),
             ("gauss_seidel", "not an H-matrix"),
         ] {
             let output = weir(&["solve", &grid_path(name), "--method", method]);
             assert_eq!(output.status.code(), Some(1));
             let text = String::from_utf8_lossy(&output.stdout);
-            for part in ["NOT CONVERGED", class, "entry", " is -", "try hybrid"] {
-                assert!(text.contains(part), "{name}, {method}: `{part}` is not in: {text}");
+            for part in ["NOT CONVERGED", class, "entry", " is -", "try method `hybrid`"] {
+                assert!(text.contains(part), "{name}, {method}: `{part}` not found in: {text}");
             }
         }
     }
 }
 
-/// Exit code 2, nothing on standard output, and an error that holds all of `says`.
+/// Asserts that `weir solve` exits with code 2, prints nothing to stdout, and prints every string
+/// in `expected` to stderr.
 fn assert_input_error(arguments: &[&str], expected: &[&str]) {
     let output = weir(&[&["solve"], arguments].concat());
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{arguments:?}: {error}");
     assert!(output.stdout.is_empty(), "{arguments:?}");
     for part in expected {
-        assert!(error.contains(part), "{arguments:?}: `{part}` is not in: {error}");
+        assert!(error.contains(part), "{arguments:?}: `{part}` not found in: {error}");
     }
 }
 
@@ -382,7 +391,7 @@ fn completions_are_printed_for_every_shell() {
         let output = weir(&["completions", shell]);
         let script = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(0));
-        assert!(script.contains("time-budget"), "{shell}: knows the flags of solve");
+        assert!(script.contains("time-budget"), "{shell}: the flags of `solve` are missing");
     }
     let page = weir(&["man", "solve"]);
     assert!(String::from_utf8_lossy(&page.stdout).contains(".SH SYNOPSIS"));

@@ -1,6 +1,8 @@
-//! The manifests in `deploy/`: their arguments, variables and probes work with the real programs.
+//! Tests that the arguments, environment variables and probes of the manifests in `deploy/` work
+//! with the real programs.
 //!
-//! No container runs here. Only addresses differ from those in a cluster.
+//! The programs run as local processes, without containers. Only the network addresses differ from
+//! a Kubernetes deployment.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -17,7 +19,8 @@ const API_KEY: &str = "5f1d0c7be2a94386b7c1d0e9";
 const DEPLOYMENT: &str = include_str!("../../deploy/deployment.yaml");
 const REDIS: &str = include_str!("../../deploy/redis.yaml");
 
-/// The container of the first object in a manifest, as Kubernetes would start it.
+/// The container of a manifest's first object, with its arguments and environment expanded as
+/// Kubernetes would expand them.
 struct Container {
     spec: Value,
     arguments: Vec<String>,
@@ -47,10 +50,10 @@ fn parse_object(manifest: &str, index: usize) -> Value {
 }
 
 fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_else(|| panic!("{value} is no text"))
+    value.as_str().unwrap_or_else(|| panic!("expected a string, found {value}"))
 }
 
-/// Replaces each `$(NAME)`.
+/// Replaces each `$(NAME)` in `value` with the value of that variable.
 fn expand(value: &Value, variables: &BTreeMap<String, String>) -> String {
     let replace = |text: String, (name, replacement): (_, &String)| {
         text.replace(&format!("$({name})"), replacement)

@@ -1,5 +1,5 @@
-//! Sessions that rest give way to others and come back from the store when they are wanted; those that
-//! nobody wants end.
+//! Tests of eviction: idle sessions are moved to the store to make room and restored on demand, and
+//! unused sessions time out.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -54,7 +54,7 @@ fn launch_node(config: &NodeConfig, storage: &SharedStorage) -> Node {
     Node::launch_with(config, NodeId::default(), Some(Box::new(storage.clone())), None, None, None)
 }
 
-/// A node that holds two sessions, and where it keeps others.
+/// Launches a node with capacity for two running sessions, and returns it with its store.
 fn node_with_two_slots() -> (TempDir, SharedStorage, Node) {
     let directory = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(directory.path());
@@ -82,11 +82,12 @@ async fn session_state(node: &Node, session: SessionId) -> SessionState {
     node.status(session).await.unwrap().state
 }
 
-/// Opens small sessions until that one has given way. How soon it counts as resting depends on the machine.
+/// Opens small sessions until `session` is evicted, and returns their IDs. How soon a session
+/// becomes idle depends on the machine.
 async fn force_eviction(node: &Node, session: SessionId) -> Vec<SessionId> {
     let mut opened = vec![];
     poll_until(async || {
-        // A refusal means that nobody rests yet.
+        // A rejection means that no session is idle yet.
         if let Ok(result) = node.open(live_session(system(50, 9))).await {
             opened.push(result.session);
         }
@@ -111,7 +112,7 @@ async fn read_to_end(mut frames: FrameReceiver) -> Vec<Frame> {
     received
 }
 
-/// What a listener is told until it has had a frame of this kind.
+/// Reads frames until one of type `last` arrives, and returns their type names.
 async fn kinds_until(frames: &mut FrameReceiver, last: &str) -> Vec<&'static str> {
     let mut kinds = vec![];
     while !kinds.contains(&last) {
@@ -121,7 +122,7 @@ async fn kinds_until(frames: &mut FrameReceiver, last: &str) -> Vec<&'static str
     kinds
 }
 
-/// `b − A x` of what a node says it is, against the system as it was sent and changed.
+/// Waits for a converged state, then checks its residual `rhs − A x` independently of the node.
 async fn assert_solved(node: &Node, session: SessionId, system: &LinearSystem, rhs: &[f64]) {
     let state = poll_until(async || {
         let state = node.solution(session).await.unwrap();
@@ -161,7 +162,8 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     for resident in [small, third, fourth] {
         assert_ne!(session_state(&node, resident).await, SessionState::Evicted);
     }
-    // Its status can be read where it is, and it counts apart.
+    // The status of an evicted session is available without restoring it, and evicted sessions are
+    // counted separately.
     assert_eq!(session_state(&node, session).await, SessionState::Evicted);
     let status = node.health().await.unwrap();
     assert_eq!((status.evicted_sessions, status.running_sessions), (1, 3), "{status:?}");
@@ -170,11 +172,11 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     let listed = node.list(10).await.unwrap().sessions;
     assert!(listed.iter().any(|status| status.session_id == session));
 
-    // Many want it at once; it comes back once, as it was, and knows what it has accepted.
+    // Concurrent requests restore the session once, with its state and its idempotency keys.
     let retries =
         join_all((0..8).map(|_| node.apply_updates(session, vec![add_cost(7, 2.5, 1)]))).await;
     for reply in retries {
-        // There may be no room before somebody else rests.
+        // There may be no capacity until another session becomes idle.
         let reply = match reply {
             Err(SessionError::Rejected(_)) => {
                 poll_until(async || {
@@ -199,19 +201,19 @@ async fn subscriber_resumes_evicted_session_without_gap() {
     let mut frames =
         poll_until(async || node.subscribe(session, true, Some(last.next()), &socket).await.ok())
             .await;
-    // What a newcomer is told of its own comes before anything new.
+    // The catch-up frames for a new subscriber precede any new frame.
     node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
     let kinds = kinds_until(&mut frames, "costs_accepted").await;
     assert_eq!(kinds[..2], ["session_opened", "restored"], "{kinds:?}");
     assert!(!kinds.contains(&"gap"), "{kinds:?}");
-    // Nor does it leave while somebody listens.
+    // A session with a subscriber is not evicted.
     for _ in 0..20 {
         let _ = node.open(live_session(system(50, 4))).await;
     }
     assert_ne!(session_state(&node, session).await, SessionState::Evicted);
     drop(frames);
     force_eviction(&node, session).await;
-    // Who was told more than it has now, is told what it missed.
+    // Resuming from a frame that is no longer in the history yields a `gap` frame.
     let socket = ClientSocket::default();
     let mut frames = poll_until(async || {
         node.subscribe(session, true, Some(FrameSequence(1)), &socket).await.ok()
@@ -227,11 +229,11 @@ async fn waiting_read_restores_session_and_prevents_eviction() {
     node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
     force_eviction(&node, session).await;
     let (version, timeout) = (SystemVersion(1), Duration::from_secs(60));
-    // There may be no room before somebody else rests.
+    // There may be no capacity until another session becomes idle.
     let result =
         poll_until(async || node.read_solved(session, version, timeout, None).await.ok()).await;
     assert!(result.solves(Some(version)) && result.solves(None), "{:?}", result.status);
-    // Nor does it leave while somebody waits for what is still to come.
+    // A session is not evicted while a read waits for a future version.
     let next_version = SystemVersion(result.status.system_version.0 + 1);
     let others = async {
         for _ in 0..20 {
@@ -268,7 +270,7 @@ async fn session_that_expires_while_evicted_is_not_restored() {
     let clock = Clock::system();
     let others = force_eviction(&node, session).await;
     poll_until(async || (clock.now().since(Moment::default()) > max_duration).then_some(())).await;
-    // They leave room for it.
+    // Free the capacity that a restore would need.
     for other in others {
         let _ = node.delete(other).await;
     }
@@ -287,7 +289,7 @@ async fn startup_leaves_sessions_evicted_beyond_capacity() {
         sessions.push(open_and_wait(&before, live_session(system(60, seed))).await);
     }
     before.drain().await;
-    // Nobody gives way to anybody.
+    // No session becomes evictable during the test.
     let evictable_after = Duration::from_secs(3_600);
     let config = NodeConfig { max_running_sessions: 2, evictable_after, ..config() };
     let after = launch_node(&config, &storage);
@@ -328,7 +330,6 @@ async fn session_is_restored_once_store_recovers() {
 
 #[actix_web::test]
 async fn sessions_are_not_evicted_without_a_store() {
-    // Without a store there is nowhere to go.
     let config = NodeConfig { max_running_sessions: 1, ..config() };
     let node = Node::launch(&config, NodeId::default());
     let session = open_and_wait(&node, live_session(system(100, 1))).await;
@@ -337,7 +338,7 @@ async fn sessions_are_not_evicted_without_a_store() {
         let expected = OpenError::Overloaded(Overload::Sessions { limit: 1 });
         assert_eq!(error, NodeError::Rejected(expected));
     }
-    // It is here, whether or not it has a look at itself just now.
+    // Poll, because the session may be in the middle of a periodic verification.
     poll_until(async || (session_state(&node, session).await == SessionState::Live).then_some(()))
         .await;
 }
@@ -356,9 +357,9 @@ async fn idle_timeout_ends_session_and_deletes_it_from_store() {
         .await;
     let ended = node.status(session).await.unwrap();
     assert_eq!(ended.end_reason, Some(EndReason::Idle));
-    // What it came to can be read, as of every session that has ended.
+    // As for any ended session, the last solution remains readable.
     assert!(node.solution(session).await.unwrap().converged);
-    // One that somebody listens to is wanted.
+    // A session with a subscriber does not time out.
     assert_eq!(node.status(subscribed.session).await.unwrap().end_reason, None);
     node.delete(subscribed.session).await.unwrap();
     let frames = read_to_end(subscribed.frames.unwrap()).await;
@@ -381,7 +382,8 @@ async fn stream_limit_covers_opens_and_subscriptions() {
     assert_eq!(subscribe().await.unwrap_err(), full);
     let request = NewSession { subscriber: Some(socket.clone()), ..live_session(system(50, 2)) };
     assert_eq!(node.open(request).await.unwrap_err(), full);
-    // Nothing was opened for it, and a session that nobody follows needs no place.
+    // The rejected request opened no session, and a session without a subscriber needs no stream
+    // slot.
     assert_eq!(node.health().await.unwrap().running_sessions, 1);
     assert!(node.open(live_session(system(50, 2))).await.is_ok());
     drop(first);

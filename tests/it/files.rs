@@ -1,5 +1,5 @@
-//! Files as people have them, given to the command line: forms, compression, pipes, and mistakes that are
-//! told by their cause. What the Matrix Market reader takes in detail is in `matrix_market`.
+//! Tests of the CLI's input files: formats, compression, pipes and error messages. The Matrix
+//! Market reader has its own detailed tests in `weir_formats`.
 
 use std::fs;
 use std::io::Write;
@@ -12,7 +12,7 @@ use weir_formats::matrix_market::{RawMatrix, ReadLimits, read_matrix, read_rhs, 
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{MatrixArrays, assemble};
 
-/// A file of `cases/`.
+/// Returns the path of a file in `tests/it/cases/`.
 pub fn case_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cases").join(name)
 }
@@ -23,7 +23,7 @@ pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// Runs weir with `input` on its standard input.
+/// Runs `weir` with `input` on its standard input.
 fn weir(arguments: &[&str], input: &[u8]) -> Output {
     let mut process = Command::new(env!("CARGO_BIN_EXE_weir"))
         .args(arguments)
@@ -31,13 +31,13 @@ fn weir(arguments: &[&str], input: &[u8]) -> Output {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("the binary was built for this test");
-    // It may have ended without reading.
-    let _ = process.stdin.take().expect("it is piped").write_all(input);
+        .expect("Cargo builds the binary for integration tests");
+    // The process may exit without reading its input.
+    let _ = process.stdin.take().expect("stdin is piped").write_all(input);
     process.wait_with_output().unwrap()
 }
 
-/// `weir solve … -o -` writes what is `expected`.
+/// Asserts that `weir solve … -o -` succeeds and writes the `expected` solution.
 fn assert_solved(arguments: &[&str], input: &[u8], expected: &[f64]) {
     let output = weir(&[&["solve", "-o", "-"], arguments].concat(), input);
     assert_eq!(output.status.code(), Some(0), "{arguments:?}: {output:?}");
@@ -56,7 +56,7 @@ fn assert_rejected(arguments: &[&str], cause: &str) {
 #[test]
 fn fortran_exponents_and_harwell_boeing_files_are_supported() {
     assert_solved(&[case_path("fortran-exponent.mtx").to_str().unwrap()], b"", &[1.0, 4.0]);
-    // Three springs in a row, [2 -1 0; -1 2 -1; 0 -1 2], pulled by 1 each.
+    // Three springs in series, [2 -1 0; -1 2 -1; 0 -1 2], with unit loads.
     assert_solved(&[case_path("harwell-boeing.mtx").to_str().unwrap()], b"", &[1.5, 2.0, 1.5]);
 }
 
@@ -64,11 +64,11 @@ fn fortran_exponents_and_harwell_boeing_files_are_supported() {
 fn header_mismatches_report_their_cause() {
     assert_rejected(
         &[case_path("pattern-with-values.mtx").to_str().unwrap()],
-        "the header promises `pattern`, no values, found `4`",
+        "expected no value in a `pattern` file, found `4`",
     );
     assert_rejected(
         &[case_path("two-sizes.mtx").to_str().unwrap()],
-        "three sizes (rows, columns, entries), found `3 2`",
+        "three sizes (rows, columns, entries) in a `coordinate` file, found `3 2`",
     );
 }
 
@@ -103,13 +103,13 @@ fn dash_reads_stdin_at_most_once() {
     let rhs = rhs.to_str().unwrap();
     assert_solved(&["-", rhs], MATRIX_3X3.as_bytes(), &X_3X3);
     assert_solved(&["-", rhs], &gzip(MATRIX_3X3.as_bytes()), &X_3X3);
-    // By symmetry, ones on the right give 1.5, 2, 1.5.
+    // The right-hand side defaults to all ones.
     assert_solved(&["-"], MATRIX_3X3.as_bytes(), &[1.5, 2.0, 1.5]);
-    assert_rejected(&["-", "-"], "standard input can be read once");
-    assert_rejected(&["-", "--entries", "0", "-"], "standard input can be read once");
+    assert_rejected(&["-", "-"], "standard input can be read only once");
+    assert_rejected(&["-", "--entries", "0", "-"], "standard input can be read only once");
     let analysis = weir(&["analyze", "-"], &gzip(MATRIX_3X3.as_bytes()));
     assert!(
-        String::from_utf8_lossy(&analysis.stdout).contains("3 by 3, 7 entries"),
+        String::from_utf8_lossy(&analysis.stdout).contains("3 by 3, 7 nonzeros"),
         "{analysis:?}"
     );
 }
@@ -120,7 +120,7 @@ fn truncated_gzip_file_is_rejected() {
     let path = directory.path().join("a.mtx.gz");
     let compressed = gzip(MATRIX_3X3.as_bytes());
     fs::write(&path, &compressed[..compressed.len() / 2]).unwrap();
-    assert_rejected(&[path.to_str().unwrap()], "a.mtx.gz: line ");
+    assert_rejected(&[path.to_str().unwrap()], "a.mtx.gz: cannot read line ");
 }
 
 fn parse(text: &str) -> RawMatrix {
@@ -133,8 +133,9 @@ fn parse_csr(text: &str) -> CsrMatrix {
     assemble(rows, cols, arrays).unwrap()
 }
 
-/// Written by `scipy.io.hb_write` of SciPy 1.17, in columns narrower than its formats say; the values are
-/// what `scipy.io.hb_read("scipy.rua", spmatrix=False).toarray()` reads.
+/// The file was written by `scipy.io.hb_write` (SciPy 1.17), whose columns are narrower than the
+/// declared formats. The expected values are from `scipy.io.hb_read("scipy.rua",
+/// spmatrix=False).toarray()`.
 #[test]
 fn harwell_boeing_reader_matches_scipy() {
     let matrix = parse_csr(&fs::read_to_string(case_path("scipy.rua")).unwrap());
@@ -149,8 +150,10 @@ fn harwell_boeing_reader_matches_scipy() {
     assert_eq!(found, expected);
 }
 
-/// A file of the 2 by 2 matrix [4 1; 1 3], or of what `kind` makes of its lower half. `rhs_type` is the line that
-/// describes right-hand sides, if there are any.
+/// Returns a Harwell-Boeing file of type `kind` that stores the lower triangle of a 2 × 2 matrix.
+///
+/// `rhs_type` is the header line that describes the right-hand sides, or empty if there are none.
+/// `rest` contains the values.
 fn harwell_boeing_2x2(kind: &str, rhs_type: &str, rest: &str) -> String {
     let rhs_lines = if rhs_type.is_empty() { 0 } else { 2 };
     format!(
@@ -171,16 +174,16 @@ fn harwell_boeing_types_are_read_or_rejected_by_name() {
     assert_eq!(dense(&harwell_boeing_2x2("RZA", "", " 0.0 1.0 0.0\n")), (0.0, -1.0, 1.0, 0.0));
     assert_eq!(dense(&harwell_boeing_2x2("ISA", "", "4 1 3\n")), (4.0, 1.0, 1.0, 3.0));
     assert_eq!(dense(&harwell_boeing_2x2("PSA", "", "")), (1.0, 1.0, 1.0, 1.0));
-    // Columns without a blank between them.
+    // Fixed-width fields need no separating space.
     assert_eq!(dense(&harwell_boeing_2x2("RUA", "", "-4.0-1.0-3.0\n")), (-4.0, 0.0, -1.0, -3.0));
     for (kind, rest, cause) in [
-        ("CSA", "", "line 3: `complex` is not supported; write it as the real system"),
+        ("CSA", "", "line 3: a complex matrix is not supported; use the equivalent real system"),
         (
             "RSE",
             "",
-            "line 3: `elemental (unassembled)` is not supported; add the element matrices up",
+            "line 3: an elemental (unassembled) matrix is not supported; sum the element matrices",
         ),
-        ("RSA", "", "the text ends after line 6 with 0 values, expected 3"),
+        ("RSA", "", "too few values: expected 3, found 0"),
         ("RSA", " 4.0 1.0   x\n", "line 7, column 12: expected a number, found `x`"),
     ] {
         let error =
@@ -196,7 +199,7 @@ fn harwell_boeing_types_are_read_or_rejected_by_name() {
 #[test]
 fn embedded_harwell_boeing_rhs_is_the_default() {
     let directory = TempDir::new().unwrap();
-    // Two of them: the first is b.
+    // The file has two right-hand sides, and the first is used.
     let rhs_type = "F                          2             0\n";
     let numbers = " 4.0 1.0 3.0\n  6.0D+00  7.0D+00\n  1.0D+00  1.0D+00\n";
     let matrix = directory.path().join("a.rsa");
@@ -207,10 +210,11 @@ fn embedded_harwell_boeing_rhs_is_the_default() {
     fs::write(&rhs, "5\n4\n").unwrap();
     assert_solved(&[matrix, rhs.to_str().unwrap()], b"", &[1.0, 1.0]);
     let summary = weir(&["solve", matrix], b"");
-    assert!(String::from_utf8_lossy(&summary.stdout).contains("from the file of the matrix"));
+    assert!(String::from_utf8_lossy(&summary.stdout).contains("read from the matrix file"));
 }
 
-/// As `1P,D23.16` writes it: 23 columns, no letter before an exponent of three digits.
+/// Formats `value` like Fortran's `1P,D23.16`: 23 columns wide, omitting the `D` before a
+/// three-digit exponent.
 fn format_fortran(value: f64) -> String {
     let text = format!("{value:.16e}");
     let (digits, exponent) = text.split_once('e').unwrap();
@@ -222,12 +226,13 @@ fn format_fortran(value: f64) -> String {
     format!("{number:>23}")
 }
 
-/// Numbers side by side, `per_line` a line.
+/// Concatenates fixed-width `numbers` into lines of `per_line` each.
 fn format_columns(numbers: &[String], per_line: usize) -> String {
     numbers.chunks(per_line).map(|line| line.concat() + "\n").collect()
 }
 
-/// A Rutherford-Boeing file of the lower half (`rsa`) or the whole (`rua`) of a matrix.
+/// Formats `matrix` as a Rutherford-Boeing file that stores its lower triangle (`rsa`) or all
+/// entries (`rua`).
 fn to_rutherford_boeing(matrix: &CsrMatrix, kind: &str) -> String {
     let n = matrix.rows();
     let (mut pointers, mut rows, mut values) = (vec![1], vec![], vec![]);
@@ -261,7 +266,7 @@ fn to_rutherford_boeing(matrix: &CsrMatrix, kind: &str) -> String {
     )
 }
 
-/// A symmetric matrix from drawn entries of its lower half.
+/// Generates a random symmetric 9 × 9 matrix, together with the entries of its lower triangle.
 fn symmetric_matrix() -> impl Strategy<Value = (CsrMatrix, Vec<(u32, u32, f64)>)> {
     let value =
         any::<u64>().prop_map(f64::from_bits).prop_filter("finite", |value| value.is_finite());
@@ -300,7 +305,7 @@ fn bits(matrix: &CsrMatrix) -> Vec<u64> {
 proptest! {
     #[test]
     fn every_format_yields_the_same_matrix((matrix, lower) in symmetric_matrix(), choices in any::<u64>()) {
-        // Of each pair the lower entry, the upper one or both.
+        // For each symmetric pair, write the lower entry, the upper entry or both.
         let mut lines = vec![];
         for (index, &(row, col, value)) in lower.iter().enumerate() {
             let (entry, transposed) = ((row, col, value), (col, row, value));

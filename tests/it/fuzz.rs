@@ -1,5 +1,5 @@
-//! A short fuzz run at the doors through which systems, changes of costs and checks arrive: the saved
-//! corpus, then seeded mutations of it, against the invariants that the fuzz targets check.
+//! A short, deterministic fuzz run of the input decoders. It checks the invariants of the fuzz
+//! targets on the saved corpus and on seeded mutations of it.
 
 #[path = "../fuzz/invariants.rs"]
 mod invariants;
@@ -9,7 +9,7 @@ use rand_chacha::rand_core::{Rng, SeedableRng};
 
 const MUTATIONS: usize = 20_000;
 
-/// Words that decoders trip over.
+/// Tokens that are likely to expose decoder bugs. The first 14 are numbers.
 const TOKENS: [&[u8]; 32] = [
     b"0",
     b"1",
@@ -55,7 +55,7 @@ impl Mutator {
         (self.rng.next_u64() % bound.max(1) as u64) as usize
     }
 
-    /// A corpus entry with one to four changes.
+    /// Returns a random corpus entry with one to four mutations.
     fn next(&mut self) -> Vec<u8> {
         let chosen = self.below(self.corpus.len());
         let mut bytes = self.corpus[chosen].clone();
@@ -91,7 +91,8 @@ impl Mutator {
         }
     }
 
-    /// Puts a word in the place of the first number at or after `at`: the structure stays whole.
+    /// Replaces the first number at or after `position` with a numeric token, preserving the
+    /// surrounding structure.
     fn replace_number(&mut self, bytes: &mut Vec<u8>, position: usize) {
         let Some(start) = bytes[position..].iter().position(u8::is_ascii_digit) else {
             return;
@@ -112,12 +113,13 @@ fn corpus(target: &str) -> Vec<Vec<u8>> {
     paths.into_iter().map(|path| std::fs::read(path).unwrap()).collect()
 }
 
-/// Runs corpus and mutations; both outcomes must occur often, or the run would prove nothing.
+/// Runs `decode` on the corpus and its mutations. Asserts that some inputs are accepted and some
+/// rejected, because the run would otherwise prove little.
 fn fuzz(target: &str, decode: fn(&[u8]) -> bool) {
     let corpus = corpus(target);
-    assert!(corpus.len() >= 10, "the corpus of {target} is gone");
+    assert!(corpus.len() >= 10, "the corpus of {target} has fewer than 10 inputs");
     let mut accepted = corpus.iter().filter(|bytes| decode(bytes)).count();
-    assert!(accepted >= 6, "{accepted} of the saved inputs are accepted");
+    assert!(accepted >= 6, "only {accepted} corpus inputs were accepted");
     let mut mutator = Mutator { rng: ChaCha8Rng::seed_from_u64(1), corpus };
     for _ in 0..MUTATIONS {
         accepted += usize::from(decode(&mutator.next()));
@@ -160,7 +162,8 @@ fn fuzz_cluster_message_decoder() {
     fuzz("link", invariants::link);
 }
 
-/// A change that fails here needs a new version of the messages, which still reads these.
+/// A change that breaks this test needs a new cluster protocol version, which must still decode
+/// these messages.
 #[test]
 fn cluster_message_encoding_is_stable() {
     for bytes in corpus("link") {

@@ -1,11 +1,11 @@
-//! The layers hold: each names only lower ones, pure layers stay pure, and the actors of a node never name each other.
-//! A breach is reported with its file and line.
+//! Architecture tests: each layer imports only lower layers, pure layers use no clock or I/O, and a
+//! node's actors do not import each other. Violations are reported with their file and line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// From the ground up. Those of one storey do not name each other.
+/// The layers, lowest first. Layers on the same level must not import each other.
 const LEVELS: [&[&str]; 12] = [
     &["ids"],
     &["solver"],
@@ -21,10 +21,11 @@ const LEVELS: [&[&str]; 12] = [
     &["cli"],
 ];
 
+/// Folders whose files are also checked for import cycles.
 const GROUPS: [&str; 5] =
     ["solver::live", "http::api", "http::middleware", "http::request", "http::transport"];
 
-/// What a layer may not reach for outside the crate.
+/// External crates and modules that each pure layer must not use.
 const BANNED_IMPORTS: [(&str, &[&str]); 3] = [
     (
         "solver",
@@ -64,12 +65,12 @@ fn layers_import_only_lower_layers() {
     let mut violations = Vec::new();
     // Cargo checks the layers that are crates.
     for source in sources().into_iter().filter(|it| !["solver", "formats"].contains(&&*it.layer)) {
-        let own_level =
-            level(&source.layer).unwrap_or_else(|| panic!("`{}` is no layer", source.layer));
+        let own_level = level(&source.layer)
+            .unwrap_or_else(|| panic!("unknown layer `{}`; add it to `LEVELS`", source.layer));
         for (number, line) in source.lines() {
             for import in names_after(line, "crate::") {
                 if import != source.layer && level(import).is_some_and(|level| level >= own_level) {
-                    violations.push(source.violation(number, &format!("names `{import}`")));
+                    violations.push(source.violation(number, &format!("imports `{import}`")));
                 }
             }
         }
@@ -83,13 +84,14 @@ fn layers_have_no_import_cycles() {
     for source in sources() {
         let Some(module) = source.module() else { continue };
         let code: String = source.lines().map(|(_, line)| line.to_owned() + "\n").collect();
-        // Tests may look at whom they like.
+        // Test modules may import anything.
         let code = code.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
         // The solver and the formats are crates of their own.
         let is_crate = ["solver", "formats"].contains(&source.layer.as_str());
         let prefix =
             if is_crate { "crate::".to_owned() } else { format!("crate::{}::", source.layer) };
-        // The one allowed cycle: method selection searches for a bound, and that search solves a system.
+        // The one allowed cycle: method selection searches for a bound, and that search solves a
+        // system.
         let is_allowed =
             |imported: &str| source.path.ends_with("solver/bounds/search.rs") && imported == "cold";
         let imported = names_after(code, &prefix).into_iter();
@@ -97,7 +99,7 @@ fn layers_have_no_import_cycles() {
             .filter(|imported| **imported != module && !is_allowed(imported))
             .map(str::to_owned);
         graph.entry((source.layer.clone(), module.clone())).or_default().extend(others);
-        // The same holds for the files inside the folders that only group files.
+        // In the `GROUPS` folders, also check the imports between files.
         let folder = format!("{}::{module}", source.layer);
         if GROUPS.contains(&&*folder) {
             let parts = source.path.iter().rev().take_while(|part| *part != &*module);
@@ -108,7 +110,8 @@ fn layers_have_no_import_cycles() {
             graph.entry((folder, file.to_owned())).or_default().extend(others);
         }
     }
-    // Who names nobody that is left is in no circle.
+    // A module that imports no remaining module is not in a cycle. Remove such modules until none
+    // is left.
     loop {
         let remaining: BTreeSet<_> = graph.keys().cloned().collect();
         graph.retain(|(layer, _), imported| {
@@ -118,7 +121,7 @@ fn layers_have_no_import_cycles() {
             break;
         }
     }
-    assert!(graph.is_empty(), "in circles, or naming such: {graph:#?}");
+    assert!(graph.is_empty(), "modules that are in an import cycle or depend on one: {graph:#?}");
 }
 
 #[test]
@@ -130,11 +133,11 @@ fn pure_layers_use_no_clock_or_io() {
             continue;
         };
         for (number, line) in source.lines() {
-            // A length of time is a value; reading a clock is not.
+            // `Duration` is a plain value and does not read the clock.
             let line = line.replace("std::time::Duration", "");
             for name in *banned {
                 if line.contains(&format!("{name}::")) || line.contains(&format!("use {name}")) {
-                    violations.push(source.violation(number, &format!("reaches for `{name}`")));
+                    violations.push(source.violation(number, &format!("uses `{name}`")));
                 }
             }
         }
@@ -146,7 +149,8 @@ fn pure_layers_use_no_clock_or_io() {
 fn node_actors_do_not_import_each_other() {
     let mut violations = Vec::new();
     for source in sources().into_iter().filter(|source| source.layer == "node") {
-        // Who is connected to whom is told in `mod.rs`. Some more files are parts of the node itself, and no actors.
+        // `mod.rs` wires the actors together. These other modules are parts of `Node` itself, not
+        // actors.
         let is_actor = |module: &String| {
             !["agents", "consistency", "feeds", "queries", "relay"].contains(&module.as_str())
         };
@@ -154,7 +158,7 @@ fn node_actors_do_not_import_each_other() {
         for (number, line) in source.lines() {
             for import in names_after(line, "crate::node::") {
                 if import != module && import != "messages" {
-                    violations.push(source.violation(number, &format!("names `{import}`")));
+                    violations.push(source.violation(number, &format!("imports `{import}`")));
                 }
             }
         }
@@ -177,13 +181,14 @@ struct Source {
 }
 
 impl Source {
-    /// Numbered lines without comments.
+    /// Returns the lines that are not comments, with one-based line numbers.
     fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         let code = |line: &str| !line.trim_start().starts_with("//");
         (1..).zip(self.text.lines()).filter(move |(_, line)| code(line))
     }
 
-    /// The file or folder of its layer; none for what only lists the others.
+    /// Returns the top-level module of the layer that contains this file, or `None` for the layer's
+    /// root file.
     fn module(&self) -> Option<String> {
         let mut parts = self.path.iter().skip_while(|part| *part != &*self.layer);
         let module = Path::new(parts.nth(1)?).file_stem()?.to_str()?;
@@ -195,7 +200,7 @@ impl Source {
     }
 }
 
-/// Every file below `src` that belongs to a layer.
+/// Returns every file under `src` that belongs to a layer.
 fn sources() -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut files = Vec::new();
@@ -226,7 +231,8 @@ fn collect_files(directory: &Path, files: &mut Vec<PathBuf>) {
     }
 }
 
-/// The identifiers that follow each `prefix` in a line; a brace list after it gives all its heads.
+/// Returns the identifier that follows each occurrence of `prefix`. For a brace list, returns the
+/// first identifier of each item.
 fn names_after<'a>(line: &'a str, prefix: &str) -> Vec<&'a str> {
     let identifier = |text: &'a str| {
         let end = text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len());

@@ -1,4 +1,4 @@
-//! A real node as another node meets it, and as those meet it who only say that they are one.
+//! Tests of a real node's cluster links, with the test acting as a peer or as an impostor.
 
 mod validator;
 
@@ -23,7 +23,7 @@ use crate::http::client::{get, post_json};
 use crate::http::process::Process;
 use crate::storage::Redis;
 
-/// A node, and the key of a lease that the test holds beside it.
+/// A running node, and a fake peer whose key is registered with a lease in the same Redis.
 struct Fixture {
     node: Process,
     node_key: PublicKey,
@@ -31,7 +31,7 @@ struct Fixture {
     redis: Redis,
 }
 
-/// The test's end of a connection.
+/// The test's end of a cluster link.
 struct PeerConnection {
     stream: Box<dyn ByteStream>,
     reader: ChunkReader,
@@ -62,7 +62,8 @@ impl Fixture {
         Self { node, node_key: leases.next().unwrap().key.unwrap(), peer, redis }
     }
 
-    /// None if the node hangs up without naming its version.
+    /// Connects as `peer` with the given protocol version. Returns `None` if the node closes the
+    /// connection before sending its own version.
     async fn connect(&self, peer: &TlsLinks, version: u32) -> Option<PeerConnection> {
         let mut stream = peer.connect(self.node.address, self.node_key).await.unwrap();
         stream.write_u64(u64::from(version) << 32).await.ok()?;
@@ -79,14 +80,14 @@ impl Fixture {
         self.connect(&self.peer, VERSION).await.unwrap()
     }
 
-    /// Waits until the node has counted so many connections that it has ended.
+    /// Waits until the node has rejected `count` links for `reason`.
     fn wait_for_rejections(&self, reason: &str, count: usize) {
         while get(self.node.address, "/api/v1/swarm").json()["rejected_links"][reason] != count {}
     }
 }
 
 impl PeerConnection {
-    /// Whether it has arrived shows in what comes back.
+    /// Writes `bytes` and ignores errors, because the tests observe the outcome through `reply`.
     async fn write(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes).await;
         let _ = self.stream.flush().await;
@@ -96,7 +97,7 @@ impl PeerConnection {
         self.write(&encode(&request_message(call, operation))).await;
     }
 
-    /// None when the node has hung up.
+    /// Returns the next reply with its call ID, or `None` if the node has closed the connection.
     async fn reply(&mut self) -> Option<(u64, Reply)> {
         loop {
             if let Some(bytes) = self.reader.next_message(&mut self.buffer).unwrap() {
@@ -125,7 +126,7 @@ fn encode(message: &Message) -> Vec<u8> {
     chunk(&message.to_bytes(MAX_CHUNK_BYTES).unwrap())
 }
 
-/// A live session of so many unknowns that is solved.
+/// Opens a live session with an identity matrix of order `unknowns`, and waits until it is solved.
 fn open(node: &Process, unknowns: usize) -> SessionId {
     let (indices, ones) = (Vec::from_iter(0..unknowns), vec![1; unknowns]);
     let data = json!({ "row_indices": indices, "col_indices": indices, "values": ones });
@@ -181,7 +182,7 @@ async fn malformed_message_closes_connection_and_discards_later_messages() {
     let deletion = encode(&request_message(1, Operation::Query(session, Query::Delete)));
     let too_long = vec![0, 0xff, 0xff, 0xff];
     let truncated = chunk(&deletion[4..deletion.len() - 1]);
-    let nested = chunk(&[b"\x81\xa3Ask\x92\x01\x81\xa1x", &[0x91; 60_000][..]].concat());
+    let nested = chunk(&[b"\x81\xa7Request\x92\x01\x81\xa1x", &[0x91; 60_000][..]].concat());
     let malformed = [too_long, vec![9, 0, 0, 0], truncated, nested, encode(&Message::ShuttingDown)];
     for (index, bytes) in malformed.iter().enumerate() {
         let mut link = fixture.link().await;
@@ -236,7 +237,7 @@ async fn stream_sends_one_batch_per_credit() {
         assert_eq!(frames.last().unwrap().system_version.0, version);
         send_update(&fixture.node, session);
         link.send_request(2 + version, Operation::Query(session, Query::Status)).await;
-        assert_eq!(link.reply().await.unwrap().0, 2 + version, "the frames of the change wait");
+        assert_eq!(link.reply().await.unwrap().0, 2 + version, "frames must wait for credit");
         link.write(&encode(&Message::Credit(CallId(1)))).await;
     }
 }

@@ -1,5 +1,5 @@
-//! Live sessions on a node with real threads: changes that arrive while they are solved, and what their
-//! listeners and senders are told.
+//! Tests of live sessions on a node with real threads: updates that arrive during a solve, and the
+//! resulting frames and verdicts.
 
 use futures_util::future::join_all;
 use weir::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
@@ -19,7 +19,7 @@ use crate::support::{dense_solution, to_dense};
 
 const TOLERANCE: f64 = 1e-10;
 
-/// The same system as a table, to be changed and solved by other means.
+/// A dense copy of the system, which the test updates and solves independently.
 struct DenseOracle {
     dense: Vec<Vec<f64>>,
     rhs: Vec<f64>,
@@ -31,7 +31,7 @@ impl DenseOracle {
     }
 
     fn solution(&self) -> Vec<f64> {
-        dense_solution(&self.dense, &self.rhs).expect("the system can be solved")
+        dense_solution(&self.dense, &self.rhs).expect("the system is nonsingular")
     }
 }
 
@@ -68,7 +68,7 @@ pub fn accepted(version: u64) -> UpdateVerdict {
     UpdateVerdict::Accepted { system_version: SystemVersion(version) }
 }
 
-/// A listener that applies what it is sent.
+/// A subscriber that maintains its own copy of `x` from the frames that it receives.
 struct Subscriber {
     frames: FrameReceiver,
     received: Vec<Frame>,
@@ -77,14 +77,14 @@ struct Subscriber {
 
 impl Subscriber {
     fn new(opened: OpenedSession, order: usize) -> (SessionId, Self) {
-        let frames = opened.frames.expect("the session was opened with a listener");
+        let frames = opened.frames.expect("the session was opened with a subscriber");
         (opened.session, Self { frames, received: vec![], x: vec![0.0; order] })
     }
 
-    /// Reads on until a frame is what it waits for; frames that came with it are read, too.
+    /// Reads frames until one satisfies `predicate`, including the rest of that frame's batch.
     async fn wait_for(&mut self, predicate: impl Fn(&Frame) -> bool) {
         loop {
-            let batch = self.frames.next().await.expect("the stream goes on");
+            let batch = self.frames.next().await.expect("the stream is still open");
             let mut found = false;
             for frame in batch.frames() {
                 if let FrameBody::IterationUpdate(update) = &frame.body {
@@ -110,17 +110,18 @@ impl Subscriber {
         .await;
     }
 
-    /// The last state, against the judge: within the bound where one is proven.
+    /// Asserts that `x` matches the oracle's solution, and is within the last error bound if that
+    /// bound is proven.
     fn assert_matches(&self, oracle: &DenseOracle) {
         let expected = oracle.solution();
         let error = self.x.iter().zip(&expected).map(|(x, y)| (x - y).abs()).fold(0.0f64, f64::max);
         let scale = expected.iter().fold(0.0f64, |scale, x| scale.max(x.abs()));
-        assert!(error <= 1e-6 * scale, "error {error:e} of {scale:e}");
+        assert!(error <= 1e-6 * scale, "error {error:e} at scale {scale:e}");
         let last = self.received.iter().rev().find_map(|frame| match &frame.body {
             FrameBody::IterationUpdate(update) => update.live,
             _ => None,
         });
-        let bound = last.expect("a live state was announced").error_bound;
+        let bound = last.expect("a live state was published").error_bound;
         let oracle_error = 1e-13 * scale;
         assert!(
             bound.kind != BoundKind::Proven || error <= bound.absolute + oracle_error,
@@ -271,7 +272,7 @@ async fn only_running_live_sessions_accept_updates() {
     };
     let (_, received) = futures_util::future::join(node.drain(), read_all).await;
     let Some(FrameBody::End(end)) = received.last().map(|frame| &frame.body) else {
-        panic!("the last frame is an end")
+        panic!("the last frame must be an end frame")
     };
     assert_eq!(end.reason, EndReason::Draining);
     let result = node.apply_updates(session, vec![add_cost(0, 1.0)]).await;

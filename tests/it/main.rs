@@ -1,4 +1,4 @@
-//! What a client, a peer or a mathematician sees. One binary, one module per theme.
+//! Integration tests of externally visible behavior, built as one binary with one module per topic.
 mod cases;
 mod cli_analyze;
 mod cli_cluster;

@@ -1,4 +1,4 @@
-//! A node on real threads: what holds in a simulated world holds there too.
+//! Tests of a node on real threads, which must give the same guarantees as in simulation.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -44,11 +44,12 @@ async fn read_to_end(opened: OpenedSession) -> Vec<Frame> {
 fn end_reason(frames: &[Frame]) -> EndReason {
     match &frames.last().unwrap().body {
         FrameBody::End(end) => end.reason,
-        other => panic!("the last frame is {other:?}"),
+        other => panic!("expected an end frame, found {other:?}"),
     }
 }
 
-/// Numbered from 1 without a gap, but for updates that say how many they replace.
+/// Asserts that the frames are numbered consecutively from 1, except for gaps that conflated
+/// updates report in `skipped`.
 fn assert_gapless(frames: &[Frame]) {
     let mut expected = 1;
     for frame in frames {
@@ -200,8 +201,8 @@ async fn ended_sessions_are_purged_under_memory_pressure() {
     assert!(matches!(node.open(huge).await, Err(NodeError::Rejected(_))));
 }
 
-/// What every stream must keep, whatever its end: the solution's residual is that of its `x`, and the
-/// updates of a lossless listener lead to that `x`.
+/// Solves a system and checks its stream, whatever the end reason: each reported residual is that
+/// of its `x`, and a lossless subscriber reconstructs the final `x` from the updates.
 async fn assert_stream_consistent(
     node: &Node,
     dense: &[Vec<f64>],
@@ -257,7 +258,7 @@ fn assert_residual(dense: &[Vec<f64>], rhs: &[f64], x: &[f64], reported: f64, op
     let difference = (residual.sqrt() - reported).abs();
     assert!(
         difference <= 1e-13 * scale * scale,
-        "{options:?}: claimed {reported}, is {}",
+        "{options:?}: reported residual {reported}, true residual {}",
         residual.sqrt()
     );
 }
@@ -363,7 +364,7 @@ async fn deleting_session_cancels_its_factorization() {
     let config = NodeConfig { heavy_workers: 1, ..NodeConfig::for_cores(1) };
     let clock = Clock::system();
     let node = Node::launch(&config, NodeId::default());
-    // More than 10¹² operations: a quarter of a minute at the least.
+    // The factorization needs more than 10¹² operations, which takes at least 15 s.
     let system = gallery::diagonally_dominant(16_000, 80_000, 1).unwrap();
     let analysis = Analysis::new(&system);
     let options = Options { method: MethodName::Direct, ..Options::default() };
@@ -384,8 +385,8 @@ async fn deleting_session_cancels_its_factorization() {
         .unwrap();
     assert_eq!(end_reason(&read_to_end(next).await), EndReason::Converged);
     let waited = clock.now().since(deleted_at);
-    assert!(waited < Duration::from_secs(8), "the next one waited {waited:?} for its worker");
+    assert!(waited < Duration::from_secs(8), "the next session waited {waited:?} for the worker");
     let status = node.health().await.unwrap();
     assert_eq!(status.running_sessions, 0);
-    assert_eq!(status.ended_sessions, 1, "the deleted one is off the books: {status:?}");
+    assert_eq!(status.ended_sessions, 1, "the deleted session must not be counted: {status:?}");
 }

@@ -1,4 +1,4 @@
-//! Files that SciPy 1.17 and NumPy 2.4 wrote (`cases/numpy`): in each is the same matrix.
+//! Tests of the NumPy readers on files written by SciPy 1.17 and NumPy 2.4 (`cases/numpy`).
 
 use std::fs;
 
@@ -10,11 +10,11 @@ use weir_solver::advanced::assemble;
 
 use crate::files::case_path;
 
-/// Row by row.
+/// The matrix in every matrix file, in row-major order.
 const MATRIX: [[f64; 4]; 4] =
     [[4.0, -1.0, 0.0, 0.0], [-1.0, 4.0, -1.0, 0.0], [0.0, -2.0, 4.0, -1.0], [0.0, 0.0, -1.0, 4.0]];
 
-/// `MATRIX` times 1, 2, 3, 4.
+/// The product of `MATRIX` and (1, 2, 3, 4).
 const RHS: [f64; 4] = [2.0, 4.0, 4.0, 13.0];
 
 fn read_case(name: &str) -> Vec<u8> {
@@ -43,13 +43,13 @@ fn vector_round_trips() {
     let x = [1.5, -0.0, 5e-324, f64::MAX];
     let mut written = vec![];
     write_vector(&mut written, &x).unwrap();
-    // NumPy reads the numbers in place, which takes an aligned beginning.
+    // The `.npy` format aligns the data to 64 bytes, so that NumPy can map it in place.
     assert_eq!((written.len() - 8 * x.len()) % 64, 0);
     let parsed = read_rhs(&written[..], x.len()).unwrap();
     assert!(parsed.iter().zip(&x).all(|(a, b)| a.to_bits() == b.to_bits()));
 }
 
-/// An archive whose list says that every file in it has another size.
+/// Sets the uncompressed size of every file in the ZIP central directory of `archive` to `bytes`.
 pub fn with_declared_size(mut archive: Vec<u8>, bytes: u32) -> Vec<u8> {
     let entries: Vec<usize> = (0..archive.len() - 4)
         .filter(|&offset| archive[offset..].starts_with(b"PK\x01\x02"))
@@ -73,11 +73,11 @@ fn wrong_declared_archive_sizes_are_rejected() {
 fn files_without_a_system_are_rejected() {
     let b = read_case("b.npy");
     for (file, expected) in [
-        (read_case("changes.npz"), "no array `format`; it has `delta_indices`"),
-        // A matrix of one column.
-        (b.clone(), "as many columns as rows, 4"),
-        (b[..140].to_vec(), "does not fit"),
-        (b[..20].to_vec(), "the file ends within its head"),
+        (read_case("changes.npz"), "no array `format`; it contains only `delta_indices`"),
+        // A vector is read as a matrix with one column.
+        (b.clone(), "4 (the matrix must be square)"),
+        (b[..140].to_vec(), "does not match the data size"),
+        (b[..20].to_vec(), "the header is truncated"),
     ] {
         let error = parse_matrix(&file).unwrap_err();
         assert!(error.contains(expected), "{error}");

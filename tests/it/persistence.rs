@@ -1,4 +1,5 @@
-//! A store that fails and comes back: sessions go on, say so, and are kept again as a whole.
+//! Tests of a store outage: sessions keep running, report the loss of durability, and are persisted
+//! in full when the store recovers.
 
 use std::sync::atomic::Ordering;
 
@@ -19,10 +20,11 @@ use weir_solver::{Change, Options, Solver, Update, gallery};
 
 use crate::support::SharedStorage;
 
-/// Reads frames until one says that what is accepted is, or is not, kept.
+/// Waits for the next `durability` frame, asserts that `durable` equals `expected`, and returns the
+/// frame's detail.
 async fn wait_for_durability(frames: &mut FrameReceiver, expected: bool) -> Option<String> {
     loop {
-        for frame in frames.next().await.expect("the session goes on").frames() {
+        for frame in frames.next().await.expect("the session is still running").frames() {
             if let FrameBody::Durability(changed) = &frame.body {
                 assert_eq!(changed.durable, expected);
                 return changed.detail.clone();
@@ -88,7 +90,11 @@ async fn session_survives_store_outage_and_is_fully_persisted_again() {
 
     let stored = storage.clone().acquire(session, false).unwrap().acquired().unwrap();
     let record = SessionRecord::from_bytes(session, &stored.checkpoint).unwrap();
-    assert_eq!(record.checkpoint.version, SystemVersion(4), "nothing of it is missing");
+    assert_eq!(
+        record.checkpoint.version,
+        SystemVersion(4),
+        "the checkpoint includes the updates from the outage"
+    );
     let [update] = &stored.updates[..] else { panic!("{} records", stored.updates.len()) };
     assert_eq!(UpdateRecord::from_bytes(session, update).unwrap()[0].version, SystemVersion(5));
     rhs[4] -= 1.5;

@@ -1,10 +1,11 @@
-//! Commands in a pipe whose reader, such as `head`, has seen enough: they end as if everything had been read.
+//! Tests that commands exit normally when the reader of their output, such as `head`, closes the
+//! pipe early.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Runs `weir ARGUMENTS` with nobody at the other end of its standard output; what it says on standard
-/// error, and its exit code.
+/// Runs `weir ARGUMENTS` with a closed pipe as its standard output. Returns its standard error and
+/// exit code.
 fn run_with_closed_stdout(arguments: &[&str]) -> (String, Option<i32>) {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

@@ -1,5 +1,5 @@
-//! Listeners that leave and come again: what they have put together is what the session has, and they know
-//! when something is missing.
+//! Tests of resumed subscriptions: a subscriber that reconnects ends up with the session's `x`, and
+//! is notified of any gap.
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -23,7 +23,7 @@ fn launch_node(max_history_bytes: usize) -> Node {
     Node::launch(&config, NodeId::default())
 }
 
-/// Opens a session that nobody listens to.
+/// Opens a session without a subscriber.
 async fn open(node: &Node, stream: StreamOptions) -> SessionId {
     let system = gallery::poisson_2d(SIDE, 3).unwrap();
     let analysis = Analysis::new(&system);
@@ -42,7 +42,8 @@ fn lossless() -> StreamOptions {
     }
 }
 
-/// Waits until `predicate` of the session's state, version and last number.
+/// Waits until `predicate` holds for the session's state and system version. Returns the sequence
+/// number of the last frame.
 async fn wait_for_status(
     node: &Node,
     session: SessionId,
@@ -57,10 +58,10 @@ async fn wait_for_status(
     }
 }
 
-/// What a client has put together, over all the times that it listened.
+/// The state that a client has accumulated over all of its subscriptions.
 struct ResumingClient {
     frames: Option<FrameReceiver>,
-    /// The first frame that it has not had.
+    /// Sequence number from which to resume.
     next: FrameSequence,
     x: Vec<f64>,
     kinds: Vec<&'static str>,
@@ -84,9 +85,9 @@ impl ResumingClient {
         self.frames = None;
     }
 
-    /// Reads the next frames; `false` after the end.
+    /// Reads the next batch of frames. Returns `false` if the stream has ended.
     async fn read(&mut self) -> bool {
-        let frames = self.frames.as_mut().expect("it listens");
+        let frames = self.frames.as_mut().expect("the client is subscribed");
         let Some(batch) = frames.next().await else { return false };
         for frame in batch.frames() {
             self.kinds.push(frame.body.type_name());
@@ -103,7 +104,7 @@ impl ResumingClient {
                 FrameBody::Gap(gap) => self.gaps.push(*gap),
                 _ => {}
             }
-            assert!(frame.sequence.next() >= self.next, "nothing comes twice");
+            assert!(frame.sequence.next() >= self.next, "a frame was delivered out of order");
             self.next = frame.sequence.next();
         }
         true
@@ -120,7 +121,8 @@ async fn send_random_update(node: &Node, session: SessionId, rng: &mut ChaCha8Rn
     node.apply_updates(session, vec![update]).await.unwrap();
 }
 
-/// A listener that comes and goes while a session changes; how many gaps it was told of.
+/// Updates a session while a client randomly disconnects and resumes, then checks the client's `x`.
+/// Returns the number of `gap` frames received.
 async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let node = launch_node(max_history_bytes);
@@ -144,7 +146,7 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
     if client.frames.is_none() {
         client.subscribe(&node, session, true).await;
     }
-    // The latest state may come before the word that something was missed.
+    // The latest state may arrive before the `gap` frame.
     while client.next <= last {
         client.read().await;
     }
@@ -156,7 +158,11 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
 #[actix_web::test]
 async fn resumed_subscriber_matches_session_state() {
     for seed in 0..20 {
-        assert_eq!(count_resume_gaps(seed, 64 << 20).await, 0, "everything was kept");
+        assert_eq!(
+            count_resume_gaps(seed, 64 << 20).await,
+            0,
+            "the history is large enough for all frames"
+        );
     }
 }
 
@@ -205,7 +211,7 @@ async fn resume_from_future_sequence_restarts_stream() {
         panic!("{:?}", client.gaps)
     };
     assert_eq!(gap_start, from_sequence);
-    // A check of the state may still have come after the status.
+    // A verification frame may have been published after the status was read.
     let now = node.status(session).await.unwrap().sequence;
     assert!((last..=now).contains(&continues_after), "{continues_after:?}");
     assert_eq!(client.x, *node.solution(session).await.unwrap().x);

@@ -1,4 +1,5 @@
-//! The same actors in virtual time: what a scenario shows, and that it shows it every time.
+//! Tests that run the server's actors in virtual time: the behavior in each scenario, and its
+//! determinism.
 
 mod byzantine;
 mod real_links;
@@ -38,7 +39,7 @@ const CRASH: &str = include_str!("../../scenarios/crash.yaml");
 const MIXED_FAULTS: &str = include_str!("../../scenarios/mixed_faults.yaml");
 const CLIENT_DISCONNECT: &str = include_str!("../../scenarios/client_disconnect.yaml");
 
-/// With which each of its corrections is seen.
+/// A seed with which the `DRIFT` scenario shows every kind of correction.
 const DRIFT_SEED: u64 = 43;
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
@@ -48,23 +49,23 @@ fn run(text: &str, seed: u64) -> RunOutcome {
     runner::run(&scenario, seed).unwrap()
 }
 
-/// When this first happened to a session.
+/// Returns the time of the first event of `session` that satisfies `predicate`.
 fn first_event_time(trace: &TraceLog, session: &str, predicate: impl Fn(&Event) -> bool) -> Moment {
     let record = trace.events_of(session).find(|record| predicate(&record.event));
-    record.unwrap_or_else(|| panic!("it never happened to {session}: {trace}")).at
+    record.unwrap_or_else(|| panic!("no matching event for {session}: {trace}")).at
 }
 
-/// When a session first ended, and why.
+/// Returns the time and the reason of the first end of `session`.
 fn session_end(trace: &TraceLog, session: &str) -> (Moment, EndReason) {
     let end = |record: &Record| match record.event {
         Event::SessionEnded { reason, .. } => Some((record.at, reason)),
         _ => None,
     };
     let end = trace.events_of(session).find_map(end);
-    end.unwrap_or_else(|| panic!("{session} does not end: {trace}"))
+    end.unwrap_or_else(|| panic!("{session} never ended: {trace}"))
 }
 
-/// What the client of a session was told of this kind.
+/// Applies `extract` to the frames that the client of `session` received, and collects the results.
 fn collect_frames<'s, T>(
     trace: &'s TraceLog,
     session: &str,
@@ -124,7 +125,7 @@ fn work_takes_simulated_time() {
         CLIENT_DISCONNECT.replace("workers: 1", "workers: 1\n  picoseconds_per_nonzero: 15000");
     let ended = |text| session_end(&run(text, 1).trace, "patient").0.nanoseconds();
     let (fast, slow) = (ended(CLIENT_DISCONNECT), ended(&slower));
-    assert!(slow > 3 * fast, "{slow} ns against {fast} ns");
+    assert!(slow > 3 * fast, "slow run: {slow} ns, fast run: {fast} ns");
 }
 
 #[test]
@@ -144,7 +145,8 @@ fn drifting_residual_is_corrected() {
     }
 }
 
-/// What heals a session is what heals it: without it the same session does not come to its end.
+/// The control for the previous test: shows that the corrections are what makes those solves
+/// converge.
 #[test]
 fn uncorrected_solves_fail_or_take_far_longer() {
     let uncorrected = DRIFT
@@ -160,7 +162,7 @@ fn uncorrected_solves_fail_or_take_far_longer() {
         assert_eq!(corrections(&outcome.trace, session), [], "{session}");
         assert_eq!(session_end(&outcome.trace, session).1, reason, "{session}");
     }
-    // The directions of `corrupted` are conjugate no longer, and it is never told.
+    // In `corrupted`, the search directions are no longer conjugate, and CG is never restarted.
     let iterations = |outcome: &RunOutcome| {
         let end = |body: &FrameBody| match body {
             FrameBody::End(end) => Some(end.iterations),
@@ -172,7 +174,7 @@ fn uncorrected_solves_fail_or_take_far_longer() {
         (iterations(&outcome), iterations(&run(DRIFT, DRIFT_SEED)));
     assert!(
         without_correction > 3 * corrected,
-        "{without_correction} iterations against {corrected}"
+        "{without_correction} iterations without correction, {corrected} with correction"
     );
 }
 
@@ -198,16 +200,16 @@ fn memory_corruption_is_repaired_or_reported() {
         });
         assert_eq!(errors[0].kind, ProblemKind::Corrupted);
         assert!(errors[0].detail.contains("row 70"), "{errors:?}");
-        // The live one had come to a solution before.
+        // The live session had published a solution before the corruption.
         assert_eq!(solution_count(&trace, session), usize::from(session == "lost"), "{session}");
     }
     assert_eq!(corrections(&trace, "unmended"), []);
     let is_detected = verifications(&trace, "unmended").iter().any(|check| !check.verified);
-    assert!(is_detected, "what is not mended is told all the same: {trace}");
+    assert!(is_detected, "corruption must be reported even without automatic correction: {trace}");
 }
 
 const PERIODIC_VERIFICATION: &str = "
-name: states that are checked as they come
+name: periodic verification
 time_limit: 10 s
 node: { workers: 1 }
 sessions:
@@ -235,7 +237,7 @@ fn periodic_verification_is_cheap_and_has_no_false_alarms() {
     };
     let work_ms: f64 = outcome.trace.events_of("live").filter_map(quantum_ms).sum();
     let verification_ms: f64 = live.iter().map(|check| check.verification_time_ms).sum();
-    // They may take 2 % of the work.
+    // Verification is budgeted at 2% of the solve time.
     assert!(
         live.len() >= 20 && verification_ms < 0.025 * work_ms,
         "{verification_ms} ms of {work_ms} ms"
@@ -244,7 +246,7 @@ fn periodic_verification_is_cheap_and_has_no_false_alarms() {
     assert!(sampled.count() >= 3, "{live:#?}");
     for check in &live {
         assert!(check.verification_score > 0.999 || !check.verified, "{check:?}");
-        assert!(!check.escalated, "a true state was suspected: {check:?}");
+        assert!(!check.escalated, "false alarm on a correct state: {check:?}");
     }
     let slow = verifications(&outcome.trace, "slow");
     let (last, before) = slow.split_last().unwrap();
@@ -265,7 +267,7 @@ fn zero_interval_disables_verification() {
     }
 }
 
-/// Why its stream ended, as the client of a session was told last of all.
+/// Returns the end reason if the last frame that the client of `session` received is an end frame.
 fn last_end_reason(trace: &TraceLog, session: &str) -> Option<EndReason> {
     match &trace.frames_of(session).last()?.1.body {
         FrameBody::End(end) => Some(end.reason),
@@ -319,10 +321,11 @@ fn time_budget_ends_solve_with_a_solution() {
     assert_eq!(solution_count(&trace, "hasty"), 1);
 }
 
-/// `count` sessions of one size, and one that is `larger` times as large, on two workers.
+/// Returns a scenario for two workers with `count` identical small sessions and, if `huge_side` is
+/// given, one session on a grid of that side length.
 fn concurrent_scenario(count: usize, huge_side: Option<usize>) -> String {
     let mut text = "
-name: a crowd
+name: concurrent sessions
 time_limit: 100 s
 sessions:
 "
@@ -342,7 +345,7 @@ sessions:
     text
 }
 
-/// When each session with this prefix ended, ascending.
+/// Returns the end times, in ascending order, of the sessions whose names start with `prefix`.
 fn end_times(trace: &TraceLog, prefix: &str) -> Vec<Duration> {
     let is_match = |entry: &&TraceEntry| {
         let is_end =
@@ -358,9 +361,13 @@ fn check_fairness(count: usize) {
     assert_eq!(outcome.clients_done, count);
     let ended = end_times(&outcome.trace, "small");
     assert_eq!(ended.len(), count);
-    // All ask for the same work and come at the same time: a fair node ends them together.
+    // All sessions start together and need the same work, so fair scheduling ends them at about the
+    // same time.
     let (first, last) = (ended[0], ended[count - 1]);
-    assert!(last < first.mul_f64(1.25), "the first ended at {first:?}, the last at {last:?}");
+    assert!(
+        last < first.mul_f64(1.25),
+        "the first session ended at {first:?}, the last at {last:?}"
+    );
 }
 
 #[test]
@@ -381,10 +388,13 @@ fn one_huge_system_does_not_starve_small_ones() {
     assert_eq!(end_times(&with_huge.trace, "huge").len(), 1);
     assert!(
         end_times(&with_huge.trace, "huge")[0] > 4 * last(&with_huge),
-        "the huge one is long at work"
+        "the huge session must run much longer than the small ones"
     );
     let (with_huge, alone) = (last(&with_huge), last(&alone));
-    assert!(with_huge < alone.mul_f64(1.5), "{with_huge:?} against {alone:?}");
+    assert!(
+        with_huge < alone.mul_f64(1.5),
+        "{with_huge:?} with the huge session, {alone:?} without"
+    );
 }
 
 #[test]
@@ -402,7 +412,7 @@ fn run_reports_unserved_clients_at_time_limit() {
 
 #[test]
 fn time_budget_ends_long_step_solve_with_a_solution() {
-    // One iteration touches 3.2 million entries, more than a short step may.
+    // One iteration touches 3.2 million entries, which exceeds the limit for a short step.
     let budget = "
 name: long steps
 time_limit: 100 s
@@ -431,9 +441,9 @@ fn is_expired(event: &Event) -> bool {
 
 #[test]
 fn ended_session_is_retained_until_its_quantum_completes() {
-    // The ordering of the large system takes a minute; its client leaves after a second.
+    // Ordering the large system takes a minute, and its client disconnects after a second.
     let text = "
-name: a long set-up that nobody waits for
+name: a client disconnects during a long setup
 time_limit: 200 s
 node: { picoseconds_per_nonzero: 25000000, retention: 5 s }
 sessions:
@@ -466,12 +476,12 @@ sessions:
     );
 }
 
-/// Two factorisations of one size on a node that holds one of them; the first client leaves when its
-/// own is under way.
+/// Returns a scenario with two equal factorizations on a node that has memory for only one.
+/// `first_client` is the YAML of the first session's client settings.
 fn two_factorizations(first_client: &str) -> String {
     format!(
         "
-name: two factorisations
+name: two factorizations
 time_limit: 1000 s
 node: {{ heavy_workers: 2, memory_limit: 9500000, picoseconds_per_nonzero: 1000000 }}
 sessions:
@@ -492,7 +502,8 @@ fn growth_waits_only_for_memory_about_to_be_released() {
     let connected = run(&two_factorizations("opens_at: 0 s"), 1).trace;
     assert_eq!(session_end(&connected, "second").1, EndReason::MemoryBudget);
     let disconnected = run(&two_factorizations("disconnects_at: 3500 ms"), 1).trace;
-    // The second asks for its memory while the first still holds its own, and gets it.
+    // The second session requests its memory while the first still holds its own, and gets it after
+    // waiting.
     let requested_at =
         first_event_time(&disconnected, "second", |event| matches!(event, Event::Prepared { .. }));
     let (disconnected_at, reason) = session_end(&disconnected, "first");
@@ -506,9 +517,10 @@ fn growth_waits_only_for_memory_about_to_be_released() {
     assert_eq!(session_end(&disconnected, "second").1, EndReason::Converged);
 }
 
-/// A live session whose witness, plan and factor are made while its client changes costs.
+/// A live session that computes its scaling vector, factorization plan and factor in the background
+/// while its client updates costs.
 const UPDATES_DURING_SETUP: &str = "
-name: costs change while a session sets up
+name: cost updates during a background setup
 time_limit: 10 s
 node: { workers: 1 }
 sessions:
@@ -518,7 +530,7 @@ sessions:
     costs: { starts_at: 3 ms, every: 50us, updates: 120, costs: 2 }
 ";
 
-/// The version of its system that a state or a signal says is solved.
+/// Returns the system version that an iteration update or a convergence signal reports as settled.
 fn settled_version(frame: &Frame) -> Option<SystemVersion> {
     match &frame.body {
         FrameBody::IterationUpdate(update) => update.live?.settled.map(|settled| settled.version),
@@ -535,13 +547,15 @@ fn updates_during_setup_are_published_before_it_completes() {
         match event {
             Event::SetupStarted { .. } => started_at = Some(*at),
             Event::SetupDone { .. } => {
-                setup_times.push(at.since(started_at.take().expect("it was started")));
+                setup_times.push(
+                    at.since(started_at.take().expect("`SetupStarted` precedes `SetupDone`")),
+                );
             }
             Event::CostsAccepted { system_version, .. } if started_at.is_some() => {
                 let is_published =
                     |(_, frame): &(Moment, &Frame)| settled_version(frame) >= Some(*system_version);
                 let published = trace.frames_of("grid").find(is_published);
-                latencies.push(published.expect("every change is worked in").0.since(*at));
+                latencies.push(published.expect("every update is eventually settled").0.since(*at));
             }
             _ => {}
         }
@@ -550,15 +564,15 @@ fn updates_during_setup_are_published_before_it_completes() {
     let longest = setup_times.iter().max().copied().unwrap_or_default();
     assert!(setup_times.len() >= 2 && latencies.len() >= 10, "{setup_times:?}, {latencies:?}");
     let p99 = latencies[latencies.len() * 99 / 100];
-    assert!(p99 < longest.mul_f64(0.3), "{p99:?} beside set-ups of {setup_times:?}");
+    assert!(p99 < longest.mul_f64(0.3), "p99 latency {p99:?}, setup times {setup_times:?}");
     assert!(p99 < Duration::from_millis(2), "{p99:?}");
 }
 
 #[test]
 fn ended_session_is_retained_until_its_setup_completes() {
-    // The set-up takes from about the 15th to the 27th second; the client leaves soon after it has begun.
+    // The setup runs from about 15 s to 27 s, and the client disconnects soon after it starts.
     let text = "
-name: a set-up that outlives its session
+name: a setup outlives its session
 time_limit: 200 s
 node: { picoseconds_per_nonzero: 8000000, retention: 1 s }
 sessions:
@@ -581,7 +595,7 @@ sessions:
     let (ended, reason) = session_end(&trace, "hasty");
     assert_eq!(reason, EndReason::SubscriberDisconnected);
     assert!(first_event_time(&trace, "hasty", is_setup_started) < ended, "{trace}");
-    // A sweep passes it over meanwhile, although its retention is over.
+    // The session is not purged during the setup, although its retention period has expired.
     let done = first_event_time(&trace, "hasty", is_setup_done);
     assert!(done.since(ended) > Duration::from_secs(5), "{trace}");
     assert!(done < first_event_time(&trace, "hasty", is_expired), "{trace}");
@@ -589,7 +603,8 @@ sessions:
     assert_eq!(started.count(), 1);
 }
 
-/// `weir simulate` on the shipped scenario with one more flag: exit code, standard output, error.
+/// Runs `weir simulate SCENARIO --seed SEED`. Returns the exit code, standard output and standard
+/// error.
 fn weir_simulate(scenario: &std::path::Path, seed: &str) -> (Option<i32>, String, String) {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_weir"))
         .arg("simulate")
@@ -606,7 +621,7 @@ fn simulate_command_reproduces_trace_exactly() {
     let shipped = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let (code, trace, summary) = weir_simulate(&shipped.join("client_disconnect.yaml"), "1");
     assert_eq!(code, Some(0), "{summary}");
-    assert!(summary.contains("all 2 clients came to their end"), "{summary}");
+    assert!(summary.contains("all 2 clients finished"), "{summary}");
     assert_eq!(trace, *run(CLIENT_DISCONNECT, 1).trace);
 }
 
@@ -645,10 +660,13 @@ fn constant_storm_reports_earlier_versions_as_settled() {
             FrameBody::ConvergenceSignal(_) => &mut signal_versions,
             _ => continue,
         };
-        // The storm is over with the last of its 400 changes.
+        // The storm ends with its 400th update.
         if (1..400).contains(&frame.system_version.0) {
-            let settled = settled_version(frame).expect("a version is solved");
-            assert!(settled < frame.system_version, "the present version is solved: {frame:?}");
+            let settled = settled_version(frame).expect("an earlier version is settled");
+            assert!(
+                settled < frame.system_version,
+                "the current version must not settle during the storm: {frame:?}"
+            );
             versions.push(settled.0);
         }
     }
@@ -662,20 +680,20 @@ fn constant_storm_reports_earlier_versions_as_settled() {
     );
 }
 
-/// What befell the nodes and the sessions of a world, and what clients did about it, in order. Nothing in it
-/// depends on how fast or how exact the numerics are.
+/// Summarizes a trace as the sequence of faults, session lifecycle events and client reactions. The
+/// result does not depend on the speed or accuracy of the numerics.
 fn outline(trace: &TraceLog) -> String {
     let format_entry = |entry: &TraceEntry| {
         let session = trace.session(entry).unwrap_or_default();
         let (source, message) = match entry {
             TraceEntry::Event(Record { node, event, .. }) => {
                 let message = match event {
-                    Event::QuantumFailed { .. } => format!("a worker fails with {session}"),
-                    Event::DurabilityLost { .. } => format!("no longer keeps {session}"),
+                    Event::QuantumFailed { .. } => format!("worker failed on {session}"),
+                    Event::DurabilityLost { .. } => format!("lost durability of {session}"),
                     Event::RestoreFailed { .. } => format!("cannot restore {session}"),
-                    Event::SessionRestored { .. } => format!("restores {session}"),
+                    Event::SessionRestored { .. } => format!("restored {session}"),
                     Event::SessionEnded { reason, .. } => {
-                        format!("ends {session}: {}", reason.as_str())
+                        format!("ended {session}: {}", reason.as_str())
                     }
                     _ => return None,
                 };
@@ -683,14 +701,14 @@ fn outline(trace: &TraceLog) -> String {
             }
             TraceEntry::Frame { source, frame, .. } => match &frame.body {
                 FrameBody::Durability(changed) if changed.durable => {
-                    (source.clone(), "is told that changes are kept again".to_owned())
+                    (source.clone(), "notified: durability restored".to_owned())
                 }
                 FrameBody::Durability(_) => {
-                    (source.clone(), "is told that changes are not kept".to_owned())
+                    (source.clone(), "notified: durability lost".to_owned())
                 }
                 _ => return None,
             },
-            // When an update is answered is a matter of microseconds.
+            // The order of update responses depends on microsecond timing.
             TraceEntry::Note { source, .. } if source.ends_with("/costs") => return None,
             TraceEntry::Note { source, message, .. } => (source.clone(), message.clone()),
         };
@@ -709,9 +727,9 @@ fn fault_recovery_order_matches_snapshot() {
             outline(&runner::run(&scenario, 1).unwrap().trace)
         };
         let baseline = outline_at(1_500);
-        // A snapshot is not to change with the price of work.
+        // The snapshot must not depend on the simulated cost of computation.
         for cost in [1_000, 1_450, 1_550, 2_500] {
-            assert_eq!(outline_at(cost), baseline, "{name} at {cost} ps an entry");
+            assert_eq!(outline_at(cost), baseline, "{name} at {cost} ps per nonzero");
         }
         insta::assert_snapshot!(name, baseline);
     }
@@ -749,7 +767,7 @@ fn updates_arrive_in_bursts() {
         .events_of("grid")
         .filter(|record| matches!(record.event, Event::CostsAccepted { .. }));
     let times: Vec<Moment> = accepted.map(|record| record.at).collect();
-    // A burst is over long before the next begins.
+    // Each burst ends long before the next one starts.
     let is_pause = |pair: &&[Moment]| pair[1].since(pair[0]) >= Duration::from_millis(5);
     let pauses = times.windows(2).filter(is_pause).count();
     assert!((5..=7).contains(&pauses), "{pauses} pauses");
@@ -759,9 +777,9 @@ fn is_restored(event: &Event) -> bool {
     matches!(event, Event::SessionRestored { .. })
 }
 
-/// The first change comes while the first solve is under way, so that it never ends as one.
+/// The first update arrives during the cold solve, so the cold solve never completes.
 const UPDATE_BEFORE_FIRST_SOLVE: &str = "
-name: a worker fails on a session that was changed before it was solved
+name: a worker panics on a session that was updated before its first solution
 time_limit: 60 s
 node: { store: { latency: 500us } }
 sessions:
@@ -784,10 +802,10 @@ fn session_updated_before_first_solve_survives_worker_panic() {
     assert_eq!(outcome.findings.violations, []);
 }
 
-/// The last fault is over at once, the one before it lasts on: an answer that is lost must not be the only thing
-/// that is, or a client would miss frames on a connection that holds.
+/// The last partition heals immediately, while the previous one is still active. The link must stay
+/// down: otherwise a client would lose frames on a connection that remains open.
 const OVERLAPPING_PARTITIONS: &str = "
-name: one partition within another
+name: overlapping partitions
 time_limit: 1 s
 node: { store: { durability: interval, latency: 500us } }
 sessions:
@@ -819,12 +837,12 @@ fn node_invariants_hold_under_random_faults() {
         assert_eq!(outcome.clients_done, outcome.clients, "seed {seed}");
         injected.extend(outcome.faults.into_keys());
     }
-    assert_eq!(injected, scenario.fault_kinds(), "what never strikes is not judged");
+    assert_eq!(injected, scenario.fault_kinds(), "every fault kind must be injected at least once");
 }
 
-/// The solve takes 2 ms; the node is stopped in its middle.
+/// The solve takes 2 ms, and the node restarts in the middle of it.
 const RESTART_DURING_SOLVE: &str = "
-name: stopped while it solves
+name: restart during a solve
 time_limit: 10 s
 node: { workers: 1, picoseconds_per_nonzero: 100000, store: {} }
 sessions:
@@ -862,17 +880,17 @@ fn simulate_command_sweeps_seeds_and_reports_failures() {
     };
     let (code, stdout) = sweep(CRASH, "1..4");
     assert_eq!(code, Some(0), "{stdout}");
-    assert!(stdout.contains("4 worlds") && stdout.contains("updates-apply-once"), "{stdout}");
+    assert!(stdout.contains("4 runs") && stdout.contains("updates-apply-once"), "{stdout}");
     let crashes = stdout.lines().find(|line| line.trim().starts_with("crash")).unwrap();
     assert_eq!(crashes.split_whitespace().nth(1), Some("8"), "{stdout}");
-    // Its client does not come back.
+    // A client that does not reconnect causes violations.
     let (code, stdout) = sweep(&CRASH.replace("client: { reconnects_after: 3 ms }", ""), "1..2");
     assert_eq!(code, Some(1), "{stdout}");
     assert!(stdout.contains("--seed 2"), "{stdout}");
-    // Nothing is left to strike when the last client is done.
+    // The last client finishes before the restart, so that fault is never injected.
     let (code, stdout) = sweep(&CRASH.replace("at: 55 ms", "at: 15 s"), "1..1");
     assert_eq!(code, Some(1), "{stdout}");
-    assert!(stdout.contains("never struck: restart"), "{stdout}");
+    assert!(stdout.contains("faults never injected: restart"), "{stdout}");
 }
 
 #[test]
@@ -895,7 +913,7 @@ fn shipped_scenarios_match_json_schema() {
     }
 }
 
-/// `weir` with these arguments: exit code and standard output.
+/// Runs `weir` and returns its exit code and standard output.
 fn weir(arguments: &[&str]) -> (Option<i32>, String) {
     let output =
         std::process::Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap();
@@ -925,5 +943,8 @@ fn run_renders_as_filtered_trace_and_html_report() {
     assert_eq!(report["data"]["latencies"][0]["operation"], "initial connection");
     let waited = report["data"]["latencies"][1]["percentiles"][3][1].as_f64().unwrap();
     assert!((40.0..500.0).contains(&waited), "a message takes 50 to 200 µs: {waited}");
-    assert!(!text.contains("http://") && !text.contains("https://"), "it needs no network");
+    assert!(
+        !text.contains("http://") && !text.contains("https://"),
+        "the report must work offline"
+    );
 }

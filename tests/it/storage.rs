@@ -1,4 +1,5 @@
-//! What every place for records promises, each by the real one; and a Redis that goes away.
+//! Contract tests of every `Storage` backend against the real folder or Redis, and tests of Redis
+//! failures.
 
 mod feeds;
 
@@ -23,7 +24,7 @@ use weir_solver::{Change, Update};
 
 use crate::support::TestRng;
 
-/// A Redis of the test's own, which writes its log at every change.
+/// A Redis server for one test, which syncs its append-only file after every write.
 pub struct Redis {
     server: Option<Child>,
     port: u16,
@@ -32,7 +33,7 @@ pub struct Redis {
     settings: Vec<String>,
 }
 
-/// A certificate for this machine, and that of who signed it.
+/// Paths of a TLS certificate for 127.0.0.1, its private key and the CA certificate.
 struct Certificates {
     authority: PathBuf,
     certificate: PathBuf,
@@ -44,7 +45,7 @@ impl Redis {
         Self::new(false, vec![])
     }
 
-    /// One with these arguments, too.
+    /// Starts Redis with additional command-line arguments.
     pub fn with_settings(settings: Vec<String>) -> Self {
         Self::new(false, settings)
     }
@@ -53,7 +54,7 @@ impl Redis {
         Self::new(true, vec![])
     }
 
-    /// One of a cluster, which is not joined yet.
+    /// Starts a Redis Cluster node that has not joined a cluster yet.
     fn cluster_node() -> Self {
         let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let settings = ["--cluster-enabled", "yes", "--cluster-port", &bus.to_string()];
@@ -65,7 +66,7 @@ impl Redis {
         Self::new(false, settings.map(str::to_owned).to_vec())
     }
 
-    /// What it answers to a command.
+    /// Runs a command with `redis-cli` and returns its output.
     pub fn command(&self, arguments: &[&str]) -> String {
         let port = self.port.to_string();
         let output =
@@ -93,7 +94,7 @@ impl Redis {
         format!("{scheme}://127.0.0.1:{}", self.port)
     }
 
-    /// Starts again, with what it had.
+    /// Starts the server process on the existing data directory, and waits until it is ready.
     pub fn restart(&mut self) {
         let port = self.port.to_string();
         let mut command = Command::new("redis-server");
@@ -112,11 +113,12 @@ impl Redis {
         self.server = Some(command.spawn().expect("redis-server is installed"));
         while !self.is_ready() {
             let exit_status = self.server.as_mut().unwrap().try_wait().unwrap();
-            assert!(exit_status.is_none(), "redis-server has ended: {exit_status:?}");
+            assert!(exit_status.is_none(), "redis-server exited: {exit_status:?}");
         }
     }
 
-    /// Whether it has read its log and answers, or asks for its password.
+    /// Returns whether the server has loaded its data and answers `PING`, possibly with `NOAUTH`.
+    /// With TLS, only checks that the port accepts connections.
     fn is_ready(&self) -> bool {
         let Ok(mut socket) = TcpStream::connect(("127.0.0.1", self.port)) else { return false };
         if self.certificates.is_some() {
@@ -127,7 +129,7 @@ impl Redis {
         result.is_ok() && matches!(&reply, b"+PONG" | b"-NOAU")
     }
 
-    /// Loses its data, while it does not run.
+    /// Deletes the persisted data. The server must not be running.
     pub fn wipe_data(&self) {
         std::fs::remove_dir_all(self.directory.path().join("appendonlydir")).unwrap();
     }
@@ -156,7 +158,7 @@ impl Certificates {
         std::fs::write(&extensions, "subjectAltName=IP:127.0.0.1\n").unwrap();
         let openssl = |arguments: &[&std::ffi::OsStr]| {
             let output =
-                Command::new("openssl").args(arguments).output().expect("openssl is there");
+                Command::new("openssl").args(arguments).output().expect("openssl is installed");
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         };
         let split_arguments = |text: &'static str| text.split(' ').map(std::ffi::OsStr::new);
@@ -197,7 +199,7 @@ fn check_rosters(mut open: impl FnMut() -> Box<dyn Storage>) {
     assert_eq!(roster("../grid", None), only("b", 3));
 }
 
-/// `open` is called again and again for the same place.
+/// Checks the `Storage` contract. Every call to `open` must reopen the same store.
 fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>) {
     check_rosters(&mut open);
     let [first, second] = [1, 2].map(SessionId::from_random_bits);
@@ -237,7 +239,7 @@ fn folder_satisfies_storage_contract() {
     check_contract(1 << 20, || Box::new(FolderStorage::open(directory.path()).unwrap()));
 }
 
-/// An update that adds to `b`, as a record of this session.
+/// Encodes an update record for `session` that adds `version` to 40 entries of `b`.
 fn record(session: SessionId, version: u64) -> Vec<u8> {
     let mut changes = Update::default();
     (0..40).for_each(|row| changes.edit_rhs(row, Change::Add(version as f64), None));
@@ -250,11 +252,14 @@ fn record(session: SessionId, version: u64) -> Vec<u8> {
     UpdateRecord::to_bytes(session, &[update])
 }
 
-/// What a store gives of a session: how many of its updates, and whether there was more, where it is as it was written
-/// so far. None where the store or the record itself says that it is not.
+/// Reopens `session` and returns the number of recovered updates and whether the log was truncated,
+/// or `None` if the store or a record's checksum detects corruption.
+///
+/// Asserts that the recovered records equal the written ones.
 fn recovered_updates(storage: &mut FolderStorage, session: SessionId) -> Option<(usize, bool)> {
     storage.close();
-    let stored = storage.acquire(session, false).ok()?.acquired().expect("it is there");
+    let stored =
+        storage.acquire(session, false).ok()?.acquired().expect("the session is in the store");
     let records = || [&stored.checkpoint].into_iter().chain(&stored.updates);
     if records().any(|it| UpdateRecord::from_bytes(session, it).is_err()) {
         return None;
@@ -289,11 +294,15 @@ fn corruption_is_detected_and_affects_only_one_session() {
         file[offset] ^= 1 << rng.below(8);
         std::fs::write(&path, &file).unwrap();
         assert_eq!(recovered_updates(&mut storage, damaged), None, "byte {offset}");
-        assert_eq!(std::fs::read(&path).unwrap()[24..], file[24..], "it is left as it is");
+        assert_eq!(
+            std::fs::read(&path).unwrap()[24..],
+            file[24..],
+            "a corrupted file must be left unchanged"
+        );
     }
     assert_eq!(recovered_updates(&mut storage, other), Some((UPDATES, false)));
 
-    // What is cut off was acknowledged, also where the cut is between two updates.
+    // Losing acknowledged data is corruption, even if the file is cut at a record boundary.
     let update_bytes = record(damaged, 1).len() + 25;
     let boundaries = (0..=UPDATES).map(|records| 24 + records * update_bytes);
     for length in boundaries.chain((0..100).map(|_| rng.below(file.len()))) {
@@ -301,7 +310,7 @@ fn corruption_is_detected_and_affects_only_one_session() {
         assert_eq!(recovered_updates(&mut storage, damaged), None, "{length} of {}", file.len());
     }
 
-    // A machine that stopped leaves what was being written unfinished, or room for it.
+    // A power loss can leave a partial record, possibly followed by zeros.
     let number = UPDATES as u64 + 2;
     let next = || {
         let record = record(damaged, number);
@@ -323,7 +332,7 @@ fn corruption_is_detected_and_affects_only_one_session() {
             Some((UPDATES, is_truncated)),
             "{length}"
         );
-        // What comes next has its place.
+        // The next commit must be readable despite the torn write.
         storage.commit(&next()).unwrap();
         assert_eq!(
             recovered_updates(&mut storage, damaged),
@@ -336,7 +345,7 @@ fn corruption_is_detected_and_affects_only_one_session() {
 const HOUR: Duration = Duration::from_secs(3_600);
 const LEASE: Duration = Duration::from_millis(300);
 
-/// A node that serves at this port, or the next run of one.
+/// Returns the identity of a node on `port`. `run` distinguishes restarts of the same node.
 fn identity(port: u16, run: u64) -> NodeIdentity {
     let (address, key) = (([127, 0, 0, 1], port).into(), PublicKey([run as u8; 32]));
     NodeIdentity { address, key, is_encrypted: false, host: "test".to_owned(), run, lease: LEASE }
@@ -350,7 +359,7 @@ fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
     StorageWrite::Checkpoint { session, epoch, record: vec![9; 4] }
 }
 
-/// What a node is told that writes this.
+/// Commits `write` and returns the error for its session, if any.
 fn write_error(storage: &mut RedisStorage, write: StorageWrite) -> Option<StorageError> {
     let session = write.session();
     storage
@@ -378,7 +387,7 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
     assert!(storage.commit(&[update_write(session, 1)]).is_err());
     redis.restart();
     storage.commit(&[checkpoint_write(session, 0), update_write(session, 2)]).unwrap();
-    // A broken connection is noticed with the next question, and that is answered.
+    // The next request detects the broken connection, reconnects and succeeds.
     redis.kill();
     redis.restart();
     assert_eq!(storage.sessions().unwrap(), [session]);
@@ -410,7 +419,8 @@ fn takeover_fences_the_previous_owner() {
     let renewal = second.renew_lease().unwrap();
     assert_eq!((renewal.peers[0].address, renewal.peers.len()), (owner, 1));
 
-    // The first one sleeps. The second waits for its lease, and for as long as it is told to.
+    // The first node stops renewing its lease. After the lease expires, the second takes over only
+    // if `from_others` is set.
     let is_expired = |outcome: &AcquireOutcome| !matches!(outcome, AcquireOutcome::OwnedBy(_));
     while !is_expired(&second.acquire(session, false).unwrap()) {}
     while !second.renew_lease().unwrap().peers.is_empty() {}
@@ -425,7 +435,8 @@ fn takeover_fences_the_previous_owner() {
     );
     assert_eq!(second.orphans(8).unwrap(), [other]);
 
-    // It wakes up: what it still writes of the one session is refused, and of the other it is kept.
+    // The first node resumes. Its writes are fenced for the session that was taken over, and
+    // succeed for the other one.
     assert_eq!(write_error(&mut first, update_write(other, 2)), None);
     assert_eq!(write_error(&mut first, update_write(session, 2)), Some(StorageError::Fenced));
     assert_eq!(write_error(&mut first, checkpoint_write(session, 0)), Some(StorageError::Fenced));
@@ -454,7 +465,7 @@ fn lease_is_revoked_only_if_key_matches() {
     assert!(other.renew_lease().unwrap().peers.is_empty());
 }
 
-/// Each server then knows the links that another one has made.
+/// The shared secret lets each server validate the signed links that the others create.
 #[test]
 fn nodes_of_one_redis_share_a_secret() {
     let redis = Redis::start();
@@ -484,7 +495,7 @@ fn concurrent_takeover_has_one_winner() {
                         }
                         _ if is_acquired.load(Ordering::Relaxed) => break 0,
                         AcquireOutcome::OwnedBy(_) | AcquireOutcome::RetryLater => {}
-                        AcquireOutcome::Missing => panic!("it is there"),
+                        AcquireOutcome::Missing => panic!("the session is missing from the store"),
                     }
                 }
             }
@@ -503,13 +514,13 @@ fn redis_data_loss_is_detected() {
     let key = format!("weir:session:{session}");
     for (command, expected) in [
         (vec!["FLUSHALL"], Some(StorageError::DataLost)),
-        // Its last update.
+        // Deletes the session's last update.
         (vec!["XDEL", &key, "0-9"], Some(StorageError::DataLost)),
         (vec!["PING"], None),
     ] {
         storage.commit(&[checkpoint_write(session, 0), update_write(session, 1)]).unwrap();
         redis.command(&command);
-        // A Redis that has lost something was away.
+        // Real data loss involves a restart or failover of Redis, which breaks the connection.
         redis.command(&["CLIENT", "KILL", "TYPE", "normal"]);
         let found = storage.verify_owned().unwrap().remove(&session);
         assert_eq!(
@@ -537,7 +548,7 @@ fn redis_cluster_satisfies_storage_contract() {
         run += 1;
         Box::new(open_storage(&servers[1], 1, run))
     });
-    // Sessions are spread over all of them, and a commit has many.
+    // One commit spans many sessions, which are spread over all Redis nodes.
     let mut storage = open_storage(&servers[2], 2, 1);
     let sessions = (11..60).map(SessionId::from_random_bits);
     let checkpoints: Vec<StorageWrite> =
@@ -556,7 +567,7 @@ fn commit_requires_the_configured_replicas() {
     };
     let session = SessionId::from_random_bits(1);
     let failures = open().commit(&[checkpoint_write(session, 0)]).unwrap_err();
-    assert!(failures[&session].to_string().contains("0 of 1 replicas"), "{failures:?}");
+    assert!(failures[&session].to_string().contains("0 of 1 Redis replicas"), "{failures:?}");
     let replica = redis.start_replica();
     while !replica.command(&["INFO", "replication"]).contains("master_link_status:up") {}
     open().commit(&[checkpoint_write(SessionId::from_random_bits(2), 0)]).unwrap();
@@ -570,7 +581,7 @@ fn redis_tls_trusts_only_system_certificates() {
     let redis = Redis::with_tls();
     let serve = |authority: Option<&Path>| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-        // It has another parent, so it ends as soon as it listens.
+        // `--parent 0` is not the real parent process, so the server exits right after startup.
         command.args(["serve", "--port", "0", "--parent", "0", "--store", &redis.address()]);
         authority.map(|path| command.env("SSL_CERT_FILE", path));
         let output = command.output().unwrap();

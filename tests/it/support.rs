@@ -18,8 +18,8 @@ use weir::runtime::storage::{
 
 pub use oracle::*;
 
-/// An embedded store that several nodes may have, one after the other, and whose disk is full whenever the
-/// test wants it.
+/// A folder store that successive nodes can share, and whose writes fail as on a full disk while
+/// `is_full` is set.
 #[derive(Clone)]
 pub struct SharedStorage {
     inner: Arc<Mutex<FolderStorage>>,
@@ -58,7 +58,7 @@ impl Storage for SharedStorage {
         session: SessionId,
         from_others: bool,
     ) -> Result<AcquireOutcome, StorageError> {
-        // It counts that, which is a write.
+        // Acquiring a session increments its epoch, which is a write.
         match self.is_full.load(Ordering::Relaxed) {
             true => Err(StorageError::new("no space left on device")),
             false => self.inner.lock().unwrap().acquire(session, from_others),

@@ -1,12 +1,12 @@
-//! What a person sees at a terminal: the built binary under a pseudo-terminal of `script`, which every
-//! Linux has.
+//! Tests of interactive output, with the binary running in a pseudo-terminal created by `script`
+//! (util-linux).
 
 use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
 
-/// Runs `weir ARGUMENTS` with all its streams on a terminal of 100 columns; what it shows, and its exit
-/// code.
+/// Runs `weir ARGUMENTS` with all standard streams on a 100-column terminal. Returns the terminal
+/// output and the exit code.
 fn run_in_terminal(arguments: &str) -> (String, Option<i32>) {
     let weir = env!("CARGO_BIN_EXE_weir");
     let output: Output = Command::new("script")
@@ -18,11 +18,12 @@ fn run_in_terminal(arguments: &str) -> (String, Option<i32>) {
         .env_remove("CI")
         .stdin(Stdio::null())
         .output()
-        .expect("`script` of util-linux is installed: `.ci/run setup` sees to it");
+        .expect("`script` from util-linux is installed (run `.ci/run setup`)");
     (String::from_utf8(output.stdout).unwrap(), output.status.code())
 }
 
-/// A grid on which jacobi takes far longer than a second, as a file in a new directory.
+/// Writes a Poisson system on which Jacobi takes much longer than a second. Returns the temporary
+/// directory and the path of the matrix file.
 fn slow_system() -> (TempDir, String) {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("slow.mtx").to_str().unwrap().to_owned();
@@ -37,7 +38,7 @@ fn slow_system() -> (TempDir, String) {
 
 const SLOW_FLAGS: &str = "--method jacobi --max-iterations 100000000 --time-budget 1s";
 
-/// One drawing of the bar while it iterates.
+/// The values shown by one redraw of the progress bar.
 #[derive(Debug)]
 struct BarState {
     percent: u32,
@@ -45,7 +46,7 @@ struct BarState {
     residual: f64,
 }
 
-/// Reads `… 19 % iteration 200, residual 3.1e-2, ×0.983`.
+/// Parses a line such as `… 19 % iteration 200, residual 3.1e-2, ×0.983`.
 fn parse_bar(line: &str) -> Option<BarState> {
     let (before, after) = line.split_once(" % iteration ")?;
     let percent = before.rsplit(' ').next()?.parse().ok()?;
@@ -60,7 +61,7 @@ fn progress_bar_tracks_residual_and_is_cleared() {
     let (screen, code) = run_in_terminal(&format!("solve {path} {SLOW_FLAGS}"));
     assert_eq!(code, Some(1), "{screen}");
     let states: Vec<BarState> = screen.split('\r').filter_map(parse_bar).collect();
-    assert!(states.len() >= 3, "a bar that is redrawn for a second: {screen}");
+    assert!(states.len() >= 3, "expected at least 3 redraws in one second: {screen}");
     for pair in states.windows(2) {
         assert!(pair[0].iteration <= pair[1].iteration, "{pair:?}");
         assert!(pair[0].residual >= pair[1].residual, "{pair:?}");
@@ -68,8 +69,8 @@ fn progress_bar_tracks_residual_and_is_cleared() {
     }
     let (first, last) = (&states[0], &states[states.len() - 1]);
     assert!(first.iteration < last.iteration && first.residual > last.residual, "{states:?}");
-    // It is wiped before the summary, so that nothing of it stays on the screen.
-    let (_, summary) = screen.rsplit_once("\x1b[2K").expect("the bar is wiped");
+    // The bar is cleared before the summary is printed.
+    let (_, summary) = screen.rsplit_once("\x1b[2K").expect("the progress bar is cleared");
     assert!(parse_bar(summary).is_none() && summary.contains("time budget"), "{summary}");
 }
 
@@ -90,8 +91,8 @@ fn piped_output_has_no_progress_bar() {
 fn demo_redraws_plot_in_place_and_in_color() {
     let (screen, code) = run_in_terminal("demo --side 150");
     assert_eq!(code, Some(0), "{screen}");
-    assert!(screen.contains("All 7 claims held"), "{screen}");
-    // Ten lines up and all below wiped, then drawn again.
-    assert!(screen.contains("\x1b[10A\x1b[J"), "the curve is drawn again: {screen}");
+    assert!(screen.contains("All 7 checks passed"), "{screen}");
+    // Each redraw moves the cursor up ten lines and erases the screen below it.
+    assert!(screen.contains("\x1b[10A\x1b[J"), "the plot must be redrawn in place: {screen}");
     assert!(screen.contains("\x1b[36m") && screen.contains("\x1b[32m✓"), "{screen}");
 }

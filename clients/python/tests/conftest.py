@@ -1,4 +1,4 @@
-"""Servers for tests."""
+"""Server fixtures."""
 
 import signal
 import socket
@@ -12,7 +12,7 @@ from weir import _server
 
 @pytest.fixture
 def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[weir.Server]:
-    """A server that nobody else uses."""
+    """A private server for one test."""
     private = _server.PrivateServer()
     monkeypatch.setattr(_server, "_connected", private)
     yield private
@@ -21,7 +21,7 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[weir.Server]:
 
 @pytest.fixture
 def redis() -> Iterator[str]:
-    """The address of a Redis in memory."""
+    """The URL of a Redis server without persistence."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--appendonly", "no"]
@@ -33,5 +33,5 @@ def redis() -> Iterator[str]:
     process.stdout.close()
 
 
-# Whoever is started in the background of a shell ignores Ctrl-C, and so would all that is tested here.
+# A shell's background jobs ignore SIGINT, which would break the Ctrl-C tests.
 signal.signal(signal.SIGINT, signal.default_int_handler)

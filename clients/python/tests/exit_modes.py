@@ -1,6 +1,6 @@
-"""Ends in every way that a program can end, many times, each time with a server of its own.
+"""Run many programs that exit in different ways, each with a private server, and print the servers' PIDs.
 
-Prints the process of each server. Every program is a fork of this one, which saves loading NumPy a hundred times.
+Each program is a fork of this process, which avoids importing NumPy a hundred times.
 """
 
 import os
@@ -14,14 +14,14 @@ EXIT_MODES = ["return", "exception", "SIGTERM", "SIGKILL", "_exit"]
 
 
 def solve_and_exit(mode: str) -> None:
-    """Solves something, says where, and ends."""
+    """Solve a system, print the server's PID, and exit as `mode` specifies."""
     with weir.live([[4, 1], [1, 3]], [1, 2]) as system:
         assert len(system.x) == 2
         server = _server.current()
         assert isinstance(server, _server.PrivateServer)
         os.write(1, f"{server.process_id()}\n".encode())
         if mode == "exception":
-            raise RuntimeError("as it should be")
+            raise RuntimeError("intentional failure")
         if mode == "_exit":
             os._exit(3)
         if mode != "return":

@@ -1,4 +1,4 @@
-"""A system that changes in time, and what a server says that it has accepted."""
+"""Test helpers: a time-varying system, and access to the HTTP API without the package's client."""
 
 import http.client
 import json
@@ -11,7 +11,7 @@ from scipy import sparse
 
 
 class ChangingGrid:
-    """A grid of resistors, of which one entry in a hundred is another with each step; some come and go."""
+    """A resistor grid in which each step changes 1% of the entries, and may add or remove some."""
 
     def __init__(self, seed: int, side: int = 15) -> None:
         self._rng = np.random.default_rng(seed)
@@ -21,11 +21,11 @@ class ChangingGrid:
         self.b = self._rng.standard_normal(side**2)
 
     def step(self) -> int:
-        """Changes it, and answers with the number of entries that differ."""
+        """Advance one step, and return the number of changed entries."""
         stored = np.argwhere(self.A)
         before = self.A.copy(), self.b.copy()
         for row, col in self._rng.choice(stored, len(stored) // 100, replace=False):
-            # Never so much that the diagonal does not hold it.
+            # The values are limited so that the diagonal stays dominant.
             self.A[row, col] = (
                 self.A[row, col] * self._rng.uniform(1, 1.02) if row == col else self._off_diagonal_value()
             )
@@ -43,20 +43,14 @@ class ChangingGrid:
 
 
 def wait_until(condition: Callable[[], Any]) -> None:
-    """Asks until it holds.
-
-    Raises
-    ------
-    AssertionError
-        It does not hold after 20 s.
-    """
+    """Poll `condition` until it is true. Fail after 20 s."""
     deadline = time.monotonic() + 20
     while not condition():
-        assert time.monotonic() < deadline, "this never happens"
+        assert time.monotonic() < deadline, "timed out waiting for the condition"
 
 
 def get_json(url: str, target: str) -> Any:
-    """What a server answers to a plain client."""
+    """Send a GET request and return the parsed response."""
     connection = http.client.HTTPConnection(url.removeprefix("http://"))
     try:
         connection.request("GET", f"/api/v1/{target}")
@@ -66,7 +60,7 @@ def get_json(url: str, target: str) -> Any:
 
 
 def frames(url: str, session: str) -> Iterator[dict[str, Any]]:
-    """What a server announces of a session, from the facts so far on."""
+    """Yield the frames of a session's stream, starting with its retained history."""
     connection = http.client.HTTPConnection(url.removeprefix("http://"))
     try:
         connection.request("GET", f"/api/v1/sessions/{session}/stream?include_solution=false")
@@ -78,7 +72,7 @@ def frames(url: str, session: str) -> Iterator[dict[str, Any]]:
 
 
 class AcceptedEntries:
-    """Counts the entries of b and A that the one session of a server accepts, by its own account."""
+    """Counts the entries of A and b that the server reports as accepted for its only session."""
 
     def __init__(self, url: str) -> None:
         self._url = url
@@ -88,7 +82,7 @@ class AcceptedEntries:
         next(self._frames)
 
     def total(self) -> int:
-        """Of everything that was accepted up to now."""
+        """Return the number of entries accepted so far."""
         version, total = get_json(self._url, f"status/{self._session}")["system_version"], 0
         for frame in self._frames:
             if frame["type"] == "costs_accepted":

@@ -1,4 +1,4 @@
-"""Solves one system through each interface of weir, and reports the results in one form."""
+"""Solve one system through each interface of weir, and report the results in a common form."""
 
 import json
 import math
@@ -22,7 +22,7 @@ MAX_PRODUCTS = 1_000_000
 """The work budget for one version of a live system, in matrix-vector products."""
 
 MAX_FRAMES = 20_000
-"""The budget for the frames of one version. It catches loops that report no arithmetic."""
+"""The frame budget for one version. It catches loops that report no arithmetic."""
 
 
 @dataclass
@@ -30,7 +30,7 @@ class Result:
     """The outcome of one solve."""
 
     outcome: str
-    """``converged``, or the code of the error."""
+    """``converged``, or the error code."""
     x: np.ndarray | None = None
     bound: float = math.inf
     bound_kind: str = "none"
@@ -38,11 +38,21 @@ class Result:
     is_unique: bool = True
     rounding_limited: bool = False
     detail: str = ""
-    """The message that explains the verdict, if the interface gives one."""
+    """The message that explains the outcome, if the interface provides one."""
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether the matrix is singular, and the solver found neither a solution nor a proof that there is none."""
+        return self.outcome == "singular" and "could not determine" in self.detail
+
+    @property
+    def is_inconsistent(self) -> bool:
+        """Whether the solver reported that no solution exists."""
+        return self.outcome == "singular" and not self.is_undecided
 
 
 def parse_result(outcome: str, detail: str, x: Any, document: dict[str, Any]) -> Result:
-    """Reads the accuracy fields that the CLI and the HTTP API share."""
+    """Read the accuracy fields that the CLI and the HTTP API share."""
     bound = document["error_bound"]
     absolute = bound.get("absolute")
     return Result(
@@ -69,7 +79,7 @@ def via_cli(A: Any, b: np.ndarray, **options: Any) -> Result:
 
 
 def request(target: str, document: Any = None, method: str | None = None) -> bytes:
-    """Calls the HTTP API without the package's client."""
+    """Call the HTTP API without the package's client."""
     address = _server.current().address()
     headers = {"content-type": "application/json"} | ({"authorization": f"Bearer {address.key}"} if address.key else {})
     body = None if document is None else json.dumps(document).encode()
@@ -97,7 +107,7 @@ def via_live(A: Any, b: np.ndarray, **options: Any) -> Result:
 
 
 def via_update(A: Any, b: np.ndarray, **options: Any) -> Result:
-    """Reaches the system by an update of a live system with another right-hand side."""
+    """Reach the system by updating a live system that has a different right-hand side."""
     with weir.live(A, A @ np.linspace(1, 2, len(b)), **options) as system:
         read(system)
         system.update(b=b)
@@ -120,7 +130,7 @@ def via_factorized(A: Any, b: np.ndarray) -> Result:
 
 
 def read(system: weir.Live) -> Result:
-    """Reads the solution of a live system. Fails if the session exceeds its work budget before it settles."""
+    """Read the solution of a live system. Fail if the session exceeds its work budget before it settles."""
     session, first = f"sessions/{system.session_id}", None
     while True:
         status = json.loads(request(session))
@@ -133,7 +143,7 @@ def read(system: weir.Live) -> Result:
 
 
 def _capture(solve: Callable[[], Any]) -> Result:
-    """Runs a call of the package and collects its exception or warnings."""
+    """Call a function of the package and collect its exception or warnings."""
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         try:
@@ -142,7 +152,7 @@ def _capture(solve: Callable[[], Any]) -> Result:
         except weir.SolveError as error:
             return Result(error.reason, error.x, detail=str(error))
     messages = [str(warning.message) for warning in caught]
-    accuracy = [message for message in messages if "one of many" not in message]
+    accuracy = [message for message in messages if "not unique" not in message]
     result = Result("converged", x, warning=accuracy[0] if accuracy else None, is_unique=accuracy == messages)
     if not isinstance(returned, np.ndarray):
         result.bound, result.bound_kind = returned.error_bound, returned.error_bound_kind

@@ -1,4 +1,4 @@
-"""Servers that want a key."""
+"""Authentication, permissions, token rotation and rate limits."""
 
 import json
 import re
@@ -21,7 +21,7 @@ from weir._binary import find_binary
 
 
 class AuthServer:
-    """A server, and the file of the keys that it takes."""
+    """A server that requires authentication, with its access file."""
 
     def __init__(self, folder: Path, limits: str) -> None:
         self._file = folder / "access.yaml"
@@ -35,7 +35,7 @@ class AuthServer:
         self.url = found[0].decode()
 
     def key(self, name: str, permissions: str) -> str:
-        """A new key, as people make them."""
+        """Create an API key with `weir key`."""
         command = [find_binary(), "key", "--name", name, "--permissions", permissions, "--add", str(self._file)]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
@@ -44,7 +44,7 @@ class AuthServer:
         self._file.write_text("\n".join(line for line in lines if f'"{name}"' not in line))
 
     def get(self, target: str) -> Any:
-        """What it answers to its operator, who uses a plain client."""
+        """Send a GET request with the admin key, without the package's client."""
         headers = {"authorization": f"Bearer {self.admin_key}"}
         return urllib.request.urlopen(urllib.request.Request(f"{self.url}/api/v1/{target}", headers=headers))
 
@@ -53,7 +53,7 @@ class AuthServer:
             return list(json.load(response)["sessions"])
 
     def state_times(self, session: str, version: int) -> list[datetime]:
-        """When each state of a session was announced, up to that of this version."""
+        """Return the timestamps of a session's states, up to the first state of `version`."""
         times = []
         with self.get(f"sessions/{session}/stream?from_sequence=1") as stream:
             for frame in map(json.loads, stream):
@@ -66,7 +66,7 @@ class AuthServer:
 
 @pytest.fixture
 def limits() -> str:
-    """Those that a server has without others."""
+    """The `limits` section of the access file. Empty means the defaults."""
     return ""
 
 
@@ -81,33 +81,34 @@ def auth_server(tmp_path: Path, limits: str) -> Iterator[AuthServer]:
 
 
 def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: AuthServer) -> None:
-    for key in (None, "weir_x"):
-        with pytest.raises(weir.AuthenticationError, match="key"):
+    for key, reason in ((None, "authentication_required"), ("weir_x", "invalid_credentials")):
+        with pytest.raises(weir.AuthenticationError) as raised:
             weir.connect(auth_server.url, key)
-    weir.connect(auth_server.url, auth_server.key("anna", "solve,change"))
+        assert raised.value.reason == reason
+    weir.connect(auth_server.url, auth_server.key("analyst", "solve,change"))
     assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
     with weir.live(2 * np.eye(2), [2, 4]) as system:
-        reader = weir.connect(auth_server.url, auth_server.key("reader", "read")).attach(system.session_id)
-        assert reader.x.tolist() == [1, 2]
-        with pytest.raises(weir.PermissionDenied, match="change") as raised:
-            reader.add(0, 1)
+        dashboard = weir.connect(auth_server.url, auth_server.key("dashboard", "read")).attach(system.session_id)
+        assert dashboard.x.tolist() == [1, 2]
+        with pytest.raises(weir.PermissionDenied) as raised:
+            dashboard.add(0, 1)
         assert raised.value.required_permission == "change"
         with pytest.raises(weir.PermissionDenied) as raised:
             weir.solve(np.eye(2), [1, 1])
         assert raised.value.required_permission == "solve"
-        meter = weir.connect(auth_server.url, auth_server.key("meter", "change")).attach(system.session_id)
+        meter = weir.connect(auth_server.url, auth_server.key("meter-7", "change")).attach(system.session_id)
         meter.set([0, 1], [4, 8])
         meter.add(1, 2)
-        assert reader.x == pytest.approx([2, 5], rel=1e-7)
+        assert dashboard.x == pytest.approx([2, 5], rel=1e-7)
         with pytest.raises(weir.PermissionDenied) as raised:
             meter.x  # noqa: B018
         assert raised.value.required_permission == "read"
-        with pytest.raises(weir.PermissionDenied, match="each entry"):
+        with pytest.raises(weir.PermissionDenied, match="explicit indices"):
             meter.set(slice(None), 1)
 
 
 class TokenProvider:
-    """Gives the present key, as a login service does."""
+    """Returns the current key, like an identity provider."""
 
     def __init__(self, server: AuthServer) -> None:
         self._server = server
@@ -115,7 +116,7 @@ class TokenProvider:
         self.rotate()
 
     def rotate(self) -> None:
-        """The key that was good up to now no longer is."""
+        """Issue a new key and revoke the previous one."""
         self.issued += 1
         self.current = self._server.key(f"token-{self.issued}", "solve,change")
         self._server.revoke(f"token-{self.issued - 1}")
@@ -133,7 +134,7 @@ def test_live_systems_and_streams_survive_token_rotation(auth_server: AuthServer
         seen = [next(states)]
         for _ in range(2):
             tokens.rotate()
-            # The stream has the token before, so it ends. Nobody asks for more of it yet.
+            # The stream uses the revoked token, so it ends. The client only reconnects on the next read.
             wait_until(lambda: auth_server.sessions()[0]["subscribers"] == 0)
             for _ in range(3):
                 system.add(0, 2)
@@ -142,7 +143,7 @@ def test_live_systems_and_streams_survive_token_rotation(auth_server: AuthServer
         assert system.x == pytest.approx([8, 2], rel=1e-7)
         assert [session["session_id"] for session in auth_server.sessions()] == [system.session_id]
         times = auth_server.state_times(system.session_id, 7)
-        assert [state.time for state in seen] == times[-7:], "of each change there is one state"
+        assert [state.time for state in seen] == times[-7:], "each update must yield exactly one state"
 
 
 def test_solve_survives_token_rotation(auth_server: AuthServer) -> None:
@@ -161,15 +162,15 @@ def test_solve_survives_token_rotation(auth_server: AuthServer) -> None:
     assert raised.value.reason == "time_budget"
     assert server.address().key == tokens.current
     (session,) = auth_server.sessions()
-    assert session["end_reason"] == "time_budget", "it was not begun anew"
+    assert session["end_reason"] == "time_budget", "the solve must not be restarted"
 
 
 def test_revoked_key_is_rejected_for_updates_and_streams(auth_server: AuthServer) -> None:
-    weir.connect(auth_server.url, auth_server.key("anna", "solve,change"))
+    weir.connect(auth_server.url, auth_server.key("analyst", "solve,change"))
     with weir.live(2 * np.eye(2), [2, 4]) as system:
         states = system.states()
         next(states)
-        auth_server.revoke("anna")
+        auth_server.revoke("analyst")
         with pytest.raises(weir.AuthenticationError):
             system.add(0, 1)
         with pytest.raises(weir.AuthenticationError):
@@ -178,13 +179,13 @@ def test_revoked_key_is_rejected_for_updates_and_streams(auth_server: AuthServer
 
 @pytest.mark.parametrize("limits", ["{user: {requests: 3/3s}}"])
 def test_rate_limited_client_waits_and_warns_once(auth_server: AuthServer) -> None:
-    key = auth_server.key("anna", "solve,change")
+    key = auth_server.key("analyst", "solve,change")
     weir.connect(auth_server.url, key)
-    with pytest.warns(weir.WeirWarning, match="limits `user`") as warnings:
+    with pytest.warns(weir.WeirWarning, match=r"(?s)rate limited.*\buser\b") as warnings:
         for _ in range(4):
             assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
     assert [warning.category for warning in warnings].count(weir.WeirWarning) == 1
-    assert len(auth_server.sessions()) == 4, "none was solved twice"
+    assert len(auth_server.sessions()) == 4, "no system must be solved twice"
     weir.connect(auth_server.url, key, retry_timeout=0)
     with pytest.raises(weir.QuotaExceeded) as raised:
         for _ in range(4):

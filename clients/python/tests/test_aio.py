@@ -1,4 +1,4 @@
-"""The asynchronous twin."""
+"""The asyncio interface."""
 
 import asyncio
 

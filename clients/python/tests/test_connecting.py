@@ -1,4 +1,4 @@
-"""Servers that are named."""
+"""Connections to shared servers: URLs, proxies, TLS and retry timeouts."""
 
 import gc
 import http.server
@@ -19,7 +19,7 @@ from helpers import get_json, wait_until
 
 
 class Proxy(http.server.BaseHTTPRequestHandler):
-    """Passes requests on to a server, and notes how they introduce themselves."""
+    """A reverse proxy that requires a key, and records the Authorization header of each request."""
 
     protocol_version = "HTTP/1.1"
     target: weir.Server
@@ -28,8 +28,8 @@ class Proxy(http.server.BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.seen.append(self.headers["authorization"])
         body = self.rfile.read(int(self.headers["content-length"] or 0))
-        if self.headers["authorization"] != "Bearer sesame":
-            content, status, content_type = b"who are you?", 401, "text/plain"
+        if self.headers["authorization"] != "Bearer valid-key":
+            content, status, content_type = b"rejected by the proxy", 401, "text/plain"
         else:
             path = self.path.removeprefix("/weir/api/v1/")
             body_args = ([body], self.headers["content-type"]) if body else ([], "")
@@ -56,7 +56,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
 
 @contextmanager
 def proxied(server: weir.Server, certificate: Path | None = None) -> Iterator[tuple[str, list[str | None]]]:
-    """The address of a proxy before a server, and what it notes."""
+    """Run a proxy in front of `server`. Yield its URL and the list of recorded headers."""
     handler = type("Handler", (Proxy,), {"target": server, "seen": []})
     proxy = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
     proxy.daemon_threads = True
@@ -86,17 +86,17 @@ def test_server_is_selected_by_the_environment_or_by_connect(
     weir.connect(None)
     with proxied(server) as (url, seen):
         monkeypatch.setenv("WEIR_URL", url)
-        monkeypatch.setenv("WEIR_KEY", "sesame")
+        monkeypatch.setenv("WEIR_KEY", "valid-key")
         check_solve_and_live()
-        # Of the two sessions the live one was closed.
+        # The live session was closed, so only that of the solve remains.
         wait_until(lambda: len(get_json(server.url, "status")["sessions"]) == 1)
-        assert set(seen) == {"Bearer sesame"}
+        assert set(seen) == {"Bearer valid-key"}
         monkeypatch.delenv("WEIR_URL")
-        assert weir.connect(url, "sesame").url == url.rstrip("/")
+        assert weir.connect(url, "valid-key").url == url.rstrip("/")
         check_solve_and_live()
         wait_until(lambda: len(get_json(server.url, "status")["sessions"]) == 2)
-        with pytest.raises(weir.ServerError, match="who are you"):
-            weir.connect(url, "open")
+        with pytest.raises(weir.ServerError, match="rejected by the proxy"):
+            weir.connect(url, "invalid-key")
         weir.connect(None)
 
 
@@ -104,7 +104,7 @@ def test_tls_requires_a_trusted_certificate(
     server: weir.Server, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     openssl = shutil.which("openssl")
-    assert openssl, "openssl makes the certificate of this test"
+    assert openssl, "this test needs openssl to create a certificate"
     certificate = tmp_path / "both.pem"
     names = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
     options = ["-keyout", "key.pem", "-out", "certificate.pem", "-days", "2", "-nodes", "-newkey", "rsa:2048", *names]
@@ -112,24 +112,24 @@ def test_tls_requires_a_trusted_certificate(
     certificate.write_bytes((tmp_path / "key.pem").read_bytes() + (tmp_path / "certificate.pem").read_bytes())
     with proxied(server, certificate) as (url, _):
         with pytest.raises(weir.ServerError, match="(?i)certificate"):
-            weir.connect(url, "sesame")
+            weir.connect(url, "valid-key")
         trusted = str(tmp_path / "certificate.pem")
-        weir.connect(url, "sesame", context=ssl.create_default_context(cafile=trusted))
+        weir.connect(url, "valid-key", context=ssl.create_default_context(cafile=trusted))
         check_solve_and_live()
         monkeypatch.setenv("SSL_CERT_FILE", trusted)
-        weir.connect(url, "sesame")
+        weir.connect(url, "valid-key")
         check_solve_and_live()
     weir.connect(None)
 
 
 def test_connect_fails_if_the_url_is_not_a_weir_server() -> None:
-    with pytest.raises(weir.ServerError, match="cannot be reached"):
+    with pytest.raises(weir.ServerError, match="cannot connect"):
         weir.connect("http://127.0.0.1:1")
     with http.server.HTTPServer(("127.0.0.1", 0), http.server.SimpleHTTPRequestHandler) as other:
         threading.Thread(target=other.handle_request).start()
         with pytest.raises(weir.ServerError, match="404"):
             weir.connect(f"http://127.0.0.1:{other.server_port}")
-    with pytest.raises(ValueError, match="address"):
+    with pytest.raises(ValueError, match="server URL"):
         weir.connect("ftp://127.0.0.1")
 
 

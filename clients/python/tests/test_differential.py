@@ -1,4 +1,4 @@
-"""Compares every interface with an independent oracle on textbook matrices.
+"""Compare every interface with an independent oracle on textbook matrices.
 
 The default run is a sample. ``pytest -m system`` runs the full sweep.
 """
@@ -64,7 +64,7 @@ class Tally:
 
 
 def balanced(b: np.ndarray) -> np.ndarray:
-    """A nearby vector whose entries add up to exactly 0."""
+    """Return a nearby vector whose entries sum to exactly 0."""
     unit = 2.0 ** np.floor(np.log2(np.abs(b).max()) - 30)
     b = np.round((b - b.mean()) / unit) * unit
     b[0] -= b.sum()
@@ -74,7 +74,7 @@ def balanced(b: np.ndarray) -> np.ndarray:
 def updates(
     A: sparse.csr_array, b: np.ndarray, singular: bool, rng: np.random.Generator
 ) -> Iterator[tuple[str, sparse.csr_array, np.ndarray]]:
-    """A sequence of changed systems: one load, a tiny change of it, all loads, and one edge."""
+    """Yield a sequence of updated systems, changing one load, one load by a tiny amount, all loads, and one edge."""
     for name, size in (("load", 2.0**-3), ("tiny load", 2.0**-30)):
         b, (source, sink) = b.copy(), rng.choice(len(b), 2, replace=False)
         b[source] += size
@@ -88,7 +88,7 @@ def updates(
     i, j = edges.row[edge], edges.col[edge]
     weight = min(abs(A[i, j]), abs(A[j, i])) / 2
     change = sparse.csr_array(([weight, weight, -weight, -weight], ([i, j, i, j], [i, j, j, i])), A.shape)
-    # Strengthening an edge keeps an M-matrix regular only if it is scaled symmetrically.
+    # Strengthening an edge keeps an M-matrix nonsingular only if it is scaled symmetrically.
     if abs(A - A.T).max() > 0 or not np.allclose(A[i, i], A[j, j], rtol=1e3, atol=0):
         change = sparse.csr_array(([A[i, i] / 4], ([i], [i])), A.shape)
     yield "entry", sparse.csr_array(A + change), b
@@ -108,7 +108,7 @@ def run(tally: Tally, family: str, size: int, tolerances: Iterable[float], metho
     if method == "hybrid":
         for name, solve in interfaces.DROP_INS.items():
             result = solve(A, b)
-            # A drop-in states no bound. Unless it warns, it must be as accurate as a refined factorization.
+            # A drop-in reports no bound. Unless it warns, it must be as accurate as a refined factorization.
             result.bound = np.inf if result.warning else 1e-12 * np.abs(exact).max()
             tally.check(f"{family} {size} {name}", result, exact, singular)
     for tolerance in tolerances:
@@ -153,7 +153,7 @@ def test_named_methods_match_the_oracle_down_to_the_rounding_floor() -> None:
 def conservation_errors(
     A: sparse.csr_array, start: np.ndarray, increment: float, **options: object
 ) -> tuple[float, float]:
-    """Runs 1,000 implicit steps with a point source. Returns the relative error in the heat gained, for weir and splu."""
+    """Run 1,000 implicit steps with a point source. Return the relative error in the heat gained, for weir and splu."""
     steps, source = 1_000, np.zeros(len(start))
     source[len(start) // 2] = increment * start.mean()
     lu, x, reference = linalg.splu(A.tocsc()), start, start

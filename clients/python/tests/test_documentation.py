@@ -1,4 +1,4 @@
-"""What the package says of itself: its types, and the examples in its documentation."""
+"""Type annotations, doctests and docstring coverage of the package."""
 
 import doctest
 import importlib

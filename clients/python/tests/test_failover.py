@@ -88,7 +88,7 @@ class Cluster:
         return str(system.server.request_json("GET", f"sessions/{system.session_id}")["owner"])
 
     def depose(self, owner: str, session: str) -> str:
-        """Cuts a server off from Redis, and returns the other one once that has taken the session over."""
+        """Cut `owner` off from Redis, and return the other server once it has taken over the session."""
         self._command(f"ACL SETUSER {self._users[owner]} off")
         self._command(f"CLIENT KILL USER {self._users[owner]}")
         (other,) = self.servers.keys() - {owner}
@@ -107,7 +107,7 @@ def cluster(redis: str, tmp_path: Path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def crash(tmp_path: Path) -> Iterator[Callable[[], None]]:
-    """Kills and restarts a server before it has persisted its latest updates. nginx hides the restart from the client."""
+    """A function that kills and restarts a server before it persists its latest updates. nginx hides the restart."""
     store = tmp_path / "store"
     with SharedServer(store, "--durability-interval", "1s") as server:
         nginx = Nginx(tmp_path, [server])
@@ -155,12 +155,12 @@ def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(crash: Callable[
         system.set([0, 1], 2)
         system.add(2, 2)
         crash()
-        # The first thing that the new server hears, before what it has lost.
+        # The restarted server receives this update before the lost ones are replayed.
         system.set(0, 3)
         np.testing.assert_allclose(system.x, [3, 2, 3])
         system.add((1, 1), 1)
         crash()
-        # To an entry whose change was lost.
+        # This adds to an entry whose last update was lost.
         system.add((1, 1), 2)
         np.testing.assert_allclose(system.x, [3, 0.5, 3])
         system.add((1, 1), 4)

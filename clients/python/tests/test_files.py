@@ -1,4 +1,4 @@
-"""What SciPy and NumPy save is a system for the program and for the server, whatever it holds."""
+"""The CLI and the server read files saved by SciPy and NumPy, in every format and dtype."""
 
 import json
 import subprocess
@@ -18,7 +18,7 @@ def random_system(layout: str, dtype: str, rng: np.random.Generator) -> tuple[sc
     order = int(rng.integers(1, 12))
     entries = rng.integers(0, 3, (order, order)) * (rng.random((order, order)) < 0.4)
     dense = entries + np.diag(np.full(order, 40))
-    # SciPy keeps the byte order of the machine, NumPy any.
+    # SciPy supports only the native byte order; NumPy supports both.
     matrix = scipy.sparse.csr_array(dense.astype(dtype.strip(">")))
     return matrix.asformat(layout), rng.integers(1, 9, order).astype(dtype)
 

@@ -9,7 +9,7 @@ import weir
 
 
 def check_acyclic(sources: dict[str, str]) -> None:
-    """Raises CycleError if the modules have an import cycle, including under TYPE_CHECKING or inside functions."""
+    """Raise CycleError if the modules have an import cycle, including under TYPE_CHECKING or inside functions."""
 
     def imported(node: ast.AST) -> list[str]:
         if isinstance(node, ast.Import):

@@ -1,4 +1,4 @@
-"""Systems that change. NumPy is the judge."""
+"""Live systems, with NumPy as the oracle."""
 
 import threading
 from pathlib import Path
@@ -93,14 +93,14 @@ def test_invalid_update_fails_before_anything_is_sent(server: weir.Server) -> No
             with pytest.raises(IndexError):
                 system.add(invalid, 1)
         for invalid in (0.5, "bus7"):
-            with pytest.raises(TypeError, match=f"whole number.*{invalid}"):
+            with pytest.raises(TypeError, match=f"integer index.*{invalid}"):
                 system.set(invalid, 1)
         with pytest.raises(IndexError, match="mask"):
             system.set([True, False], 1)
         for index, value in [(0, np.nan), (0, 1j), ([0, 1], [1, 2, 3]), ((0, 0), np.inf), (0, "a")]:
             with pytest.raises(weir.InvalidSystem):
                 system.set(index, value)
-        with pytest.raises(weir.InvalidSystem, match="another size"):
+        with pytest.raises(weir.InvalidSystem, match="cannot resize"):
             system.update(np.eye(2))
         with pytest.raises(weir.InvalidSystem):
             system.update(2 * A, [1, 2, np.nan])
@@ -152,12 +152,12 @@ def test_x_is_read_only_and_cached_until_the_next_update() -> None:
 
 def test_unsolvable_system_raises_until_an_update_fixes_it() -> None:
     with weir.live([[1, 1], [1, 1]], [1, 1]) as system:
-        with pytest.warns(weir.WeirWarning, match="one of many solutions"):
+        with pytest.warns(weir.WeirWarning, match="not unique"):
             np.testing.assert_allclose(system.x.sum(), 1)
         (part,) = system.undetermined
         assert part.unknowns == (0, 1)
         system.add(0, 1)
-        with pytest.raises(weir.SolveError, match="no x solves") as raised:
+        with pytest.raises(weir.SolveError) as raised:
             system.x  # noqa: B018
         assert raised.value.x.shape == (2,) and raised.value.reason == "singular" and raised.value.hint
         system.add((0, 0), 1)
@@ -199,11 +199,11 @@ def test_a_notebook_shows_size_method_and_residual() -> None:
         page = ElementTree.fromstring(system._repr_html_())
         texts = " ".join(page.itertext())
         (session,) = (s for s in get_json(system.server.url, "status")["sessions"] if s["system_version"] == 5)
-        assert "3 unknowns, 6 entries, 5 changes" in texts and "solved" in texts and session["method"] in texts
+        assert "3 unknowns, 6 nonzeros, 5 updates" in texts and "solved" in texts and session["method"] in texts
         points = page.find(".//polyline").get("points").split()
-        assert repr(system) == "<weir.Live of 3 unknowns, 5 changes>"
+        assert repr(system) == "<weir.Live of 3 unknowns, 5 updates>"
         assert len(points) >= 2 and all(0 <= float(y) <= 80 for _, y in (point.split(",") for point in points))
-    assert "5 changes, closed" in system._repr_html_()
+    assert "5 updates, closed" in system._repr_html_()
 
 
 def test_threads_can_update_one_system_concurrently() -> None:
@@ -247,12 +247,12 @@ def test_attached_system_sends_updates_and_reads_the_current_solution(server: we
         closed_id = creator.session_id
         attached = server.attach(closed_id)
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
-    with pytest.raises(weir.ServerError, match="gone"):
+    with pytest.raises(weir.ServerError, match="no longer exists"):
         attached.add(0, 1)
     weir.solve(A, b)
     (solved,) = get_json(server.url, "status")["sessions"]
     for session_id in (closed_id, "nonsense", solved["session_id"]):
-        with pytest.raises(weir.InvalidOption, match="no live session"):
+        with pytest.raises(weir.InvalidOption, match="cannot attach"):
             server.attach(session_id)
 
 
@@ -260,7 +260,7 @@ def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x() -> No
     folder = Path(__file__).parents[3] / "scenarios" / "systems"
     grid, load = sparse.csr_array(mmread(folder / "ieee118.mtx")), mmread(folder / "ieee118_b.mtx").ravel()
     rng = np.random.default_rng(1)
-    # The others have a line to the slack bus, too, which has no row.
+    # Skip buses that are connected to the slack bus, which has no row.
     buses = np.flatnonzero((grid.sum(axis=1) < 1e-9) & (load != 0))
     with weir.live(grid, load) as system:
         before = system.x
@@ -273,18 +273,19 @@ def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x() -> No
                 ends = [*here, *neighbors, *here, *neighbors], [*neighbors, *here, *here, *neighbors]
                 system.add(ends, [*-lines, *-lines, *lines, *lines])
 
-            # One by one, all at once, or between.
+            # Remove the lines in a random number of batches.
             for part in np.array_split(np.arange(len(neighbors)), rng.integers(1, len(neighbors) + 1)):
                 switch(neighbors[part], -lines[part])
-            with pytest.raises(weir.SolveError, match=rf"x\[{bus}\]"):
+            with pytest.raises(weir.SolveError, match=rf"\b{bus}\b") as raised:
                 system.x  # noqa: B018
+            assert raised.value.reason == "singular"
             switch(neighbors, lines)
             np.testing.assert_allclose(system.x, before, atol=1e-6)
 
 
 def test_rounding_threshold_depends_only_on_additions_to_the_same_entry() -> None:
     with weir.live(np.diag([1e20, 1.0, 1e-9]), [1e20, 1.0, 1e-9]) as system:
-        # A penalty in the same row, and one in the same entry that was taken back by its value.
+        # Neither a penalty in the same row nor an overwritten penalty in the same entry may round a small sum to 0.
         system.add((0, 1), 1e-3)
         system.add((1, 1), 1e20)
         system.set((1, 1), 1.0)
@@ -309,7 +310,7 @@ def test_updates_by_other_clients_are_never_silently_overwritten_or_missed(serve
         with pytest.raises(weir.UpdateConflict, match="weir.live"):
             creator.update(A, b)
         assert creator.x is creator.x
-        # What is gone cannot be opened again as it was.
+        # After foreign updates, a deleted session cannot be reopened from the local copy.
         server.request("DELETE", f"sessions/{creator.session_id}").read()
         with pytest.raises(weir.UpdateConflict):
             creator.add(0, 1.0)

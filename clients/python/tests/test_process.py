@@ -1,4 +1,4 @@
-"""What becomes of servers, solves and systems when processes are interrupted, forked or ended."""
+"""Behavior of servers, solves and live systems when the Python process is interrupted, forks or exits."""
 
 import gc
 import multiprocessing
@@ -20,7 +20,7 @@ from sweep import sample_or_full
 
 
 def any_running(processes: list[str]) -> bool:
-    """Whether one of them is left. What has ended and was not waited for is none."""
+    """Return whether any of the PIDs is still running. Zombies are not counted."""
     listed = subprocess.run(["ps", "-o", "stat=", "-p", ",".join(processes)], capture_output=True, text=True)
     return any(not state.startswith("Z") for state in listed.stdout.split())
 
@@ -44,11 +44,11 @@ SLOW_SOLVE: dict[str, Any] = {
     "tolerance": 1e-12,
     "max_iterations": 10**9,
 }
-"""What :func:`weir.solve` takes minutes for."""
+"""Arguments for which :func:`weir.solve` takes minutes."""
 
 
 def when_running(server: weir.Server, action: Callable[[], Any]) -> threading.Thread:
-    """Does something as soon as the server works on a system."""
+    """Call `action` in a background thread as soon as the server has a running session."""
 
     def wait() -> None:
         wait_until(lambda: any(session["state"] == "running" for session in get_json(server.url, "status")["sessions"]))
@@ -79,7 +79,7 @@ def test_ctrl_c_interrupts_a_read_and_closes_the_live_system(server: weir.Server
 def test_interrupted_update_is_applied_at_most_once() -> None:
     with weir.live(LAPLACIAN, np.zeros(20_000)) as system:
         for number in range(20):
-            # Comes wherever it may.
+            # The signal arrives at a different point of the update each time.
             timer = threading.Timer(0.0005 * number, lambda: os.kill(os.getpid(), signal.SIGINT))
             with pytest.raises(KeyboardInterrupt):
                 timer.start()
@@ -88,14 +88,14 @@ def test_interrupted_update_is_applied_at_most_once() -> None:
                 signal.pause()
         applied = LAPLACIAN @ system.x
         assert set(np.round(applied[:20], 3)) <= {0.0, 1.0}
-        # Whatever came of them, both sides know the same.
+        # Whichever updates were applied, the local copy must match the server.
         b = np.arange(20_000) % 2
         system.update(b=b)
         np.testing.assert_allclose(LAPLACIAN @ system.x, b, atol=1e-5)
 
 
 def interrupted(event_number: int, action: Callable[[], Any]) -> bool:
-    """Whether Ctrl-C came: it does with the call or return of this number in weir's own code."""
+    """Run `action`, simulating Ctrl-C at the given call or return in weir's code. Return whether that was reached."""
     remaining = event_number
 
     def count_down(frame: Any, event: str, _: Any) -> None:
@@ -117,7 +117,7 @@ def interrupted(event_number: int, action: Callable[[], Any]) -> bool:
 
 
 def test_solve_after_ctrl_c_does_not_read_a_stale_response() -> None:
-    # Read as text, this x has spaces.
+    # The bytes of this x contain spaces, so a stale body could be misread as a status line.
     x, event_number = np.frombuffer(b"a b c d " * 3, "<f8"), 1
     while interrupted(event_number, lambda: weir.solve(np.eye(3), x)):
         assert weir.solve(np.eye(3), 2 * x).x.tolist() == (2 * x).tolist()
@@ -167,7 +167,7 @@ def test_forked_process_gets_its_own_sessions_and_server(server: weir.Server) ->
         process.join()
         np.testing.assert_allclose([*child_x, *solved], [2, 2, 1])
         assert url != server.url and process.exitcode == 0
-        # Nothing of it reached the server of its parent.
+        # The child sent nothing to the parent's server.
         assert len(get_json(server.url, "status")["sessions"]) == 1
         system.add(0, 2)
         np.testing.assert_allclose(system.x, [3, 1])
@@ -207,4 +207,4 @@ import weir
 @pytest.mark.parametrize("program", [USE_IN_FINALIZER, USE_IN_ATEXIT])
 def test_use_during_interpreter_shutdown_fails_immediately(program: str) -> None:
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=20)
-    assert "this program ends" in result.stderr
+    assert "Python is shutting down" in result.stderr

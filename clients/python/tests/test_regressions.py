@@ -1,4 +1,4 @@
-"""Inputs from bug reports on which weir used to hang, be wrong or mislead.
+"""Inputs from bug reports on which weir used to hang, or return wrong or misleading results.
 
 Expected values come from a closed form, 80-digit arithmetic or SciPy.
 """
@@ -30,7 +30,7 @@ def case(name: str) -> tuple[sparse.csr_array, np.ndarray]:
 
 
 def eigenproblem(n: int) -> tuple[sparse.csr_array, np.ndarray, np.ndarray]:
-    """tridiag(−1, 2, −1), its smoothest eigenvector as b, and the solution."""
+    """Return tridiag(−1, 2, −1), its smoothest eigenvector as b, and the solution."""
     b = np.sin(np.pi * np.arange(1, n + 1) / (n + 1))
     return textbook.second_difference(n, "dirichlet"), b, b / (4 * np.sin(np.pi / (2 * n + 2)) ** 2)
 
@@ -171,7 +171,7 @@ def test_a_large_null_space_is_not_mistaken_for_an_inconsistency(solve: Any) -> 
     if result.outcome == "converged":
         np.testing.assert_allclose(A @ result.x, b, atol=1e-8)
     else:
-        assert result.outcome == "singular" and "could not determine" in result.detail
+        assert result.is_undecided
 
 
 @pytest.mark.parametrize(("n", "down", "up"), [(18, 10.0, 1.0), (100, 2.0, 1.0), (100, 1.0, 2.0), (625, 10.0, 9.0)])
@@ -188,7 +188,7 @@ def test_a_queue_with_drift_is_inconsistent_only_if_it_is(
     result = solve(Q, b)
     assert (result.outcome, result.is_unique) == ("converged", False)
     np.testing.assert_allclose(Q @ result.x, b, atol=1e-5)
-    assert "no x solves" in solve(Q, b + 1).detail
+    assert solve(Q, b + 1).is_inconsistent
 
 
 @pytest.mark.parametrize("gap", [1e-7, 1e-11])
@@ -212,9 +212,9 @@ def test_low_rank_systems_are_called_inconsistent_only_if_they_are() -> None:
         A = sparse.csr_array(left @ (left if rng.random() < 0.5 else right).T, dtype=float)
         consistent, inconsistent = (interfaces.via_python(A, b) for b in (A @ rng.integers(-3, 4, n), rng.random(n)))
         # A null space of up to 64 dimensions is always analyzed.
-        is_undecided = [n > 64 and "could not determine" in result.detail for result in (consistent, inconsistent)]
+        is_undecided = [n > 64 and result.is_undecided for result in (consistent, inconsistent)]
         assert consistent.outcome == "converged" or is_undecided[0]
-        assert "no x solves" in inconsistent.detail or is_undecided[1]
+        assert inconsistent.is_inconsistent or is_undecided[1]
 
 
 @every_interface

@@ -1,4 +1,4 @@
-"""Servers that are killed while a system changes. The user sees none of it."""
+"""Transparent recovery from servers that are killed while a system is being updated."""
 
 import os
 import signal
@@ -23,7 +23,7 @@ STEPS, KILLS = sample_or_full(120, 500), sample_or_full(6, 25)
 
 
 class SharedServer:
-    """A server that keeps its sessions, and comes back at the same address."""
+    """A server with a durable store, which restarts on the same port."""
 
     def __init__(self, store: Path | str, *flags: str) -> None:
         self._flags = flags
@@ -37,7 +37,7 @@ class SharedServer:
         command = [find_binary(), "serve", "--bind", f"127.0.0.1:{self._port}", "--store", str(self._store)]
         command += self._flags
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-        assert b"listens" in self.process.stdout.readline()
+        assert self.url.encode() in self.process.stdout.readline()
 
     def __enter__(self) -> "SharedServer":
         weir.connect(self.url)
@@ -60,7 +60,7 @@ def shared_server(tmp_path: Path) -> Iterator[SharedServer]:
 
 
 def solve_all_steps(system: weir.Live, steps: ChangingGrid, kill: Callable[[], None]) -> int:
-    """Goes through all steps while `kill` is called on the way, whatever is under way then; counts the updates."""
+    """Run all steps while another thread calls `kill` at random points. Return the number of updates."""
     rng = np.random.default_rng(5)
     killed_at, reached, updates = set(rng.choice(STEPS, KILLS, replace=False).tolist()), threading.Semaphore(0), 0
     failures: list[BaseException] = []
@@ -89,7 +89,7 @@ def solve_all_steps(system: weir.Live, steps: ChangingGrid, kill: Callable[[], N
 def test_updates_are_applied_exactly_once_across_restarts(shared_server: SharedServer) -> None:
     steps, durable = ChangingGrid(seed=11), 0
     with weir.live(steps.A, steps.b) as system:
-        # What was not yet kept would be opened anew.
+        # A session that is not yet durable would be reopened under a new ID.
         wait_until(lambda: get_json(shared_server.url, "status")["sessions"][0]["durability"] == "durable")
         (session,) = get_json(shared_server.url, "status")["sessions"]
         epoch_start = stops = 0
@@ -97,10 +97,10 @@ def test_updates_are_applied_exactly_once_across_restarts(shared_server: SharedS
         def kill() -> None:
             nonlocal durable, epoch_start, stops
             stops += 1
-            # Now and then it is asked to end, and keeps everything.
+            # Every fifth stop is graceful, and persists all updates.
             shared_server.stop(signal.SIGTERM if stops % 5 == 0 else signal.SIGKILL)
             shared_server.start()
-            # Versions count updates. Of the life before, those that were kept; none if not even its beginning was.
+            # Each update increments the version. Count those of the previous epoch that were persisted, if any.
             stream = frames(shared_server.url, session["session_id"])
             restored = next(frame for frame in stream if frame["type"] == "restored")
             durable += max(restored["durable_version"] - epoch_start, 0)
@@ -134,7 +134,7 @@ def test_states_continue_across_restarts(shared_server: SharedServer, signum: in
             restarted = datetime.now(timezone.utc)
             shared_server.start()
             system.add(0, 1)
-            # After an orderly stop no state is left out, so the first ones may be unsolved.
+            # After a graceful stop no state is skipped, so the first ones may not have converged.
             assert next(state for state in states if state.time > restarted and state.converged).residual_norm < 1e-7
         np.testing.assert_allclose(system.x, [4, 1, 1])
 
@@ -167,7 +167,7 @@ def test_update_by_another_client_is_detected_after_a_restart(
 
 @pytest.fixture
 def start_node(redis: str) -> Iterator[Callable[..., SharedServer]]:
-    """Starts servers that share a Redis. Each knows those before it."""
+    """A function that starts a node on a shared Redis, and waits until it has discovered the earlier nodes."""
     servers: list[SharedServer] = []
 
     def start(*flags: str, lease: str = "300ms") -> SharedServer:

@@ -9,7 +9,7 @@ from scipy import sparse
 from scipy.sparse import linalg
 
 Family = Callable[[int, np.random.Generator], sparse.csr_array]
-"""Builds a matrix of about the given order."""
+"""A function that builds a matrix of approximately the given order."""
 
 EPS = np.finfo(float).eps
 
@@ -96,12 +96,12 @@ FAMILIES: dict[str, Family] = {
 
 
 def is_singular(family: str) -> bool:
-    """Whether the constant vectors are the null space of the family's matrices."""
+    """Return whether the constant vectors are the null space of the family's matrices."""
     return family.endswith(SINGULAR)
 
 
 def exact_residual(A: sparse.csr_array, b: np.ndarray, x: np.ndarray) -> np.ndarray:
-    """``b − A x`` in double-double arithmetic (Dekker 1971; Ogita, Rump and Oishi 2005)."""
+    """Compute ``b − A x`` in double-double arithmetic (Dekker 1971; Ogita, Rump and Oishi 2005)."""
 
     def split(a: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
         scaled = a * (2.0**27 + 1)

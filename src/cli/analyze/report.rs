@@ -1,4 +1,4 @@
-//! An analysis as people read it: one line a finding, then a verdict for each method.
+//! The text report of `weir analyze`: one line per property, then a verdict for each method.
 
 use owo_colors::{OwoColorize, Stream, Style};
 use weir_solver::advanced::Decimal;
@@ -11,7 +11,7 @@ use crate::cli::text::format_count;
 const LABEL_WIDTH: usize = 14;
 const LINE_WIDTH: usize = 100;
 
-/// The whole report, without a final line break.
+/// Renders the report, without a trailing newline.
 pub fn render(matrix: &str, analysis: &Analysis) -> String {
     let mut text = format!("{}\n\n", matrix.if_supports_color(Stream::Stdout, |name| name.bold()));
     for (label, finding) in findings(analysis) {
@@ -31,7 +31,7 @@ pub fn render(matrix: &str, analysis: &Analysis) -> String {
     text.trim_end().to_owned()
 }
 
-/// A label and a text wrapped beside it.
+/// Formats `label` followed by `finding`, word-wrapped with a hanging indent.
 fn wrap_labeled(label: &str, label_width: usize, finding: &str) -> String {
     let mut text = format!("  {label}");
     let mut width = label_width + 2;
@@ -70,15 +70,15 @@ fn findings(analysis: &Analysis) -> Vec<(&'static str, String)> {
         ("size", size(analysis)),
         ("symmetry", symmetry(analysis)),
         ("diagonal", diagonal(analysis)),
-        ("row gaps", dominance(&analysis.row_dominance, "row", analysis.order)),
-        ("column gaps", dominance(&analysis.column_dominance, "column", analysis.order)),
+        ("row dominance", dominance(&analysis.row_dominance, "row", analysis.order)),
+        ("col dominance", dominance(&analysis.column_dominance, "column", analysis.order)),
         ("signs", signs(analysis)),
         ("class", class(analysis)),
         ("definiteness", definiteness(analysis)),
         (
             "bandwidth",
             format!(
-                "{} below and {} above the diagonal",
+                "lower {}, upper {}",
                 format_count(analysis.bandwidth.lower),
                 format_count(analysis.bandwidth.upper)
             ),
@@ -90,7 +90,7 @@ fn findings(analysis: &Analysis) -> Vec<(&'static str, String)> {
 
 fn size(analysis: &Analysis) -> String {
     format!(
-        "{n} by {n}, {} entries ({:.3} %); at most {} in a row, {} in a column",
+        "{n} by {n}, {} nonzeros ({:.3} %); at most {} per row and {} per column",
         format_count(analysis.nonzeros),
         100.0 * analysis.density,
         format_count(analysis.max_row_entries),
@@ -103,13 +103,13 @@ fn symmetry(analysis: &Analysis) -> String {
     let symmetry = &analysis.symmetry;
     let pattern = if symmetry.pattern { "pattern symmetric" } else { "pattern not symmetric" };
     match symmetry.first_asymmetry {
-        None => format!("{pattern}, values equal to the last bit"),
+        None => format!("{pattern}, values exactly symmetric"),
         Some(_) if symmetry.holds_up_to_rounding() => format!(
-            "{pattern}, values up to rounding (largest relative difference {:.1e})",
+            "{pattern}, values symmetric up to rounding (largest relative difference {:.1e})",
             symmetry.max_relative_difference
         ),
         Some(first) => format!(
-            "{pattern}, values not: ({row}, {col}) is {} and ({col}, {row}) is {}",
+            "{pattern}, values not symmetric: ({row}, {col}) is {} but ({col}, {row}) is {}",
             format_number(first.value),
             format_number(first.mirrored),
             row = first.row,
@@ -135,7 +135,8 @@ fn dominance(dominance: &Dominance, noun: &str, order: usize) -> String {
     let kind = kind_text(dominance.kind);
     let finding = match dominance.first_violation {
         Some(first) => format!(
-            "{kind}: {} of {} {noun}s fall short, first {noun} {} (diagonal {}, beside it {})",
+            "{kind}: violated in {} of {} {noun}s, first in {noun} {} (diagonal {}, off-diagonal \
+             sum {})",
             format_count(dominance.violated_lines),
             format_count(order),
             first.line,
@@ -143,7 +144,8 @@ fn dominance(dominance: &Dominance, noun: &str, order: usize) -> String {
             format_number(first.off_diagonal_sum)
         ),
         None => format!(
-            "{kind}: {} of {} {noun}s strictly; smallest gap {} in {noun} {}, relative {}",
+            "{kind}: strict in {} of {} {noun}s; smallest gap {} in {noun} {}, smallest relative \
+             gap {}",
             format_count(dominance.strict_lines),
             format_count(order),
             format_number(dominance.min_gap),
@@ -155,7 +157,7 @@ fn dominance(dominance: &Dominance, noun: &str, order: usize) -> String {
         0 => finding,
         lines => {
             format!(
-                "{finding}; the gaps of {} {noun}s are rounding and count as 0",
+                "{finding}; {noun}s whose gap is within rounding error and treated as 0: {}",
                 format_count(lines)
             )
         }
@@ -174,9 +176,9 @@ fn kind_text(kind: DominanceKind) -> &'static str {
 
 fn signs(analysis: &Analysis) -> String {
     match analysis.signs.first_positive {
-        None => "no positive entry beside the diagonal (Z-matrix)".to_owned(),
+        None => "no positive off-diagonal entries (Z-matrix)".to_owned(),
         Some(first) => format!(
-            "{} positive entries beside the diagonal, first ({}, {})",
+            "positive off-diagonal entries: {}, first at ({}, {})",
             format_count(analysis.signs.positive_off_diagonals),
             first.row,
             first.col
@@ -188,12 +190,12 @@ fn class(analysis: &Analysis) -> String {
     let Some(proof) = analysis.h_matrix else {
         return match analysis.is_nonsingular() {
             true => "nonsingular: the symmetric part is positive definite".to_owned(),
-            false => "not proven to be an H-matrix, nor nonsingular".to_owned(),
+            false => "not proven to be nonsingular or an H-matrix".to_owned(),
         };
     };
     let reason = proof_text(proof);
     match analysis.m_matrix {
-        true => format!("nonsingular M-matrix ({reason}): its inverse has no negative entry"),
+        true => format!("nonsingular M-matrix ({reason}), so the inverse is nonnegative"),
         false => format!("nonsingular H-matrix ({reason})"),
     }
 }
@@ -212,29 +214,29 @@ fn proof_text(proof: HMatrixProof) -> &'static str {
 
 fn definiteness(analysis: &Analysis) -> String {
     match &analysis.definiteness {
-        Definiteness::NotSymmetric => "not asked: not symmetric".to_owned(),
+        Definiteness::NotSymmetric => "not checked, because the matrix is not symmetric".to_owned(),
         Definiteness::Positive => "positive definite".to_owned(),
         Definiteness::Negative => "negative definite".to_owned(),
         Definiteness::RefutedByDiagonal { row, value } => {
-            format!("not definite: ({row}, {row}) is {}", format_number(*value))
+            format!("not definite: diagonal entry ({row}, {row}) is {}", format_number(*value))
         }
         Definiteness::RefutedByMinor { entry, row_diagonal, column_diagonal } => format!(
-            "indefinite: ({}, {}) is {}, more than its diagonals {} and {} allow",
+            "indefinite: entry ({}, {}) is {}, too large for the diagonal entries {} and {}",
             entry.row,
             entry.col,
             format_number(entry.value),
             format_number(*row_diagonal),
             format_number(*column_diagonal)
         ),
-        Definiteness::Unknown => "neither proven nor refuted".to_owned(),
+        Definiteness::Unknown => "unknown (neither proven nor refuted)".to_owned(),
     }
 }
 
 fn components(analysis: &Analysis) -> String {
     match analysis.components.count {
-        1 => "1: everything is connected".to_owned(),
+        1 => "1 (connected)".to_owned(),
         count => format!(
-            "{}, the largest of {} unknowns",
+            "{}; unknowns in the largest: {}",
             format_count(count),
             format_count(analysis.components.largest)
         ),
@@ -245,10 +247,11 @@ fn structure(analysis: &Analysis) -> String {
     match &analysis.structure.rank {
         StructuralRank::Full => "full structural rank".to_owned(),
         StructuralRank::AtLeast { rank } => {
-            format!("structural rank at least {} (search stopped)", format_count(*rank))
+            format!("structural rank at least {} (search stopped early)", format_count(*rank))
         }
         StructuralRank::Deficient { rank, row, rows } => format!(
-            "singular: structural rank {} of {}; {} with row {row} have nonzeros in {} columns",
+            "singular: structural rank {} of {}; a set of {} containing row {row} has nonzeros in \
+             only {} of the columns",
             format_count(*rank),
             format_count(analysis.order),
             if *rows == 1 { "1 row".to_owned() } else { format!("{} rows", format_count(*rows)) },

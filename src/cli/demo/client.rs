@@ -1,5 +1,5 @@
-//! The demo's client: real HTTP, frames read line by line as they arrive. Knows no type of the server's;
-//! what it believes is what the lines say.
+//! The demo's HTTP client, which reads NDJSON frames as they arrive. It uses none of the server's
+//! protocol types, so it sees only what is on the wire.
 
 use std::time::Duration;
 
@@ -9,56 +9,57 @@ use serde_json::Value;
 
 use crate::runtime::clock::Clock;
 
-/// Longest answer that is read whole.
+/// Size limit for a buffered response body.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// What went wrong between the demo and its own server.
+/// A transport or decoding error in a request to the demo's server.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("the request failed: {0}")]
     Request(String),
-    #[error("the stream broke off: {0}")]
+    #[error("the stream was interrupted: {0}")]
     BrokenStream(String),
-    #[error("line {line} of the stream is not JSON: {source}")]
+    #[error("line {line} of the stream is not valid JSON: {source}")]
     NotJson { line: u64, source: serde_json::Error },
 }
 
-/// How the server answered.
+/// The response to a streaming solve request.
 #[derive(Debug)]
 pub enum SolveResponse {
     Stream(StreamSummary),
-    /// A problem document instead of a stream.
+    /// An error status with a problem document.
     Rejected {
         status: u16,
         problem: Value,
     },
 }
 
-/// What a stream held, and when.
+/// The contents and timing of a frame stream.
 #[derive(Debug, Default)]
 pub struct StreamSummary {
     pub frames: u64,
     /// `sequence` of the last frame.
     last_sequence: u64,
-    /// Every number is there, or was announced as skipped because this reader was slow.
+    /// Whether every sequence number was received or reported as skipped by conflation.
     pub complete: bool,
     pub x: Vec<f64>,
     pub end: Value,
-    /// From the request to the first line.
+    /// Time from the request to the first frame.
     pub first_line_latency: Duration,
-    /// From the request to the last line.
+    /// Time from the request to the last frame.
     pub elapsed: Duration,
 }
 
-/// An answer of one piece.
+/// A buffered HTTP response.
 pub struct Response {
     pub status: u16,
-    /// Where the thing that was made can be found.
+    /// The `Location` header, or an empty string.
     pub location: String,
     pub body: Vec<u8>,
 }
 
-/// Posts `body` to `url`, or gets what is there if there is none, and reads the whole answer.
+/// Sends a POST request with `body` (content type and bytes), or a GET request if it is `None`, and
+/// buffers the response.
 pub async fn request(url: &str, body: Option<(&str, Vec<u8>)>) -> Result<Response, ClientError> {
     let client = awc::Client::builder().timeout(Duration::from_secs(60)).finish();
     let sent = match body {
@@ -76,13 +77,13 @@ pub async fn request(url: &str, body: Option<(&str, Vec<u8>)>) -> Result<Respons
 }
 
 impl Response {
-    /// The answer as JSON.
+    /// Parses the body as JSON.
     pub fn json(&self) -> Result<Value, ClientError> {
         serde_json::from_slice(&self.body)
             .map_err(|source| ClientError::NotJson { line: 1, source })
     }
 
-    /// The lines of the answer as JSON.
+    /// Parses the body as NDJSON.
     pub fn lines(&self) -> Result<Vec<Value>, ClientError> {
         let lines = self.body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
         lines
@@ -94,7 +95,7 @@ impl Response {
     }
 }
 
-/// Posts `body` to `url` and shows every frame to `watch` as it arrives.
+/// Posts `body` to `url` and calls `on_frame` for each frame as it arrives.
 pub async fn solve(
     clock: &Clock,
     url: &str,
@@ -132,7 +133,7 @@ pub async fn solve(
         searched = pending.len();
     }
     match summary.end.is_null() {
-        true => Err(ClientError::BrokenStream("it has no end frame".to_owned())),
+        true => Err(ClientError::BrokenStream("the end frame is missing".to_owned())),
         false => Ok(SolveResponse::Stream(summary)),
     }
 }
@@ -165,7 +166,7 @@ impl StreamSummary {
     }
 }
 
-/// The numbers of an array; empty where any is missing.
+/// Converts a JSON array to floats. Returns an empty vector if any element is not a number.
 pub fn parse_numbers(array: &Value) -> Vec<f64> {
     let items = array.as_array().map_or(&[][..], Vec::as_slice);
     items.iter().map(Value::as_f64).collect::<Option<_>>().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! The live session of the demo: a grid whose injections change, as lines of one long request.
+//! The demo's live session: updates the injections of a power grid through one NDJSON request.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -11,27 +11,27 @@ use crate::cli::demo::systems::{self, Grid};
 use crate::cli::demo::{DemoError, TOLERANCE};
 use crate::runtime::clock::Clock;
 
-/// Changes that are sent.
+/// Number of updates that the demo sends.
 pub const UPDATE_COUNT: usize = 20_000;
 
-/// What came of the changes.
+/// The outcome and timing of the live session.
 pub struct LiveResult {
-    /// The system after the changes, made on this side.
+    /// The client's own copy of the system, with all updates applied.
     pub system: LinearSystem,
-    /// Acknowledged as accepted.
+    /// Number of updates acknowledged as accepted.
     pub accepted: u64,
     /// The system version of the solution.
     pub version: u64,
     pub converged: bool,
     pub x: Vec<f64>,
-    /// From the first change to the last acknowledgement.
+    /// Time from sending the first update to the last acknowledgement.
     pub elapsed: Duration,
-    /// From then to the solution.
+    /// Time from the last acknowledgement to receiving the solution.
     pub settle_time: Duration,
 }
 
-/// Opens a live session of `grid`, changes its right-hand side and one of our own alike, and reads the
-/// solution of the last version.
+/// Opens a live session for `grid`, applies the same updates to the session and to a local copy of
+/// `b`, and fetches the solution of the last version.
 pub async fn run(clock: &Clock, base: &str, grid: &Grid) -> Result<LiveResult, DemoError> {
     let options = format!(r#"{{"live": true, "tolerance": {TOLERANCE:e}}}"#);
     let form = grid.multipart_body(Some(&options));
@@ -51,7 +51,7 @@ pub async fn run(clock: &Clock, base: &str, grid: &Grid) -> Result<LiveResult, D
     let state =
         ensure_success(request(&format!("{session}/solution?settled=1"), None).await?)?.json()?;
     Ok(LiveResult {
-        system: LinearSystem::new(matrix, rhs).expect("sums of finite numbers are finite"),
+        system: LinearSystem::new(matrix, rhs).expect("the small updates keep `b` finite"),
         accepted: accepted_count,
         version: state["system_version"].as_u64().unwrap_or(0),
         converged: state["converged"] == true,
@@ -61,7 +61,7 @@ pub async fn run(clock: &Clock, base: &str, grid: &Grid) -> Result<LiveResult, D
     })
 }
 
-/// The changes as lines, worked into `rhs` as well.
+/// Generates the updates as NDJSON and applies them to `rhs`.
 fn generate_updates(rhs: &mut [f64]) -> Vec<u8> {
     let mut lines = String::new();
     for sequence in 0..UPDATE_COUNT {
@@ -69,12 +69,12 @@ fn generate_updates(rhs: &mut [f64]) -> Vec<u8> {
         let value = 0.01 * ((sequence % 13) as f64 - 6.0);
         rhs[index] += value;
         writeln!(lines, r#"{{"delta_costs":{{"indices":[{index}],"values":[{value}]}},"source_node":"demo","sequence":{sequence}}}"#)
-            .expect("a string takes everything");
+            .expect("writing to a string cannot fail");
     }
     lines.into_bytes()
 }
 
-/// The answer, unless it is a problem.
+/// Returns `response` if its status is 2xx, and [`DemoError::Rejected`] otherwise.
 fn ensure_success(response: client::Response) -> Result<client::Response, DemoError> {
     match response.status {
         200..300 => Ok(response),

@@ -1,9 +1,10 @@
-//! The residual over the iterations as a picture made of braille dots, two by four in a character.
+//! A terminal plot of the residual against the iteration, drawn with braille characters of 2 × 4
+//! dots.
 
-/// Measured residuals, relative to `‖b‖`.
+/// A semilogarithmic plot of the relative residual `‖r‖ / ‖b‖`.
 #[derive(Debug, Clone)]
 pub struct ResidualPlot {
-    /// Iteration and relative residual, iterations ascending.
+    /// Pairs of iteration and relative residual, in iteration order.
     points: Vec<(u64, f64)>,
     tolerance: f64,
 }
@@ -14,7 +15,7 @@ const DOT_COLUMNS: usize = 2 * WIDTH;
 const DOT_ROWS: usize = 4 * HEIGHT;
 
 impl ResidualPlot {
-    /// Lines of the picture.
+    /// Height of the rendered plot in lines.
     pub const LINES: usize = HEIGHT + 1;
 
     pub fn new(tolerance: f64) -> Self {
@@ -29,7 +30,8 @@ impl ResidualPlot {
         self.points.len()
     }
 
-    /// [`ResidualPlot::LINES`] lines: decades at the left, the last iteration below.
+    /// Renders [`ResidualPlot::LINES`] lines, with powers of ten on the left axis and the iteration
+    /// count below.
     pub fn render(&self) -> Vec<String> {
         let (top, bottom) = self.decades();
         let mut dots = BrailleCanvas::default();
@@ -45,17 +47,19 @@ impl ResidualPlot {
         lines
     }
 
-    /// Whole decades that hold every point and the tolerance.
+    /// Returns the top and bottom of the axis as integer powers of ten that cover all points and
+    /// the tolerance.
     fn decades(&self) -> (f64, f64) {
         let logs = self.points.iter().map(|point| point.1.log10()).filter(|log| log.is_finite());
         let highest = logs.clone().fold(0.0, f64::max);
         let lowest = logs.fold(self.tolerance.log10(), f64::min);
-        // What ends just below the tolerance does not open another decade.
+        // A residual just below the tolerance does not add another decade.
         let bottom = (lowest + 0.25).floor().max(-320.0);
         (highest.ceil(), bottom.min(highest.ceil() - 1.0))
     }
 
-    /// One dot for each column at least, and a vertical stroke to where the column before left off.
+    /// Connects the points with at least one dot per column, and with a vertical stroke where two
+    /// points share a column.
     fn draw(&self, dots: &mut BrailleCanvas, top: f64, bottom: f64) {
         let Some(&(last, _)) = self.points.last() else { return };
         let to_column = |iteration: u64| {
@@ -63,7 +67,7 @@ impl ResidualPlot {
         };
         let to_row = |relative_residual: f64| {
             let fraction = (top - relative_residual.log10()) / (top - bottom);
-            // The lines of the axis label the middle of their characters.
+            // The axis labels refer to the vertical center of each character.
             let dot = 1.5 + fraction.clamp(0.0, 1.0) * (DOT_ROWS - 4) as f64;
             (dot.round() as usize).min(DOT_ROWS - 1)
         };
@@ -87,7 +91,7 @@ impl ResidualPlot {
     }
 }
 
-/// A picture, each character eight dots.
+/// A bitmap that stores the eight dots of each braille character in one byte.
 struct BrailleCanvas([[u8; WIDTH]; HEIGHT]);
 
 impl Default for BrailleCanvas {
@@ -105,7 +109,8 @@ impl BrailleCanvas {
     fn line(&self, line: usize) -> String {
         let character = |&dots: &u8| match dots {
             0 => ' ',
-            dots => char::from_u32(0x2800 + u32::from(dots)).expect("a braille character"),
+            dots => char::from_u32(0x2800 + u32::from(dots))
+                .expect("U+2800 to U+28FF are valid characters"),
         };
         self.0[line].iter().map(character).collect()
     }
@@ -115,7 +120,7 @@ impl BrailleCanvas {
 mod tests {
     use super::*;
 
-    /// Where the first and the last character with a dot stand, as (line, column).
+    /// Returns the line and column of the leftmost and the rightmost plotted character.
     fn endpoints(plot: &ResidualPlot) -> Vec<(usize, usize)> {
         let lines = plot.render();
         let mut found: Vec<(usize, usize)> = lines[..HEIGHT]

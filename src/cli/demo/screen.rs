@@ -1,4 +1,4 @@
-//! What the demo prints: with colour and a moving picture on a terminal, as plain lines in a pipe.
+//! The demo's output: colored with an animated plot on a terminal, and plain text in a pipe.
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::runtime::moment::Moment;
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Standard output, and how many of the demo's claims held.
+/// Writes the demo's output and counts passed and failed checks.
 pub struct Screen {
     clock: Clock,
     is_terminal: bool,
@@ -30,13 +30,13 @@ impl Screen {
         outln!("\n{}", text.if_supports_color(Stream::Stdout, |text| text.bold()));
     }
 
-    /// A labelled line.
+    /// Prints `text` after a fixed-width label.
     pub fn line(&self, label: &str, text: &str) {
         let label = format!("{label:<9}");
         outln!("  {} {text}", label.if_supports_color(Stream::Stdout, |label| label.dimmed()));
     }
 
-    /// A claim and whether it held.
+    /// Prints and counts the result of a check.
     pub fn check(&mut self, passed: bool, description: &str) {
         if passed {
             self.passed += 1;
@@ -50,12 +50,13 @@ impl Screen {
         }
     }
 
-    /// Claims that held, and that did not.
+    /// Returns the numbers of passed and failed checks.
     pub fn tally(&self) -> (u32, u32) {
         (self.passed, self.failed)
     }
 
-    /// Redraws the curve in place, at most twenty times a second, on a terminal only.
+    /// Redraws the plot in place, at most 20 times per second. Does nothing unless standard output
+    /// is a terminal.
     pub fn draw_live(&mut self, plot: &ResidualPlot) {
         let now = self.clock.now();
         let due = self.last_drawn.is_none_or(|last_drawn| now.since(last_drawn) >= REDRAW_INTERVAL);
@@ -65,7 +66,7 @@ impl Screen {
         }
     }
 
-    /// Draws the curve for the last time.
+    /// Draws the final plot, even if standard output is not a terminal.
     pub fn draw_final(&mut self, plot: &ResidualPlot) {
         self.redraw(plot);
         self.last_drawn = None;
@@ -80,7 +81,7 @@ impl Screen {
             let line = line.if_supports_color(Stream::Stdout, |line| line.cyan()).to_string();
             text.push_str(&format!("  {line}\n"));
         }
-        // A reader that has gone away sees no picture.
+        // Ignore a broken pipe.
         let _ = std::io::stdout().write_all(text.as_bytes());
         let _ = std::io::stdout().flush();
     }

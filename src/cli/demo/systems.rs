@@ -1,10 +1,11 @@
-//! The systems that the demo shows. The grids are part of the binary, so that an installed one has them.
+//! The systems used by the demo. The power grids are embedded in the binary, so the demo works
+//! without the repository.
 
 use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery::{self, GalleryError};
 
-/// A shipped system as it lies in `scenarios/systems/`.
+/// A power grid embedded from the Matrix Market files in `scenarios/systems/`.
 #[derive(Debug, Clone, Copy)]
 pub struct Grid {
     pub name: &'static str,
@@ -28,16 +29,17 @@ pub const PEGASE_9241: Grid = Grid {
 };
 
 impl Grid {
-    /// Read again on this side, so that the answer is checked against the file and not against what the
-    /// server made of it.
+    /// Parses the files on the client side, so that solutions are checked independently of the
+    /// server's copy.
     pub fn system(&self) -> LinearSystem {
-        const BUNDLED: &str = "a shipped file was read when it was made";
+        const BUNDLED: &str = "the bundled files are valid";
         let matrix = read_matrix(self.matrix, ReadLimits::default()).expect(BUNDLED);
         let rhs = read_rhs(self.rhs, matrix.rows).expect(BUNDLED);
         LinearSystem::assemble(matrix.rows, matrix.cols, matrix.arrays, rhs).expect(BUNDLED)
     }
 
-    /// The form that `curl -F matrix=@… -F vector=@…` sends, with options if there are any.
+    /// Builds the multipart body that `curl -F matrix=@… -F vector=@…` would send, with an optional
+    /// `options` part.
     pub fn multipart_body(&self, options: Option<&str>) -> Vec<u8> {
         let mut body = vec![];
         append_part(&mut body, "matrix", self.matrix);
@@ -52,7 +54,7 @@ impl Grid {
 
 const BOUNDARY: &str = "weir-demo-8f2c61d0";
 
-/// The media type of a form.
+/// Returns the `Content-Type` for [`Grid::multipart_body`].
 pub fn multipart_content_type() -> String {
     format!("multipart/form-data; boundary={BOUNDARY}")
 }
@@ -67,16 +69,16 @@ fn append_part(form: &mut Vec<u8>, name: &str, content: &[u8]) {
     form.extend_from_slice(b"\r\n");
 }
 
-/// `−Δu = f` on a `side` by `side` grid.
+/// Builds the Poisson problem `−Δu = f` on a `side` × `side` grid.
 ///
 /// # Errors
-/// When `side` is out of range.
+/// Returns an error if `side` is out of range.
 pub fn poisson(side: usize) -> Result<LinearSystem, GalleryError> {
     gallery::poisson_2d(side, 1)
 }
 
-/// `‖b − A x‖₂ / ‖b‖₂`, summed row by row in the plainest way there is; shares no code with the solver.
-/// Infinite where `x` has another length.
+/// Computes `‖b − A x‖₂ / ‖b‖₂` with a naive loop that shares no code with the solver. Returns
+/// infinity if `x` has the wrong length.
 pub fn relative_residual(system: &LinearSystem, x: &[f64]) -> f64 {
     if x.len() != system.order() {
         return f64::INFINITY;

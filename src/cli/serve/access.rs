@@ -1,4 +1,4 @@
-//! Who may use the server, as its flags say.
+//! The authentication flags of `weir serve`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,26 +15,29 @@ use crate::runtime::entropy::Entropy;
 use crate::runtime::storage::Storage;
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Who may use the server")]
+#[command(next_help_heading = "Authentication")]
 pub struct AccessArguments {
-    /// Take the keys and tokens that this file names; `weir key` adds to it. It is read again when it changes. With
-    /// WEIR_KEY in the environment, that key may do everything
+    /// Access file with the accepted API keys and tokens; reloaded when it changes. `weir key` adds
+    /// keys to it. A key in the environment variable WEIR_KEY has all permissions
     #[arg(long, value_name = "FILE.yaml", env = "WEIR_ACCESS")]
     access: Option<PathBuf>,
-    /// Let everybody who reaches the server do everything, also beyond this machine
+    /// Disable authentication, even on a non-loopback address: every client has all permissions
     #[arg(long, env = "WEIR_NO_AUTH", conflicts_with = "access")]
     no_auth: bool,
-    /// A proxy, or a network of them, whose X-Forwarded-For is believed. May be given several times, or with commas
+    /// Proxy address or network whose X-Forwarded-For header is trusted. Repeat the flag or
+    /// separate values with commas
     #[arg(long, value_name = "ADDRESS[/BITS]", env = "WEIR_TRUSTED_PROXY", value_delimiter = ',')]
     pub trusted_proxy: Vec<TrustedProxy>,
 }
 
-/// Shorter ones could be guessed.
+/// Minimum length of `WEIR_KEY`. A shorter key could be guessed.
 const MIN_KEY_BYTES: usize = 20;
 
 impl AccessArguments {
-    /// Who lets callers in, where not everybody may do everything. `storage` is shared by all servers that know each
-    /// other's links.
+    /// Builds the authenticator, or returns `None` if authentication is off.
+    ///
+    /// The secret that signs session links is read from `storage`, so that nodes that share a store
+    /// accept each other's links.
     pub fn authenticator(
         &self,
         bound: SocketAddr,
@@ -44,16 +47,15 @@ impl AccessArguments {
         if self.no_auth {
             if key.is_some() {
                 errln!(
-                    "weir: warning: with --no-auth everybody may do everything, also without WEIR_KEY"
+                    "weir: warning: --no-auth disables authentication, so WEIR_KEY is ignored; \
+                     remove --no-auth to require the key"
                 );
             }
             return Ok(None);
         }
         if key.as_ref().is_some_and(|key| key.len() < MIN_KEY_BYTES) {
-            errln!(
-                "weir: WEIR_KEY has fewer than {MIN_KEY_BYTES} characters, which can be guessed"
-            );
-            errln!("      `weir key --name me --permissions admin` makes a good one");
+            errln!("weir: WEIR_KEY is too short: expected at least {MIN_KEY_BYTES} characters");
+            errln!("hint: generate a key with `weir key --name operator --permissions admin`");
             return Err(ExitCode::from(2));
         }
         let source = KeySource { file: self.access.clone(), key };
@@ -62,26 +64,30 @@ impl AccessArguments {
                 return Ok(None);
             }
             errln!(
-                "weir: {bound} can be reached from outside this machine, and nobody is named who may use it"
+                "weir: authentication is required, because {bound} is reachable from other machines"
             );
-            errln!("      make a key, and start with the file that it is in:");
-            errln!("        weir key --name me --permissions admin --add access.yaml");
+            errln!("hint: generate an API key, and start the server with its access file:");
+            errln!("        weir key --name operator --permissions admin --add access.yaml");
             errln!("        weir serve --bind {bound} --access access.yaml");
-            errln!("      or let everybody in with --no-auth");
+            errln!("      or disable authentication with --no-auth");
             return Err(ExitCode::from(2));
         }
         let candidate = Entropy::system(NodeId::default()).stream("links").random();
         let secret = storage.map_or(Ok(candidate), |storage| storage.get_or_init_secret(candidate));
         let secret = secret.map_err(|error| {
-            errln!("weir: the store has no place for a secret: {error}");
+            errln!(
+                "weir: cannot read or write the link-signing secret in the store: {error}; check \
+                 that the store is reachable and writable"
+            );
             ExitCode::from(2)
         })?;
         let authenticator = Authenticator::new(source, secret, Clock::system());
         authenticator.map(|it| Some(Arc::new(it))).map_err(|error| {
             let file = self.access.as_deref().unwrap_or(Path::new("WEIR_KEY")).display();
-            errln!("weir: {file} does not say who may use the server: {error}");
+            errln!("weir: cannot load the access settings from {file}: {error}");
             errln!(
-                "      `weir key --name me --permissions admin --add access.yaml` makes such a file"
+                "hint: create an access file with `weir key --name operator --permissions admin \
+                 --add access.yaml`"
             );
             ExitCode::from(2)
         })

@@ -1,4 +1,4 @@
-//! The file of `weir serve --agents`.
+//! Loads the agent roster for `weir serve --agents`.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -7,13 +7,13 @@ use std::sync::Arc;
 use crate::policy::roster::Roster;
 use crate::protocol::agents::roster_from_json;
 
-/// Reads the list, or says what is wrong with it.
+/// Reads the roster. On failure, prints the error and returns exit code 2.
 pub fn read_roster(path: &Path) -> Result<Arc<Roster>, ExitCode> {
     let text = std::fs::read(path).map_err(|error| error.to_string());
     let roster = text.and_then(|text| roster_from_json(&text).map_err(|problem| problem.detail));
     roster.map(Arc::new).map_err(|error| {
-        errln!("weir: the agents in {} cannot be used: {error}", path.display());
-        errln!(r#"      write {{"agents": [{{"node_id": "NAME", "public_key": "64 hexadecimal digits"}}]}}"#);
+        errln!("weir: cannot load the agent roster {}: {error}", path.display());
+        errln!(r#"hint: expected {{"agents": [{{"node_id": "NAME", "public_key": "64 hexadecimal digits"}}]}}"#);
         ExitCode::from(2)
     })
 }

@@ -1,4 +1,4 @@
-//! Where live sessions are kept, as the flags of the server say.
+//! The persistence and clustering flags of `weir serve`, and the code that opens the store.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -20,26 +20,28 @@ use crate::runtime::storage::redis::{NodeIdentity, RedisStorage};
 use crate::runtime::storage::{Storage, StorageError};
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Sessions that outlast the server")]
+#[command(next_help_heading = "Persistence and clustering")]
 pub struct PersistenceArguments {
-    /// Where live sessions are kept: a folder, a Redis (redis://HOST, rediss://HOST), or none [default:
-    /// weir/PORT in $XDG_STATE_HOME or ~/.local/state; none with port 0]
-    #[arg(long, value_name = "WHERE", env = "WEIR_STORE", hide_env_values = true)]
+    /// Store for live sessions: a directory, a Redis URL (redis://HOST, rediss://HOST), or none
+    /// [default: weir/PORT in $XDG_STATE_HOME or ~/.local/state; none with port 0]
+    #[arg(long, value_name = "LOCATION", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<OsString>,
-    /// Where the other servers that share its Redis reach this one [default: the address that it listens at, or
-    /// from which it reaches the Redis]
+    /// Address at which other nodes reach this node [default: the listen address or, if that is a
+    /// wildcard, the local address used to reach Redis]
     #[arg(long, value_name = "ADDRESS", env = "WEIR_ADVERTISE", value_parser = parse_reachable)]
     advertise: Option<SocketAddr>,
-    /// Servers that share a Redis take over the sessions of one that has not been heard of for this long
+    /// Lease duration: if a node does not renew its lease within this time, other nodes take over
+    /// its sessions
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_lease, env = "WEIR_LEASE")]
     lease: Duration,
-    /// When a change is kept: before it is acknowledged, or within the interval after it
-    #[arg(long, value_name = "WHEN", default_value = "interval", env = "WEIR_DURABILITY")]
+    /// Durability mode: sync persists an update before acknowledging it; interval persists it
+    /// within --durability-interval afterward
+    #[arg(long, value_name = "MODE", default_value = "interval", env = "WEIR_DURABILITY")]
     durability: DurabilityMode,
-    /// How long a change may be acknowledged and not kept
+    /// Maximum time between acknowledging an update and persisting it, in interval mode
     #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = parse_limit, env = "WEIR_DURABILITY_INTERVAL")]
     durability_interval: Duration,
-    /// How long a restored session that was opened by its listener waits for it to come back
+    /// Time that a restored session waits for the subscriber that opened it to reconnect
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = parse_limit, env = "WEIR_LINGER")]
     pub linger: Duration,
 }
@@ -58,11 +60,15 @@ impl PersistenceArguments {
         }
     }
 
-    /// Opens what was named, or the folder of the `port` that was asked for. Sessions of `max_duration` are not kept for
-    /// much longer. The server is bound at `bound`, may speak HTTPS there, and shows `key` to other servers.
+    /// Opens the store given by `--store`, or else the default directory for the requested `port`.
+    /// Returns `None` if persistence is off.
+    ///
+    /// In Redis, sessions expire shortly after `max_duration`. Other nodes learn this node's
+    /// address (`bound`, unless `--advertise` is set), whether it uses HTTPS (`is_encrypted`), and
+    /// the public `key` of its links.
     ///
     /// # Errors
-    /// What was named cannot be had.
+    /// Prints the error and returns exit code 2 if `--store` is invalid or cannot be opened.
     pub fn open_storage(
         &self,
         port: u16,
@@ -78,7 +84,8 @@ impl PersistenceArguments {
             Some("none") => return Ok(None),
             Some(address) if address.contains("://") && !is_redis(&address) => {
                 errln!(
-                    "weir: sessions cannot be kept at {address}: a folder, redis://HOST or rediss://HOST"
+                    "weir: unsupported store {address}; expected a directory, redis://HOST or \
+                     rediss://HOST"
                 );
                 return Err(ExitCode::from(2));
             }
@@ -94,7 +101,7 @@ impl PersistenceArguments {
                     key,
                 };
                 let opened = RedisStorage::open(address, max_duration + REDIS_GRACE, identity);
-                (opened.map(|storage| Box::new(storage) as _), "that Redis".to_owned())
+                (opened.map(|storage| Box::new(storage) as _), "Redis".to_owned())
             }
             _ => {
                 let path = PathBuf::from(store);
@@ -103,25 +110,29 @@ impl PersistenceArguments {
             }
         };
         opened.map(Some).map_err(|error| {
-            errln!("weir: sessions cannot be kept in {location}: {error}");
-            errln!("      name another place with --store, or --store none");
+            errln!("weir: cannot open the store in {location}: {error}");
+            errln!(
+                "hint: choose another location with --store, or disable persistence with --store \
+                 none"
+            );
             ExitCode::from(2)
         })
     }
 }
 
-/// How much longer than a session its keys are in Redis: enough to restart a server.
+/// Time by which Redis keys outlive the maximum session duration, enough for a server restart.
 const REDIS_GRACE: Duration = Duration::from_secs(600);
 
-/// Nobody asked for it, so where it cannot be had sessions end with the server, as is said.
+/// Opens the default store. The user did not ask for it, so a failure only prints a warning and
+/// disables persistence.
 fn default_storage(port: u16) -> Option<Box<dyn Storage>> {
     let path = default_path(port)?;
     match FolderStorage::open(&path) {
         Ok(storage) => Some(Box::new(storage)),
         Err(error) => {
             errln!(
-                "weir: warning: sessions end with this server, for they cannot be kept in {}: \
-                 {error}; name a place with --store",
+                "weir: warning: sessions will not survive a restart, because the store in {} \
+                 cannot be opened: {error}; choose another location with --store",
                 path.display()
             );
             None
@@ -129,7 +140,8 @@ fn default_storage(port: u16) -> Option<Box<dyn Storage>> {
     }
 }
 
-/// A server on any free port has no place that the next one would find again.
+/// Returns the default store directory, or `None` for port 0, because a restarted server could not
+/// find the directory again.
 fn default_path(port: u16) -> Option<PathBuf> {
     let env_var = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     let state = env_var("XDG_STATE_HOME").map(PathBuf::from);

@@ -1,4 +1,4 @@
-//! The validators that a server knows, and its own key, as its flags say.
+//! The certificate flags of `weir serve`: the validator list and this node's signing key.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,27 +15,28 @@ use crate::runtime::ledger::Ledger;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Certificates")]
 pub struct ValidatorArguments {
-    /// The list of validators, the same on all servers that share the Redis. They certify the sessions that are opened with
-    /// swarm_enabled
+    /// Validator list, which must be identical on all nodes. The validators certify sessions opened
+    /// with swarm_enabled
     #[arg(long, value_name = "FILE", env = "WEIR_VALIDATORS")]
     validators: Option<PathBuf>,
-    /// Be one of the validators, with this secret key of `weir keygen`
+    /// Signing key from `weir keygen`; makes this node a validator
     #[arg(long = "key", value_name = "FILE", env = "WEIR_VALIDATOR_KEY", requires = "validators")]
     validator_key: Option<PathBuf>,
-    /// Where this validator writes down what it signs. The file has to last as long as the key [default: the file of the
-    /// key, with .ledger behind its name]
+    /// Ledger file in which this validator records what it signs. Keep it for as long as the key is
+    /// in use [default: the key's path with the suffix .ledger]
     #[arg(long, value_name = "FILE", env = "WEIR_LEDGER", requires = "validator_key")]
     ledger: Option<PathBuf>,
-    /// Memory for this validator's copies of systems, beside --max-memory
+    /// Memory limit for this validator's replicas, in addition to --max-memory
     #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_bytes, env = "WEIR_MAX_REPLICA_MEMORY")]
     pub max_replica_memory: u64,
 }
 
 impl ValidatorArguments {
-    /// None without a list.
+    /// Loads the validator list and this node's signing key, if any. Returns `None` without
+    /// `--validators`.
     ///
     /// # Errors
-    /// What is wrong with one of the files.
+    /// Returns a message if a file cannot be loaded or the key is not in the list.
     pub fn keyring(&self) -> Result<Option<Arc<Keyring>>, String> {
         let Some(list) = &self.validators else { return Ok(None) };
         let validators = read_validators(list)?;
@@ -48,13 +49,16 @@ impl ValidatorArguments {
         let key = read_key(path)?;
         let listed = validators.all().iter().find(|it| it.public_key == key.verifying_key()).ok_or_else(|| {
             with_path(path)(format!(
-                "its public key {} is not in the list of validators; add it with `weir keygen --add`, or leave --key out",
+                "public key {} is not in the validator list; add it with `weir keygen --add`, or \
+                 omit --key",
                 Hex::from(key.verifying_key())
             ))
         })?;
         let path = self.ledger.clone().unwrap_or_else(|| path.with_added_extension("ledger"));
         let ledger = Ledger::open(&path).map_err(|error| {
-            with_path(&path)(format!("{error}; each validator needs its own key, and its own --ledger that it can write to"))
+            with_path(&path)(format!(
+                "{error}; each validator needs its own --key and its own writable --ledger"
+            ))
         })?;
         Ok(Arc::new(Signer::new(listed.name.clone(), key, ledger)))
     }

@@ -1,5 +1,5 @@
-//! What a sweep has really tried: in the middle of what each kind of fault struck, and how often each invariant
-//! was looked at.
+//! Coverage tables for a seed sweep: the session phases in which each kind of fault was injected,
+//! and how often each invariant was checked.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,14 @@ use crate::simulation::faults::FaultKind;
 use crate::simulation::machine::FaultStats;
 use crate::simulation::phase::Phase;
 
-/// One row for each kind of fault; a strike counts for everything that some session was at.
+/// Formats one row per fault kind. An injection is counted under every phase that some session was
+/// in at the time.
 pub fn fault_table(faults: &BTreeMap<FaultKind, FaultStats>) -> String {
     if faults.is_empty() {
         return String::new();
     }
     let phases = Phase::ALL.map(Phase::as_str);
-    let mut table = table(["fault", "struck"].into_iter().chain(phases));
+    let mut table = table(["fault", "injected"].into_iter().chain(phases));
     for (kind, FaultStats { count, phases }) in faults {
         let per_phase =
             Phase::ALL.map(|phase| format_total(phases.get(&phase).copied().unwrap_or(0)));
@@ -25,9 +26,9 @@ pub fn fault_table(faults: &BTreeMap<FaultKind, FaultStats>) -> String {
     table.to_string()
 }
 
-/// One row for each invariant that was looked at.
+/// Formats one row per invariant that was checked.
 pub fn invariant_table(checks: &BTreeMap<Invariant, u64>) -> String {
-    let mut table = table(["invariant", "looked at"]);
+    let mut table = table(["invariant", "checks"]);
     for (invariant, &count) in checks {
         table.add_row([invariant.code().to_owned(), format_total(count)]);
     }

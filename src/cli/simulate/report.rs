@@ -1,4 +1,4 @@
-//! One world as a page to look at: a single file that needs no network.
+//! The HTML report of a simulation run: a single file that works offline.
 
 use std::path::Path;
 
@@ -11,9 +11,10 @@ use crate::simulation::scenario::Scenario;
 
 const TEMPLATE: &str = include_str!("../../../dashboards/report.html");
 
-/// Where the page expects what it shows.
+/// The marker in the template that is replaced by the report data.
 const PLACEHOLDER: &str = "/*REPORT*/null";
 
+/// Renders the HTML report of one run of the scenario at `path`.
 pub fn render(
     scenario: &Scenario,
     path: &Path,
@@ -47,8 +48,8 @@ pub fn render(
     fill_template(&report)
 }
 
-/// The page that shows this.
+/// Returns the HTML template with `report` embedded.
 pub(in crate::cli) fn fill_template(report: &serde_json::Value) -> String {
-    // Inside of a script nothing may look like its end.
+    // Escape `<`, so that the data cannot close the script element.
     TEMPLATE.replacen(PLACEHOLDER, &report.to_string().replace('<', "\\u003c"), 1)
 }

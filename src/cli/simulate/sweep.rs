@@ -1,6 +1,6 @@
-//! Many worlds of one scenario, one for each seed, on all cores: what did not hold in which, and what befell
-//! them. A kind of fault that the scenario has and that never struck fails the sweep, because nothing was
-//! found out about it.
+//! Seed sweeps: runs a scenario for a range of seeds in parallel, and reports invariant violations
+//! and fault coverage. A sweep also fails if one of the scenario's fault kinds was never injected,
+//! because that kind went untested.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,7 +20,7 @@ use crate::simulation::minimize::minimize;
 use crate::simulation::runner::{self, RunError, RunOutcome};
 use crate::simulation::scenario::Scenario;
 
-/// From the first to the last, both included.
+/// An inclusive range of seeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SeedRange {
     first: u64,
@@ -34,25 +34,25 @@ impl std::str::FromStr for SeedRange {
         let bounds = text.split_once("..").map(|(first, last)| (first.parse(), last.parse()));
         match bounds {
             Some((Ok(first), Ok(last))) if first <= last => Ok(Self { first, last }),
-            _ => Err("expected the first and the last seed, such as `1..500`".to_owned()),
+            _ => Err("expected FIRST..LAST with FIRST at most LAST, such as `1..500`".to_owned()),
         }
     }
 }
 
-/// One world in so many is run twice, to see whether it repeats.
+/// One in this many seeds is run twice to check determinism.
 const DETERMINISM_CHECK_EVERY: u64 = 16;
 
-/// Seeds of which more is told than their number.
+/// Maximum number of failing seeds whose violations are printed.
 const MAX_REPORTED_SEEDS: usize = 5;
 
-/// What came of all worlds.
+/// The combined results of all runs in a sweep.
 #[derive(Default)]
 struct SweepSummary {
     runs: usize,
     simulated: Duration,
     faults: BTreeMap<FaultKind, FaultStats>,
     checks: BTreeMap<Invariant, u64>,
-    /// By seed, what did not hold.
+    /// The formatted violations of each failing seed.
     failures: BTreeMap<u64, String>,
 }
 
@@ -84,15 +84,17 @@ impl SweepSummary {
     }
 }
 
-/// Whether all worlds were sound and every kind of fault struck in some.
+/// Runs the sweep and prints its results. Returns whether all runs passed and every fault kind was
+/// injected at least once.
 ///
 /// # Errors
-/// A world cannot be built.
+/// Returns a message if the scenario cannot be instantiated or the minimized scenario cannot be
+/// written.
 pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, String> {
     let SeedRange { first, last } = seeds;
     let bar = ProgressBar::new((last - first).saturating_add(1)).with_style(
-        ProgressStyle::with_template("{bar:40} {pos} of {len} worlds, {per_sec}, {eta} left")
-            .expect("the template is sound"),
+        ProgressStyle::with_template("{bar:40} {pos} of {len} runs, {per_sec}, {eta} left")
+            .expect("the template is valid"),
     );
     let clock = Clock::system();
     let started = clock.now();
@@ -111,7 +113,7 @@ pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, S
     bar.finish_and_clear();
     let elapsed = clock.now().since(started);
     outln!(
-        "{}: {} worlds, {} of simulated time in {}",
+        "{}: {} runs, {} of simulated time in {}",
         scenario.name,
         format_count(summary.runs),
         format_duration(summary.simulated),
@@ -128,10 +130,13 @@ pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, S
         .map(|kind| kind.as_str())
         .collect();
     if !missing.is_empty() {
-        outln!("  never struck: {}; nothing was found out about them", missing.join(", "));
+        outln!(
+            "  faults never injected: {}; run more seeds or adjust the scenario to test them",
+            missing.join(", ")
+        );
     }
     if !summary.failures.is_empty() {
-        outln!("  something did not hold in {} of them:", format_count(summary.failures.len()));
+        outln!("  runs with invariant violations: {}", format_count(summary.failures.len()));
     }
     for (seed, violations) in summary.failures.iter().take(MAX_REPORTED_SEEDS) {
         outln!("\nseed {seed}: weir simulate {} --seed {seed}\n{violations}", path.display());
@@ -141,22 +146,25 @@ pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, S
     }
     let passed = summary.failures.is_empty() && missing.is_empty();
     if passed {
-        outln!("All that must hold did, in all of the {} worlds.", format_count(summary.runs));
+        outln!("All invariants held in all {} runs.", format_count(summary.runs));
     }
     Ok(passed)
 }
 
-/// Looks for the smallest world in which the same does not hold, and writes it to the working directory.
+/// Minimizes the scenario while preserving the violation, and writes the result to the working
+/// directory.
 fn write_minimized(scenario: &Scenario, path: &Path, seed: u64) -> Result<(), String> {
     let minimal = minimize(scenario, seed, None).map_err(|error| error.to_string())?;
-    // What hung on the time that the first run took need not come again.
+    // A failure that depended on the real time taken by the first run may not reproduce.
     let Some(minimal) = minimal else { return Ok(()) };
     let stem = path.file_stem().map_or("scenario".into(), |stem| stem.to_string_lossy());
     let file = format!("{stem}.seed-{seed}.yaml");
     let text = format!("# {}\n{}", minimal.summary(), minimal.scenario.to_yaml());
-    fs::write(&file, text).map_err(|error| format!("{file}: {error}"))?;
+    fs::write(&file, text).map_err(|error| {
+        format!("cannot write {file}: {error}; run the sweep in a writable directory")
+    })?;
     outln!(
-        "\nThe smallest world of {} in which this happens: weir simulate {file} --seed {seed}\n{}",
+        "\nMinimized in {} runs. To reproduce: weir simulate {file} --seed {seed}\n{}",
         format_count(minimal.runs),
         minimal.summary()
     );

@@ -1,5 +1,5 @@
-//! Steps an engine to its end or to the end of its time, and keeps the times apart. Says nothing to
-//! anybody: a watcher is told of every step.
+//! The solve loop of `weir solve`. Steps a solver until it finishes or hits a limit, times setup
+//! and iteration separately, and reports each step to an [`Observer`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,28 +11,28 @@ use weir_solver::{Error, Solver};
 use crate::runtime::clock::Clock;
 use crate::runtime::stopwatch::{Stopwatch, WorkCost};
 
-/// How a solve on the command line ended.
+/// The reason why a command-line solve ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum EndReason {
     Converged,
     Stopped(Error),
     TimeBudget(Duration),
-    /// By Ctrl-C.
+    /// The user pressed Ctrl-C.
     Interrupted,
 }
 
-/// What one run of an engine did.
+/// The result and timing of [`drive`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct RunOutcome {
     pub end_reason: EndReason,
     pub preparations: Vec<String>,
     pub switches: Vec<MethodSwitch>,
-    /// Time in preconditioners and factorisations.
+    /// Time spent building preconditioners and factorizations.
     pub setup: Duration,
     pub iterate: Duration,
 }
 
-/// Sees a solve as it runs.
+/// Receives progress events from a running solve.
 pub trait Observer {
     fn on_setup(&mut self, preparation: &Preparation);
     /// Called after every iteration, so it must be cheap.
@@ -40,14 +40,15 @@ pub trait Observer {
     fn on_switch(&mut self, switch: &MethodSwitch);
 }
 
-/// What ends a solve before its time. Both are looked at between steps, so one long set-up can outlast them.
+/// Conditions that stop a solve early. They are checked between steps, so a long setup can overrun
+/// them.
 #[derive(Debug, Clone, Default)]
 pub struct Limits {
     pub time: Option<Duration>,
     pub interrupted: Arc<AtomicBool>,
 }
 
-/// Steps until the engine has finished or is to stop.
+/// Advances `solver` until it finishes, runs out of time or is interrupted.
 pub fn drive(
     solver: &mut Solver,
     limits: &Limits,
@@ -95,7 +96,7 @@ pub fn drive(
     outcome
 }
 
-/// The last step may have been the one that converged.
+/// Returns `end_reason`, unless the last step happened to converge.
 fn resolve_early_stop(solver: &mut Solver, end_reason: EndReason) -> EndReason {
     match solver.residual_norm() <= solver.residual_threshold() {
         true => EndReason::Converged,

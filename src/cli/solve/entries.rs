@@ -1,4 +1,5 @@
-//! `weir solve --entries`: some entries of `x`, each with its bound and the way it was found.
+//! `weir solve --entries`: computes selected entries of `x`, and reports the error bound and method
+//! of each.
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -19,19 +20,23 @@ use crate::protocol::warning::Warning;
 use crate::runtime::clock::Clock;
 use crate::runtime::system_files::{RhsSource, read_system};
 
-/// A part of an entry.
+/// Parses a relative accuracy in (0, 1).
 pub fn parse_relative_accuracy(text: &str) -> Result<f64, String> {
-    parse_number(text, "a number above 0 and below 1", |value| value > 0.0 && value < 1.0)
+    parse_number(text, "a number greater than 0 and less than 1", |value| {
+        value > 0.0 && value < 1.0
+    })
 }
 
-/// An absolute accuracy.
+/// Parses a positive, finite absolute accuracy.
 pub fn parse_absolute_accuracy(text: &str) -> Result<f64, String> {
-    parse_number(text, "a number above 0", |value| value > 0.0 && value.is_finite())
+    parse_number(text, "a finite number greater than 0", |value| value > 0.0 && value.is_finite())
 }
 
-/// A probability.
+/// Parses a confidence level of at least 0.5 and below 1.
 pub fn parse_confidence(text: &str) -> Result<f64, String> {
-    parse_number(text, "a number from 0.5 to below 1", |value| (0.5..1.0).contains(&value))
+    parse_number(text, "a number of at least 0.5 and less than 1", |value| {
+        (0.5..1.0).contains(&value)
+    })
 }
 
 fn parse_number(text: &str, expected: &str, is_valid: impl Fn(f64) -> bool) -> Result<f64, String> {
@@ -39,7 +44,8 @@ fn parse_number(text: &str, expected: &str, is_valid: impl Fn(f64) -> bool) -> R
     value.ok_or_else(|| format!("expected {expected}"))
 }
 
-/// Exit code 0 when every entry is as close as was asked, 1 when not.
+/// Runs `weir solve --entries`. Exits with code 0 if every entry reaches the requested accuracy, 1
+/// if not, and 2 for invalid input.
 pub fn run(arguments: &SolveArguments) -> ExitCode {
     match query_entries(arguments) {
         Ok(response) => {
@@ -79,7 +85,7 @@ fn query_entries(arguments: &SolveArguments) -> Result<ComputedEntries, InputErr
     let mut computed =
         compute(system, entries, &options, &elapsed, &|| true).map_err(InputError::EntryQuery)?;
     if let RhsSource::Ones = rhs {
-        let detail = "no right-hand side was given, and none lies beside the matrix: b is all ones";
+        let detail = "no right-hand side was given or found next to the matrix, so b is all ones";
         computed.warnings.push(Warning { pointer: String::new(), detail: detail.to_owned() });
     }
     Ok(computed)
@@ -103,16 +109,16 @@ fn options(arguments: &SolveArguments) -> EntriesOptions {
     }
 }
 
-/// The lines for people, without a closing line break.
+/// Renders the text report, without a trailing newline.
 fn to_text(response: &ComputedEntries) -> String {
     let mut text = String::new();
     let mut line = |label: &str, value: &str| {
-        writeln!(text, "{label:<17}{value}").expect("writing to a string does not fail");
+        writeln!(text, "{label:<17}{value}").expect("writing to a string cannot fail");
     };
     line(
         "system",
         &format!(
-            "{} unknowns, {} entries",
+            "{} unknowns, {} nonzeros",
             format_count(response.unknowns),
             format_count(response.nonzeros)
         ),
@@ -151,29 +157,33 @@ fn value_line(entry: &EntryResult) -> String {
         return format!("unknown: {}", describe_outcome(entry.outcome));
     };
     let bound = match entry.kind {
-        BoundKind::None => "nothing is known of its error".to_owned(),
-        BoundKind::Proven => format!("within {:.1e}, proven", entry.bound),
-        BoundKind::Estimated => format!("within about {:.1e}, estimated", entry.bound),
+        BoundKind::None => "no error bound".to_owned(),
+        BoundKind::Proven => format!("error at most {:.1e} (proven)", entry.bound),
+        BoundKind::Estimated => format!("error about {:.1e} (estimated)", entry.bound),
         BoundKind::Probabilistic => {
             let percent = 100.0 * (1.0 - entry.failure_probability);
-            format!("within {:.1e} with a probability of {} %", entry.bound, Decimal(percent))
+            format!("error at most {:.1e} with probability {} %", entry.bound, Decimal(percent))
         }
     };
     let value = Decimal(value);
     match entry.outcome {
         EntryOutcome::Reached => format!("{value:.16}  {bound}"),
         outcome => {
-            format!("{value:.16}  {bound}; NOT as close as asked: {}", describe_outcome(outcome))
+            format!("{value:.16}  {bound}; accuracy NOT reached: {}", describe_outcome(outcome))
         }
     }
 }
 
 fn describe_outcome(outcome: EntryOutcome) -> &'static str {
     match outcome {
-        EntryOutcome::Reached => "as close as asked",
-        EntryOutcome::OverBudget => "the budget of touched entries is spent",
-        EntryOutcome::OutOfTime => "the time budget is spent",
-        EntryOutcome::PrecisionLimit => "rounding stands against it",
-        EntryOutcome::Unknown => "nothing bounds the error",
+        EntryOutcome::Reached => "accuracy reached",
+        EntryOutcome::OverBudget => "work limit exceeded; increase --max-touched-entries",
+        EntryOutcome::OutOfTime => "time budget exceeded; increase --time-budget",
+        EntryOutcome::PrecisionLimit => {
+            "limited by rounding error; relax --accuracy or --absolute-accuracy"
+        }
+        EntryOutcome::Unknown => {
+            "the error cannot be bounded; omit --entries to solve the whole system"
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! What `weir solve` is given: a system in files, or a network as a table of its edges.
+//! The input of `weir solve`: matrix and vector files, or the edge table of a resistor network.
 
 use std::path::Path;
 
@@ -12,49 +12,49 @@ use crate::cli::solve::{InputError, SolveArguments};
 use crate::runtime::system_files::{RhsSource, read_system};
 
 #[derive(Debug, Args)]
-#[command(
-    next_help_heading = "Networks, from a table of edges (.csv with the columns from,to,ohm)"
-)]
+#[command(next_help_heading = "Resistor networks (edge table: .csv with the columns from,to,ohm)")]
 pub struct NetworkArguments {
-    /// Hold this node at potential 0; may be given several times
+    /// Node to ground at potential 0. May be repeated
     #[arg(long, value_name = "NODE")]
     ground: Vec<String>,
-    /// Feed a current of so many amperes into this node; may be given several times
+    /// Current to inject into a node, in amperes. May be repeated
     #[arg(long, value_name = "NODE=AMPERES", value_parser = parse_injection)]
     inject: Vec<Injection>,
 }
 
 fn parse_injection(text: &str) -> Result<Injection, String> {
     if text.matches('=').count() > 1 {
-        return Err("expected one node; --inject may be given several times".to_owned());
+        return Err(
+            "expected a single NODE=AMPERES pair; repeat --inject for more nodes".to_owned()
+        );
     }
     let parsed = text.split_once('=').and_then(|(node, current)| {
         let current: f64 =
             current.trim().parse().ok().filter(|current: &f64| current.is_finite())?;
         Some((node.trim().to_owned(), current))
     });
-    parsed.ok_or_else(|| "expected a node and a number, such as battery=1".to_owned())
+    parsed.ok_or_else(|| "expected NODE=AMPERES, such as battery=1".to_owned())
 }
 
-/// What is to be solved.
+/// The system to solve and where it came from.
 pub struct Input {
     pub system: LinearSystem,
     pub rhs: RhsSource,
     pub network: Option<Network>,
 }
 
-/// A network, and which unknown each of its nodes is.
+/// A resistor network with the mapping from its nodes to unknowns. Grounded nodes have no unknown.
 pub struct Network {
     table: EdgeTable,
     system: LinearSystem,
     unknowns: Vec<Option<u32>>,
 }
 
-/// Each correction brings at least five digits.
+/// Limit on iterative refinement steps. Each step gains at least five digits.
 const MAX_REFINEMENTS: usize = 4;
 
 impl SolveArguments {
-    /// Whether the matrix is to be made from a table of edges.
+    /// Returns whether the input is an edge table rather than a matrix.
     pub fn is_network(&self) -> bool {
         is_csv(&self.matrix)
     }
@@ -85,13 +85,13 @@ impl SolveArguments {
 }
 
 impl Network {
-    /// What is not determined, by the names of its nodes, and what would hold them.
+    /// Describes an undetermined component by its node names. Returns the description and a hint.
     pub fn describe_undetermined(&self, undetermined: &Undetermined) -> (String, String) {
         let name = |unknown: u32| self.node_name(unknown).to_owned();
         let node = name(undetermined.col);
         let is_plain = node.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
         let node = if is_plain { node } else { format!("'{node}'") };
-        let hint = format!("hold a node of that part at 0, such as with --ground {node}");
+        let hint = format!("ground a node of that component, for example with --ground {node}");
         (undetermined.describe(name), hint)
     }
 
@@ -100,8 +100,11 @@ impl Network {
         nodes.find(|(other, _)| **other == Some(unknown)).map_or("", |(_, node)| node)
     }
 
-    /// Corrects what the matrix has lost where resistances are of very different size: what flows along the edges tells by
-    /// how much `x` is off. Returns the size of the last correction, if one was made.
+    /// Applies iterative refinement to `x` if the resistances are badly scaled. Returns the max
+    /// norm of the last correction, if any.
+    ///
+    /// Summing conductances of very different magnitudes loses digits in the matrix, so the
+    /// residual is computed from the edge currents instead.
     pub fn refine(&self, x: &mut [f64]) -> Option<f64> {
         let mut last = None;
         for _ in 0..MAX_REFINEMENTS {
@@ -117,7 +120,7 @@ impl Network {
         last
     }
 
-    /// The potential of each node; 0 of those that are grounded.
+    /// Returns the potential of each node, which is 0 for grounded nodes.
     pub fn potentials(self, x: &[f64]) -> Vec<Potential> {
         let unknowns = self.unknowns.into_iter();
         let potentials = unknowns.map(|unknown| unknown.map_or(0.0, |unknown| x[unknown as usize]));

@@ -1,4 +1,4 @@
-//! Where the solution goes, and in which form: the name of the file tells.
+//! Writes the solution of `weir solve` in the format that the file extension selects.
 
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
@@ -9,11 +9,11 @@ use crate::cli::solve::InputError;
 use crate::cli::solve::input::is_csv;
 use crate::cli::solve::report::Report;
 
-/// Found out before the work rather than after it.
+/// Checks the output path up front, so that a bad path does not waste a solve.
 pub fn check_writable(path: &Path) -> Result<(), InputError> {
     let output_error = |source: io::Error| InputError::Output { path: path.to_owned(), source };
     if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("npz")) {
-        let hint = "x is one vector: name a file that ends in .npy";
+        let hint = "a single vector is saved as .npy, not .npz";
         return Err(output_error(io::Error::new(io::ErrorKind::InvalidInput, hint)));
     }
     if path.is_dir() {
@@ -26,7 +26,8 @@ pub fn check_writable(path: &Path) -> Result<(), InputError> {
     }
 }
 
-/// Writes `x` as a Matrix Market array, for `.npy` as NumPy's, for `.csv` as a table of nodes or unknowns.
+/// Writes `x` as a NumPy array for `.npy`, as a table of nodes or unknowns for `.csv`, and
+/// otherwise as a Matrix Market array.
 pub fn write_solution(path: &Path, report: &Report, x: &[f64]) -> Result<(), InputError> {
     let write = |output: &mut dyn Write| {
         let mut buffered = BufWriter::with_capacity(1 << 16, output);

@@ -1,5 +1,5 @@
-//! A bar for a person at a terminal: how many of the decades between the first residual and the
-//! tolerance are done. Nothing is drawn when standard error is piped.
+//! The progress bar of `weir solve`. Progress is measured on a logarithmic scale from the initial
+//! residual to the tolerance.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::runtime::moment::Moment;
 const TICKS: u64 = 1_000;
 const REDRAW_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Decades of residual between where a solve starts and where it has converged.
+/// The base-10 logarithms of the initial and the target residual norm.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Decades {
     start: f64,
@@ -28,18 +28,18 @@ impl Decades {
         Self { start: residual_norm.log10(), target: residual_threshold.log10() }
     }
 
-    /// The share of the way that `residual_norm` has come, in [0, 1].
+    /// Returns the progress at `residual_norm`, from 0 to 1.
     pub fn fraction(&self, residual_norm: f64) -> f64 {
         if residual_norm.is_nan() {
             return 0.0;
         }
-        // A residual that was below the tolerance from the start leaves no way to go.
+        // The quotient is NaN if the solve starts at the target, which counts as complete.
         let fraction = (self.start - residual_norm.log10()) / (self.start - self.target);
         if fraction.is_nan() { 1.0 } else { fraction.clamp(0.0, 1.0) }
     }
 }
 
-/// Draws at most twenty times a second.
+/// A progress bar whose position and residual are refreshed at most 20 times per second.
 pub struct ProgressDisplay {
     bar: ProgressBar,
     decades: Decades,
@@ -50,7 +50,7 @@ pub struct ProgressDisplay {
 }
 
 impl ProgressDisplay {
-    /// On standard error if that is a terminal, otherwise invisible.
+    /// Shows the bar on standard error, or hides it if that is not a terminal.
     pub fn start(solver: &mut Solver, clock: &Clock) -> Self {
         let residual_norm = solver.residual_norm();
         let threshold = solver.residual_threshold();
@@ -73,7 +73,7 @@ impl ProgressDisplay {
         }
     }
 
-    /// Removes the bar; the summary says what it said, and more.
+    /// Clears the bar to make way for the summary.
     pub fn finish(self) {
         self.bar.finish_and_clear();
     }
@@ -111,7 +111,7 @@ impl Observer for ProgressDisplay {
 
 fn style() -> ProgressStyle {
     ProgressStyle::with_template("{elapsed:>4} [{bar:24.cyan/dim}] {percent:>3} % {wide_msg}")
-        .expect("the template is well formed")
+        .expect("the template is valid")
         .progress_chars("━╸─")
 }
 

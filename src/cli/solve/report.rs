@@ -1,5 +1,4 @@
-//! What `weir solve` says at the end: to people in lines, to programs as one JSON document with the same
-//! facts.
+//! The final report of `weir solve`, as text or JSON.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -19,7 +18,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::system_files::RhsSource;
 
-/// Where the time went.
+/// Elapsed time of each phase of `weir solve`.
 #[derive(Debug, Clone)]
 pub struct Timing {
     clock: Clock,
@@ -45,7 +44,7 @@ impl Timing {
         }
     }
 
-    /// Time since the lap before.
+    /// Returns the time since the previous lap, and starts a new one.
     pub fn lap(&mut self) -> Duration {
         let now = self.clock.now();
         now.since(std::mem::replace(&mut self.lap, now))
@@ -58,22 +57,22 @@ struct Seconds {
     analyze: f64,
     setup: f64,
     iterate: f64,
-    /// From the start of the program to the end of the solve, checks included.
+    /// Time from reading the input to the end of the solve, including the final checks.
     total: f64,
 }
 
-/// Nodes of a network that the lines for people name.
+/// Maximum number of network nodes in the text report.
 const MAX_PRINTED_NODES: usize = 40;
 
-/// Parts of a singular system that the lines for people name.
+/// Maximum number of undetermined components in the text report.
 const MAX_PRINTED_COMPONENTS: usize = 5;
 
-/// What is known of `‖x* − x‖∞`, as in every answer of weir.
+/// A bound on `‖x* − x‖∞`, in the same form as in the HTTP API.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct BoundReport {
     kind: &'static str,
     absolute: Option<f64>,
-    /// Against `‖x*‖∞`.
+    /// The bound relative to `‖x*‖∞`.
     relative: Option<f64>,
 }
 
@@ -85,56 +84,57 @@ impl BoundReport {
     }
 }
 
-/// The facts of one `weir solve`.
+/// The report of one `weir solve` run. Its serialized form is the output of `--json`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
     matrix: String,
-    /// `given`, `beside` the matrix, `inside` its file, `injections` into a network, or `ones`.
+    /// The origin of `b`: `explicit`, `sibling` (a file next to the matrix), `embedded` (in the
+    /// matrix file), `injections` or `ones`.
     rhs_source: &'static str,
     rhs: Option<String>,
     unknowns: usize,
     nonzeros: usize,
     properties: Vec<String>,
     method_requested: &'static str,
-    /// In force at the end.
+    /// The method in use at the end of the solve.
     method: &'static str,
     preconditioner: Option<&'static str>,
     reasons: Vec<String>,
     preparations: Vec<String>,
-    /// Changes of method on the way, with the reason.
+    /// Method switches during the solve, each with its reason.
     changes: Vec<String>,
     pub converged: bool,
-    /// `converged`, or why not.
+    /// `converged`, or a code for why the solve stopped.
     end_reason: &'static str,
     detail: String,
     hint: Option<String>,
     iterations: u64,
     tolerance: f64,
-    /// `‖b − A x‖₂`, computed from the `x` that was written.
+    /// `‖b − A x‖₂`, recomputed from the final `x`.
     residual_norm: Option<f64>,
     relative_residual: Option<f64>,
-    /// Of `‖x* − x‖∞`.
+    /// Bound on `‖x* − x‖∞`.
     error_bound: Option<BoundReport>,
-    /// Where fewer than three digits of `x` are certain.
+    /// Set if fewer than three digits of `x` are certain.
     accuracy_warning: Option<String>,
     /// Whether rounding errors keep the residual above the tolerance.
     rounding_limited: bool,
-    /// What a singular matrix leaves open.
+    /// The components of `x` that a singular matrix does not determine.
     undetermined: Vec<Undetermined>,
-    /// The same for people, each with what would determine it.
+    /// A description and a hint for each item of `undetermined`.
     #[serde(skip)]
     undetermined_descriptions: Vec<(String, String)>,
-    /// Parts beyond those.
+    /// Number of further components not listed in `undetermined`.
     undetermined_omitted: usize,
     memory_bytes: Option<u64>,
     seconds: Option<Seconds>,
     pub output: Option<String>,
-    /// Of the nodes of a network, in the order of its table.
+    /// The node potentials of a network, in the order of its edge table.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub potentials: Vec<Potential>,
 }
 
-/// The potential of a node, by its name.
+/// The potential of a named network node.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Potential {
     pub node: String,
@@ -142,7 +142,7 @@ pub struct Potential {
 }
 
 impl Report {
-    /// What is known before the solve.
+    /// Creates a report with the fields that are known before the solve.
     pub fn new(
         matrix: &Path,
         rhs: &RhsSource,
@@ -191,7 +191,7 @@ impl Report {
         }
     }
 
-    /// Adds what the run did, and measures its result.
+    /// Records the outcome of the solve, with the final residual and error bound.
     pub fn record_run(&mut self, outcome: &RunOutcome, solver: &mut Solver) {
         let residual_norm = solver.residual_norm();
         let rhs_norm = solver.rhs_norm();
@@ -216,7 +216,7 @@ impl Report {
         self.record_end_reason(&outcome.end_reason);
     }
 
-    /// Names the unknowns, which are nodes.
+    /// Refines `x` for a network, and restates the results in terms of its node names.
     pub fn record_network(&mut self, network: Network, x: &mut [f64]) {
         if self.converged
             && let Some(absolute) = network.refine(x)
@@ -229,7 +229,8 @@ impl Report {
         let unbalanced = self.undetermined.iter().position(|part| !part.is_balanced());
         if let Some(part) = unbalanced {
             let (detail, hint) = self.undetermined_descriptions[part].clone();
-            (self.detail, self.hint) = (format!("no potentials solve it: {detail}"), Some(hint));
+            (self.detail, self.hint) =
+                (format!("the network has no solution: {detail}"), Some(hint));
         }
         self.potentials = network.potentials(x);
     }
@@ -247,20 +248,25 @@ impl Report {
             }
             EndReason::TimeBudget(budget) => {
                 self.end_reason = "time_budget";
-                self.detail = format!("the time budget of {} is spent", format_duration(*budget));
+                self.detail = format!(
+                    "the time budget of {} was exceeded (increase --time-budget)",
+                    format_duration(*budget)
+                );
             }
             EndReason::Interrupted => {
                 self.end_reason = "interrupted";
-                self.detail = "it was interrupted".to_owned();
+                self.detail = "interrupted by Ctrl-C".to_owned();
             }
         }
     }
 
-    /// The method would not start; the refusal itself names what would.
+    /// Records that the method was rejected before it started. The error message already names an
+    /// alternative.
     pub fn record_rejection(&mut self, error: &Error) {
         self.detail = error.to_string();
     }
 
+    /// Stops the clock and records the time of each phase.
     pub fn finish(&mut self, mut timing: Timing) {
         timing.lap();
         self.seconds = Some(Seconds {
@@ -272,10 +278,10 @@ impl Report {
         });
     }
 
-    /// One line for the head of a solution file.
+    /// Returns the one-line comment for the header of a solution file.
     pub fn solution_comment(&self) -> String {
         format!(
-            "x of A x = b for {}: {}, relative residual {:.3e}, {} after {} iterations",
+            "solution of A x = b for {}: {}, relative residual {:.3e}, method {}, iterations: {}",
             self.matrix,
             self.end_reason,
             self.relative_residual.unwrap_or(f64::NAN),
@@ -285,18 +291,18 @@ impl Report {
     }
 
     pub fn to_json(&self) -> String {
-        serde_json::to_string_pretty(self).expect("a report holds numbers and strings only")
+        serde_json::to_string_pretty(self).expect("a report contains only numbers and strings")
     }
 
-    /// The lines for people, without a closing line break.
+    /// Renders the text report, without a trailing newline.
     pub fn to_text(&self) -> String {
         let mut text = String::new();
         let mut line = |label: &str, value: &str| {
-            writeln!(text, "{label:<17}{value}").expect("writing to a string does not fail");
+            writeln!(text, "{label:<17}{value}").expect("writing to a string cannot fail");
         };
         line("matrix", &self.matrix);
         let size = format!(
-            "{} unknowns, {} entries",
+            "{} unknowns, {} nonzeros",
             format_count(self.unknowns),
             format_count(self.nonzeros)
         );
@@ -304,26 +310,25 @@ impl Report {
         line("right-hand side", &self.rhs_line());
         line("method", &self.method_line());
         self.reasons.iter().for_each(|reason| line("", reason));
-        self.preparations.iter().for_each(|preparation| line("set-up", preparation));
-        self.changes.iter().for_each(|change| line("changed", change));
+        self.preparations.iter().for_each(|preparation| line("setup", preparation));
+        self.changes.iter().for_each(|change| line("switched", change));
         line(&self.verdict(), &self.result_line());
         if let Some(hint) = &self.hint {
-            line("way out", hint);
+            line("hint", hint);
         }
         let described = self.undetermined.iter().zip(&self.undetermined_descriptions);
         let balanced = described.filter(|(part, _)| part.is_balanced());
         for (_, (part, hint)) in balanced.clone().take(MAX_PRINTED_COMPONENTS) {
-            line("one of many", part);
-            line("", &format!("for one solution, {hint}"));
+            line("not unique", part);
+            line("", &format!("for a unique solution, {hint}"));
         }
         match (balanced.count() + self.undetermined_omitted).saturating_sub(MAX_PRINTED_COMPONENTS)
         {
             0 => {}
-            remaining => line("", &format!("and {remaining} more such parts")),
+            remaining => line("", &format!("more undetermined components: {remaining}")),
         }
         if let Some(BoundReport { kind, absolute: Some(absolute), .. }) = &self.error_bound {
-            let bound =
-                format!("every entry of x is within {absolute:.2e} of the solution: {kind}");
+            let bound = format!("at most {absolute:.2e} in every entry of x ({kind})");
             line("error bound", &bound);
         }
         if let Some(accuracy_warning) = &self.accuracy_warning {
@@ -350,12 +355,16 @@ impl Report {
         match self.potentials.len().saturating_sub(MAX_PRINTED_NODES) {
             0 => table.to_string(),
             remaining => {
-                format!("{table}\nand {} more; -o x.csv writes all", format_count(remaining))
+                format!(
+                    "{table}\nand {} more; use -o x.csv to write all nodes",
+                    format_count(remaining)
+                )
             }
         }
     }
 
-    /// Padded like every label; the colour must not count as width.
+    /// Returns the colored status label. It is padded first, because color codes would count toward
+    /// the width.
     fn verdict(&self) -> String {
         let (verdict, color) = match self.converged {
             true => ("converged", AnsiColors::Green),
@@ -367,12 +376,12 @@ impl Report {
 
     fn rhs_line(&self) -> String {
         match (self.rhs_source, &self.rhs) {
-            ("sibling", Some(path)) => format!("{path}, found beside the matrix"),
-            ("embedded", _) => "from the file of the matrix".to_owned(),
-            ("injections", _) => "the currents that --inject names".to_owned(),
+            ("sibling", Some(path)) => format!("{path} (found next to the matrix)"),
+            ("embedded", _) => "read from the matrix file".to_owned(),
+            ("injections", _) => "currents from --inject".to_owned(),
             (_, Some(path)) => path.clone(),
             (_, None) => {
-                "all ones, because none was given and none lies beside the matrix".to_owned()
+                "all ones (no right-hand side was given or found next to the matrix)".to_owned()
             }
         }
     }
@@ -419,9 +428,9 @@ impl Seconds {
         [
             part("read", self.read),
             part("analyze", self.analyze),
-            part("set up", self.setup),
+            part("setup", self.setup),
             part("iterate", self.iterate),
-            part("in all", self.total),
+            part("total", self.total),
         ]
         .join(" · ")
     }
@@ -430,12 +439,12 @@ impl Seconds {
 fn describe_switch(switch: &MethodSwitch) -> String {
     let MethodSwitch { from, to, reason, .. } = switch;
     match from == to {
-        true => format!("{from} goes on with another preconditioner: {reason}"),
-        false => format!("{from} gave way to {to}: {reason}"),
+        true => format!("{from} continues with another preconditioner: {reason}"),
+        false => format!("from {from} to {to}: {reason}"),
     }
 }
 
-/// What the analysis proved that decides about methods, in a few words each.
+/// Returns short descriptions of the matrix properties that affect the choice of method.
 fn properties(analysis: &Analysis) -> Vec<String> {
     let symmetry = match (&analysis.definiteness, analysis.symmetry.values) {
         (Definiteness::NotSymmetric, _) => "not symmetric",
@@ -454,7 +463,7 @@ fn properties(analysis: &Analysis) -> Vec<String> {
         }
         DominanceKind::None => {
             let violated = format_count(analysis.row_dominance.violated_lines);
-            format!("{violated} rows not diagonally dominant")
+            format!("not diagonally dominant in {violated} of the rows")
         }
     };
     let mut properties = vec![symmetry.to_owned(), dominance];

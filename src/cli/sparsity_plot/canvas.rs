@@ -1,6 +1,6 @@
 //! An RGB image that is filled with rectangles and encoded as PNG.
 
-/// Red, green, blue.
+/// An 8-bit RGB color.
 pub type Color = [u8; 3];
 
 pub struct Canvas {
@@ -14,7 +14,7 @@ impl Canvas {
         Self { width, height, pixels: vec![color; width * height] }
     }
 
-    /// Fills what of the rectangle lies on the canvas.
+    /// Fills a rectangle, clipped to the canvas.
     pub fn fill(&mut self, x: usize, y: usize, width: usize, height: usize, color: Color) {
         let right = (x + width).min(self.width);
         for row in y..(y + height).min(self.height) {
@@ -29,15 +29,17 @@ impl Canvas {
         self.pixels.iter().filter(|pixel| **pixel == color).count()
     }
 
-    /// 8-bit RGB.
+    /// Encodes the canvas as an 8-bit RGB PNG.
     pub fn to_png(&self) -> Vec<u8> {
         let mut bytes = vec![];
         let mut encoder = png::Encoder::new(&mut bytes, self.width as u32, self.height as u32);
         encoder.set_color(png::ColorType::Rgb);
         encoder.set_depth(png::BitDepth::Eight);
-        let mut writer = encoder.write_header().expect("a vector takes all bytes");
-        writer.write_image_data(self.pixels.as_flattened()).expect("the canvas has its full size");
-        writer.finish().expect("a vector takes all bytes");
+        let mut writer = encoder.write_header().expect("writing to a vector cannot fail");
+        writer
+            .write_image_data(self.pixels.as_flattened())
+            .expect("the pixel count matches the header");
+        writer.finish().expect("writing to a vector cannot fail");
         bytes
     }
 }

@@ -1,18 +1,21 @@
-//! The lines after the sizes, read block by block: a block is cut at line ends and its pieces are read
-//! at the same time. What is read, and the first thing wrong with its place, are those of a reader that
-//! goes line by line, whatever the number of threads.
+//! Parallel parsing of the data lines that follow the size line.
+//!
+//! The input is read in blocks, and each block is split at line boundaries into chunks that are
+//! parsed in parallel. The result, including the first error and its position, is that of a
+//! sequential parser, regardless of the thread count.
 
 use super::lines::{ChunkLines, Line, LineReader};
 use super::{MatrixMarketError, Triplets};
 use rayon::prelude::*;
 use std::io::BufRead;
 
-/// Text held at a time. It becomes up to eight times as much in pieces that wait to be joined.
+/// Bytes of text buffered at a time. The parsed chunks can take up to eight times as much memory
+/// until they are concatenated.
 const BLOCK_BYTES: usize = 2 << 20;
-/// Text that one thread reads; less is not worth waking another.
+/// Bytes of text per parallel task. Smaller chunks are not worth waking another thread for.
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// What lines become, in their order.
+/// An ordered collection of parsed lines that can be concatenated.
 pub(super) trait Records: Default + Send {
     fn append(&mut self, other: Self);
 }
@@ -32,11 +35,12 @@ impl Records for Triplets {
     }
 }
 
-/// Reads exactly `expected` lines that are neither blank nor comments, and nothing but those to the end
-/// of the text.
+/// Parses the rest of the input, which must contain exactly `expected` data lines. Skips blank
+/// lines and comments.
 ///
 /// # Errors
-/// The first thing wrong, with its line; also too few or too many lines of that `quantity`.
+/// Returns the first error in the input, with its line number. `quantity` names the records in the
+/// error for too few or too many lines.
 pub(super) fn read_records<R: BufRead, G: Records>(
     lines: &mut LineReader<R>,
     quantity: &'static str,
@@ -59,7 +63,8 @@ pub(super) fn read_records<R: BufRead, G: Records>(
         };
         for (chunk, result) in chunks.iter().zip(results) {
             let remaining = expected - found;
-            // Read again where it went wrong: its surplus may have begun before that.
+            // Reparse with the exact remaining count, because surplus lines may precede the error
+            // that was found.
             let (chunk_records, count) = match result {
                 Ok((chunk_records, count)) if count <= remaining => (chunk_records, count),
                 Ok(_) | Err(_) => read(chunk, remaining)?,
@@ -79,15 +84,16 @@ pub(super) fn read_records<R: BufRead, G: Records>(
     }
 }
 
-/// Whole lines of a block.
+/// A part of a block that consists of whole lines.
 struct Chunk<'a> {
     text: &'a [u8],
-    /// Lines of the text before it.
+    /// Number of input lines before this chunk.
     lines_before: usize,
 }
 
 impl Chunk<'_> {
-    /// Reads at most `allowed` records, and how many there were.
+    /// Parses the chunk and returns its records and their count. Fails if there are more than
+    /// `remaining`.
     fn read<G: Records>(
         &self,
         remaining: usize,
@@ -107,7 +113,7 @@ impl Chunk<'_> {
     }
 }
 
-/// Cuts a block at line ends.
+/// Splits a block into chunks at line boundaries.
 fn split_chunks(block: &[u8], lines_before: usize) -> Vec<Chunk<'_>> {
     let mut chunks = vec![];
     let (mut rest, mut lines_before) = (block, lines_before);

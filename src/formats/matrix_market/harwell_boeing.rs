@@ -1,16 +1,16 @@
-//! Harwell-Boeing and Rutherford-Boeing files (Duff, Grimes, Lewis 1992 and 1997): compressed columns in
-//! lines that a Fortran format describes, with indices from 1.
+//! Reads Harwell-Boeing and Rutherford-Boeing files (Duff, Grimes, Lewis 1992 and 1997): compressed
+//! columns with 1-based indices, laid out according to Fortran formats.
 //!
-//! Read: assembled matrices, real, integer or pattern (ones); of the right-hand sides in the file the
-//! first, where they are stored in full. A number is what it says: a format's scale factor and implied
-//! decimal point change nothing, as in the readers of NIST and SciPy.
+//! Supports assembled real, integer and pattern (all ones) matrices. If the file has dense
+//! right-hand sides, the first is read. Numbers are taken literally: as in the NIST and SciPy
+//! readers, a format's scale factor and implied decimal point are ignored.
 
 use std::io::BufRead;
 
 use super::lines::{Line, LineReader, parse_unsigned};
 use super::{Field, MatrixMarketError, RawMatrix, ReadLimits, Symmetry, Triplets};
 
-/// What the lines before the numbers say.
+/// The contents of the header lines.
 struct Header {
     field: Field,
     symmetry: Symmetry,
@@ -21,11 +21,11 @@ struct Header {
     has_rhs: bool,
 }
 
-/// Reads one matrix, and a right-hand side where there is one. O(text).
+/// Reads a matrix and its right-hand side, if any, in time linear in the input.
 ///
 /// # Errors
-/// The first thing wrong, with its line. A text that is of neither kind is said to lack the line with
-/// which Matrix Market begins.
+/// Returns the first error in the input, with its line number. Input that is not Harwell-Boeing
+/// either is reported as missing the `%%MatrixMarket` header.
 pub(super) fn read<R: BufRead>(
     lines: &mut LineReader<R>,
     limits: ReadLimits,
@@ -36,7 +36,7 @@ pub(super) fn read<R: BufRead>(
             title.next_token();
             title.syntax_error(expected.to_owned())
         }
-        None => return Err(lines.eof_error(expected.to_owned(), "an empty text")),
+        None => return Err(lines.eof_error(expected.to_owned(), "an empty file")),
     };
     let Header { field, symmetry, rows, cols, entries: count, formats, has_rhs } =
         read_header(lines, limits)?.ok_or(unknown_format)?;
@@ -69,8 +69,8 @@ pub(super) fn read<R: BufRead>(
     Ok(RawMatrix { rows, cols, arrays, rhs })
 }
 
-/// Entries and columns that a text of this form announces, which bound what is made of it; none where
-/// the text has another form.
+/// Returns the declared number of entries plus columns, which bounds the memory needed, or `None`
+/// if `text` is not a Harwell-Boeing file.
 pub fn declared_entries(text: &[u8]) -> Option<usize> {
     let mut lines = LineReader::new(text);
     if lines.starts_with_banner().ok()? {
@@ -81,12 +81,13 @@ pub fn declared_entries(text: &[u8]) -> Option<usize> {
     Some(header.cols + header.entries)
 }
 
-/// None where the third line names no type of matrix: then this is no such file.
+/// Parses the header lines after the title. Returns `None` if the third line has no matrix type
+/// code, so the file is not Harwell-Boeing.
 fn read_header<R: BufRead>(
     lines: &mut LineReader<R>,
     limits: ReadLimits,
 ) -> Result<Option<Header>, MatrixMarketError> {
-    // Lines in all, of pointers, of indices, of values, and of right-hand sides, if any.
+    // Line counts: total, pointers, indices, values and, optionally, right-hand sides.
     let Some(counts) = lines.next_raw()? else { return Ok(None) };
     let has_rhs = counts.tokens().nth(4).is_some_and(|count| count != b"0");
     let Some(mut line) = lines.next_raw()? else { return Ok(None) };
@@ -98,9 +99,10 @@ fn read_header<R: BufRead>(
     }
     let entries = line.size("entries", limits.max_entries / symmetry.entries_per_line())?;
     let Some(line) = lines.next_raw()? else {
-        return Err(lines.eof_error("Fortran formats".to_owned(), "the end of the text"));
+        return Err(lines.eof_error("a line of Fortran formats".to_owned(), "the end of the file"));
     };
-    // Of pointers and indices, then of values and of right-hand sides.
+    // One format each for pointers and indices, plus those for values and right-hand sides if
+    // present.
     let needed = 2 + usize::from(field != Field::Pattern) + usize::from(has_rhs);
     let formats = FortranFormat::parse_all(&line).filter(|formats| formats.len() >= needed);
     let Some(formats) = formats else {
@@ -109,18 +111,20 @@ fn read_header<R: BufRead>(
     };
     if has_rhs {
         let Some(line) = lines.next_raw()? else {
-            return Err(lines.eof_error("the type of the right-hand sides".to_owned(), "the end"));
+            return Err(
+                lines.eof_error("the right-hand side type".to_owned(), "the end of the file")
+            );
         };
         let is_full = line.tokens().next().is_some_and(|kind| kind[0].eq_ignore_ascii_case(&b'F'));
         if !is_full {
-            let hint = "write it into a file of its own, one number a line";
+            let hint = "move it to a separate file, with one number per line";
             return Err(line.unsupported("a sparse right-hand side", hint));
         }
     }
     Ok(Some(Header { field, symmetry, rows, cols, entries, formats, has_rhs }))
 }
 
-/// Three letters: of the values, of the symmetry, and whether the matrix is assembled.
+/// Parses the three-letter matrix type: value type, symmetry, and assembled or elemental.
 fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Symmetry)>, MatrixMarketError> {
     let &[values, symmetry_code, storage] = line.next_token() else { return Ok(None) };
     let letters = [values, symmetry_code, storage].map(|letter| letter.to_ascii_uppercase());
@@ -129,18 +133,18 @@ fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Symmetry)>, MatrixMar
         return Ok(None);
     };
     let field = match letters[0] {
-        b'C' => return Err(line.unsupported("complex", super::COMPLEX_HINT)),
+        b'C' => return Err(line.unsupported("a complex matrix", super::COMPLEX_HINT)),
         b'Q' => {
-            let hint = "join the two into one Matrix Market file";
-            return Err(line.unsupported("values in a file of their own", hint));
+            let hint = "combine the pattern and the values into one Matrix Market file";
+            return Err(line.unsupported("storing the values in a separate file", hint));
         }
         b'P' => Field::Pattern,
         b'I' => Field::Integer,
         _ => Field::Real,
     };
     if letters[2] == b'E' {
-        let hint = "add the element matrices up and write the sum as Matrix Market";
-        return Err(line.unsupported("elemental (unassembled)", hint));
+        let hint = "sum the element matrices and save the result as Matrix Market";
+        return Err(line.unsupported("an elemental (unassembled) matrix", hint));
     }
     let symmetry = match letters[1] {
         b'S' | b'H' => Symmetry::Symmetric,
@@ -150,7 +154,7 @@ fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Symmetry)>, MatrixMar
     Ok(Some((field, symmetry)))
 }
 
-/// Where each column begins among the entries, and where the last one ends.
+/// Reads the `cols + 1` column pointers and converts them to 0-based offsets.
 fn read_pointers<R: BufRead>(
     lines: &mut LineReader<R>,
     format: FortranFormat,
@@ -178,22 +182,24 @@ fn read_pointers<R: BufRead>(
     Ok(pointers)
 }
 
-/// The first right-hand side.
+/// Reads the first right-hand side.
 fn read_rhs<R: BufRead>(
     lines: &mut LineReader<R>,
     format: FortranFormat,
     rows: usize,
 ) -> Result<Vec<f64>, MatrixMarketError> {
     let mut rhs = vec![];
-    read_numbers(lines, format, "numbers of the right-hand side", rows, |line| {
+    read_numbers(lines, format, "right-hand side values", rows, |line| {
         rhs.push(line.real()?);
         Ok(())
     })?;
     Ok(rhs)
 }
 
-/// Reads `count` numbers, as many a line as the format says. Where blanks part them, they need not
-/// stand in its columns: SciPy writes them narrower than it says.
+/// Reads `count` numbers, `per_line` to a line.
+///
+/// Whitespace-separated numbers need not be aligned to the field width, because SciPy writes
+/// narrower fields than it declares.
 fn read_numbers<R: BufRead>(
     lines: &mut LineReader<R>,
     FortranFormat { per_line, width }: FortranFormat,
@@ -219,7 +225,7 @@ fn read_numbers<R: BufRead>(
     Ok(())
 }
 
-/// How many numbers a line holds, and how many columns each takes.
+/// A Fortran format, reduced to the number of fields per line and their width.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct FortranFormat {
     per_line: usize,
@@ -227,14 +233,14 @@ struct FortranFormat {
 }
 
 impl FortranFormat {
-    /// The formats of a line, each in parentheses.
+    /// Parses all parenthesized formats on a line.
     fn parse_all(line: &Line<'_>) -> Option<Vec<Self>> {
         let text: String = line.tokens().flatten().map(|&byte| char::from(byte)).collect();
         let inner = text.strip_prefix('(')?.strip_suffix(')')?;
         inner.split(")(").map(Self::parse).collect()
     }
 
-    /// `10I8`, `4E20.12`, `1P,5D16.9`.
+    /// Parses a format such as `10I8`, `4E20.12` or `1P,5D16.9`.
     fn parse(text: &str) -> Option<Self> {
         let text = text.to_ascii_uppercase();
         let (scale, text) = match text.split_once('P') {
@@ -246,7 +252,7 @@ impl FortranFormat {
         let letter = ["I", "F", "ES", "EN", "E", "D", "G"]
             .into_iter()
             .find(|letter| rest.starts_with(letter))?;
-        // Of numbers without an exponent, a scale factor would shift the point.
+        // Without an exponent, a scale factor would shift the decimal point.
         if scale.parse::<i8>().ok()? != 0 && letter == "F" {
             return None;
         }

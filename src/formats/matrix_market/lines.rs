@@ -1,22 +1,22 @@
-//! Lines and words of a Matrix Market text, with their places for errors.
+//! Line reader and tokenizer for text matrix formats, with positions for error messages.
 
 use super::MatrixMarketError;
 use super::signatures::reject_other_formats;
 use std::io::{BufRead, Read};
 
-/// The standard allows 1,024 characters a line; comments are sometimes longer.
+/// Maximum line length. The standard allows 1,024 characters, but comments are sometimes longer.
 const MAX_LINE_BYTES: usize = 1 << 16;
-/// What Windows programs put before a text in UTF-8.
+/// The UTF-8 byte order mark, which some Windows programs write.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// Of an unexpected word, shown in an error.
+/// Maximum number of characters of an unexpected token to show in an error.
 const MAX_FOUND_CHARS: usize = 40;
 
-/// Reads line by line into one buffer.
+/// A line reader that reuses one buffer.
 pub(super) struct LineReader<R> {
     input: R,
     buffer: Vec<u8>,
     line_number: usize,
-    /// The line in the buffer was looked at but not taken.
+    /// Whether the buffered line has been peeked but not consumed.
     peeked: bool,
 }
 
@@ -25,12 +25,12 @@ impl<R: BufRead> LineReader<R> {
         Self { input, buffer: Vec::with_capacity(128), line_number: 0, peeked: false }
     }
 
-    /// Number of the line read last.
+    /// Returns the 1-based number of the last line read.
     pub fn line_number(&self) -> usize {
         self.line_number
     }
 
-    /// False at the end of the text.
+    /// Reads the next line into the buffer. Returns `false` at the end of the input.
     fn advance(&mut self) -> Result<bool, MatrixMarketError> {
         if std::mem::take(&mut self.peeked) {
             return Ok(true);
@@ -60,30 +60,30 @@ impl<R: BufRead> LineReader<R> {
         Ok(true)
     }
 
-    /// The line read last.
+    /// Returns the last line read.
     pub fn line(&self) -> Line<'_> {
         Line { bytes: &self.buffer, pos: 0, token_start: 0, line_number: self.line_number }
     }
 
-    /// Looks at the first line without taking it.
+    /// Peeks at the first line and returns whether it is a Matrix Market header.
     pub fn starts_with_banner(&mut self) -> Result<bool, MatrixMarketError> {
         self.peeked = self.advance()?;
         let token = self.line().next_token().to_ascii_lowercase();
-        // Some programs write one `%`, which SciPy takes, too.
+        // Some programs write a single `%`, which SciPy also accepts.
         Ok(token == b"%%matrixmarket" || token == b"%matrixmarket")
     }
 
-    /// The next line, whatever it holds.
+    /// Returns the next line, even if it is blank or a comment.
     pub fn next_raw(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
         Ok(self.advance()?.then(|| self.line()))
     }
 
-    /// The next line that is neither blank nor a comment.
+    /// Returns the next line that is neither blank nor a `%` comment.
     pub fn next_line(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
         self.next_uncommented(b"%")
     }
 
-    /// As [`Self::next_line`], where `#` opens a comment, too.
+    /// Returns the next line that is neither blank nor a `%` or `#` comment.
     pub fn next_plain_line(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
         self.next_uncommented(b"%#")
     }
@@ -101,11 +101,12 @@ impl<R: BufRead> LineReader<R> {
         Ok(None)
     }
 
-    /// Reads about `bytes` of whole lines into `block`, which is empty at the end of the text. They are not
-    /// yet counted: see [`Self::count_block`].
+    /// Reads about `bytes` bytes of whole lines into `block`, which is left empty at the end of the
+    /// input. Call [`Self::count_block`] afterward to advance the line number.
     ///
     /// # Errors
-    /// [`MatrixMarketError::Io`], where the lines before the one that broke off are in `block` all the same.
+    /// Returns [`MatrixMarketError::Io`] if reading fails. `block` then contains the complete lines
+    /// read so far.
     pub fn next_block(
         &mut self,
         block: &mut Vec<u8>,
@@ -115,7 +116,8 @@ impl<R: BufRead> LineReader<R> {
         let read = self.input.by_ref().take(bytes as u64).read_to_end(block).and_then(|_| {
             match block.last() {
                 None | Some(b'\n') => Ok(0),
-                // A line that is not at its end by then is refused for its length.
+                // Finish the last line. If it exceeds this bound, the parser rejects it as too
+                // long.
                 Some(_) => {
                     let mut bounded = self.input.by_ref().take(MAX_LINE_BYTES as u64 + 1);
                     bounded.read_until(b'\n', block)
@@ -129,7 +131,7 @@ impl<R: BufRead> LineReader<R> {
         })
     }
 
-    /// The lines of a block are read.
+    /// Advances the line number past the lines in `block`.
     pub fn count_block(&mut self, block: &[u8]) {
         let unterminated = block.last().is_some_and(|&byte| byte != b'\n');
         self.line_number += memchr::memchr_iter(b'\n', block).count() + usize::from(unterminated);
@@ -152,26 +154,27 @@ impl<R: BufRead> LineReader<R> {
         MatrixMarketError::TrailingData { line: self.line_number, quantity, expected }
     }
 
-    /// Something missed where the text ends.
+    /// Builds a syntax error for something that is missing at the end of the input.
     pub fn eof_error(&self, expected: String, found: &str) -> MatrixMarketError {
         let line = self.line_number.max(1);
         MatrixMarketError::Syntax { line, column: 1, expected, found: found.to_owned() }
     }
 }
 
-/// The lines of a text that is held already.
+/// A line reader over text that is already in memory.
 pub(super) struct ChunkLines<'a> {
     rest: &'a [u8],
     line_number: usize,
 }
 
 impl<'a> ChunkLines<'a> {
-    /// `lines_before` stand before `text`, which begins with a line.
+    /// Creates a reader for `text`, which starts at a line boundary after `lines_before` lines of
+    /// input.
     pub fn new(text: &'a [u8], lines_before: usize) -> Self {
         Self { rest: text, line_number: lines_before }
     }
 
-    /// The next line that is neither blank nor a comment.
+    /// Returns the next line that is neither blank nor a `%` comment.
     #[inline]
     pub fn next_line(&mut self) -> Result<Option<Line<'a>>, MatrixMarketError> {
         while !self.rest.is_empty() {
@@ -201,15 +204,15 @@ impl<'a> ChunkLines<'a> {
 }
 
 fn too_long(line: usize) -> MatrixMarketError {
-    let (quantity, found) = ("bytes or more", MAX_LINE_BYTES as u64 + 1);
+    let (quantity, found) = ("or more bytes", MAX_LINE_BYTES as u64 + 1);
     MatrixMarketError::TooLarge { line, quantity, found, limit: MAX_LINE_BYTES }
 }
 
-/// A line being read word by word.
+/// A cursor over the whitespace-separated tokens of one line.
 pub(super) struct Line<'a> {
     bytes: &'a [u8],
     pos: usize,
-    /// Where the word read last began.
+    /// Byte offset of the last token read.
     token_start: usize,
     line_number: usize,
 }
@@ -219,20 +222,20 @@ impl<'a> Line<'a> {
         self.line_number
     }
 
-    /// All words up to a comment, wherever reading has come to.
+    /// Iterates over all tokens before any comment, regardless of the cursor position.
     pub fn tokens(&self) -> impl Iterator<Item = &'a [u8]> {
         let tokens = self.bytes.split(u8::is_ascii_whitespace).filter(|token| !token.is_empty());
         tokens.take_while(|token| token[0] != b'%')
     }
 
-    /// The part of a line with fixed columns that takes `width` bytes from `start`.
+    /// Returns a cursor over the fixed-width field of `width` bytes at offset `start`.
     pub fn columns(&self, start: usize, width: usize) -> Self {
         let end = start.saturating_add(width).min(self.bytes.len());
         let pos = start.min(end);
         Line { bytes: &self.bytes[..end], pos, token_start: pos, line_number: self.line_number }
     }
 
-    /// The line as one word.
+    /// Returns a cursor whose last token is the whole line, for use in error messages.
     pub fn whole_line(&self) -> Self {
         Line {
             bytes: self.bytes,
@@ -242,7 +245,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// The next word, empty at the end of the line.
+    /// Returns the next token, or an empty slice at the end of the line.
     #[inline]
     pub fn next_token(&mut self) -> &'a [u8] {
         let bytes = self.bytes;
@@ -258,7 +261,7 @@ impl<'a> Line<'a> {
         &bytes[self.token_start..pos]
     }
 
-    /// Which of `choices` (lower case) the next word is.
+    /// Matches the next token against `choices`, ignoring case, and returns the index of the match.
     pub fn keyword(&mut self, choices: &[&str]) -> Result<usize, MatrixMarketError> {
         let keyword = self.next_token();
         let chosen = choices.iter().position(|name| keyword.eq_ignore_ascii_case(name.as_bytes()));
@@ -268,7 +271,7 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// A count that must not exceed `limit`.
+    /// Parses the next token as a count of at most `limit`.
     pub fn size(&mut self, label: &'static str, limit: usize) -> Result<usize, MatrixMarketError> {
         let token = self.next_token();
         let Some(size) = parse_unsigned(token) else {
@@ -280,14 +283,15 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// An index from 1 to `bound`, returned from 0.
+    /// Parses the next token as a 1-based index of at most `bound`, and returns it 0-based.
     #[inline]
     pub fn index(&mut self, label: &str, bound: usize) -> Result<u32, MatrixMarketError> {
         let token = self.next_token();
         match parse_unsigned(token) {
             Some(index) if index >= 1 && index <= bound as u64 => Ok((index - 1) as u32),
             Some(0) => {
-                let expected = format!("a {label} index between 1 and {bound}, counted from 1");
+                let expected =
+                    format!("a {label} index between 1 and {bound} (indices are 1-based)");
                 Err(self.syntax_error(expected))
             }
             _ => Err(self.syntax_error(format!("a {label} index between 1 and {bound}"))),
@@ -305,7 +309,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// A whole number that f64 holds exactly.
+    /// Parses the next token as an integer that `f64` represents exactly.
     pub fn integer(&mut self) -> Result<f64, MatrixMarketError> {
         const MAX_EXACT_INTEGER: u64 = 1 << 53;
         let token = self.next_token();
@@ -313,13 +317,14 @@ impl<'a> Line<'a> {
         match value {
             Some(value) if value.unsigned_abs() <= MAX_EXACT_INTEGER => Ok(value as f64),
             _ => {
-                let expected = "an integer of at most 2^53, as the header promises";
+                let expected =
+                    "an integer of magnitude at most 2^53 (the header declares `integer`)";
                 Err(self.syntax_error(expected.to_owned()))
             }
         }
     }
 
-    /// Nothing follows but a comment.
+    /// Checks that the rest of the line is empty or a comment.
     #[inline]
     pub fn expect_end(&mut self) -> Result<(), MatrixMarketError> {
         match self.next_token() {
@@ -328,12 +333,12 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// The line ended where a word was asked for.
+    /// Returns whether the line ended where a token was expected.
     pub fn is_token_missing(&self) -> bool {
         self.token_start == self.pos
     }
 
-    /// The word read last, for people.
+    /// Formats the last token for an error message.
     fn describe_token(&self) -> String {
         match &self.bytes[self.token_start..self.pos] {
             [] => "the end of the line".to_owned(),
@@ -346,7 +351,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// The word read last is not what was expected.
+    /// Builds an error for an unexpected last token.
     pub fn syntax_error(&self, expected: String) -> MatrixMarketError {
         let found = self.describe_token();
         MatrixMarketError::Syntax {
@@ -357,7 +362,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// The word read last is not what the header promises.
+    /// Builds an error for a last token that contradicts the header.
     pub fn header_mismatch(&self, declared: &'static str, hint: &'static str) -> MatrixMarketError {
         let (line, found) = (self.line_number, self.describe_token());
         MatrixMarketError::HeaderMismatch { line, declared, found, hint }
@@ -372,7 +377,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// As Fortran programs write a number: `1.0D+00`, and `1.0+100` where the exponent has three digits.
+/// Parses Fortran notation for reals: `1.0D+00`, or `1.0+100` for a three-digit exponent.
 fn parse_fortran_real(token: &[u8]) -> Option<f64> {
     let mut text = String::with_capacity(token.len() + 1);
     for &byte in token {
@@ -388,7 +393,8 @@ fn parse_fortran_real(token: &[u8]) -> Option<f64> {
     text.parse().ok()
 }
 
-/// Digits only. Saturates, so that a claim of any length is compared with a limit.
+/// Parses a string of decimal digits. Saturates, so that an arbitrarily large size is reported as
+/// exceeding the limit.
 #[inline]
 pub(super) fn parse_unsigned(token: &[u8]) -> Option<u64> {
     if token.is_empty() {

@@ -1,11 +1,13 @@
-//! Symmetric and skew-symmetric matrices, of which a file holds one triangle. Some hold both, or the
-//! upper one: what stands above the diagonal is kept apart and compared at the end.
+//! Expands symmetric and skew-symmetric matrices.
+//!
+//! A file should store only the lower triangle, but some store the upper triangle or both. Entries
+//! above the diagonal are therefore set aside and compared with the lower triangle at the end.
 
 use super::lines::Line;
 use super::{MatrixMarketError, Symmetry, Triplets};
 
 impl Symmetry {
-    /// The value across the diagonal.
+    /// Returns the value of the transposed entry.
     fn reflect(self, value: f64) -> f64 {
         match self {
             Self::General | Self::Symmetric => value,
@@ -15,10 +17,10 @@ impl Symmetry {
 }
 
 impl Triplets {
-    /// Takes the entry that `line` holds, and its mirror image.
+    /// Adds the entry parsed from `line` and, unless the matrix is general, its transposed entry.
     ///
     /// # Errors
-    /// A skew-symmetric matrix has something on its diagonal.
+    /// Fails on a nonzero diagonal entry in a skew-symmetric matrix.
     #[inline]
     pub(super) fn add_entry(
         &mut self,
@@ -47,11 +49,11 @@ impl Triplets {
         }
     }
 
-    /// Joins what was kept apart: each pair across the diagonal counts once, whichever of the two is
-    /// stored. Takes O(n log n) time, and none where nothing stood above the diagonal.
+    /// Merges the upper-triangle entries with the rest, so that each transposed pair is included
+    /// once, whichever half was stored. O(n log n), or free if there are no upper-triangle entries.
     ///
     /// # Errors
-    /// Both are stored and differ.
+    /// Fails if both entries of a pair are stored and they disagree.
     pub(super) fn merge_triangles(self, symmetry: Symmetry) -> Result<Self, MatrixMarketError> {
         if self.above.is_empty() {
             return Ok(self);

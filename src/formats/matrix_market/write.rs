@@ -1,15 +1,15 @@
-//! Writes matrices and vectors so that reading them back gives the same bits.
+//! Matrix Market writers whose output round-trips bit for bit.
 
 use std::io::{self, Write};
 
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::Rows;
 
-/// Writes `coordinate real`, row by row: `symmetric` when `A = Aᵀ` to the last bit (half the size),
-/// otherwise `general`. O(nnz), and one transpose of memory.
+/// Writes `matrix` row by row as `coordinate real`. If `A` equals `Aᵀ` bit for bit, it is written
+/// as `symmetric`, which halves the size; otherwise as `general`.
 ///
 /// # Errors
-/// What the writer reports.
+/// Returns any error from `output`.
 pub fn write_matrix(
     output: &mut impl Write,
     matrix: &CsrMatrix,
@@ -43,10 +43,10 @@ pub fn write_matrix(
     Ok(())
 }
 
-/// Writes `array real general`, n by 1.
+/// Writes `values` as an n by 1 `array real general` matrix.
 ///
 /// # Errors
-/// What the writer reports.
+/// Returns any error from `output`.
 pub fn write_vector(
     output: &mut impl Write,
     values: &[f64],
@@ -90,7 +90,7 @@ impl NumberFormatter {
         self.integer.format(index).as_bytes()
     }
 
-    /// The shortest digits that read back as the same bits; whole numbers without `.0`.
+    /// Formats `value` with the fewest digits that round-trip, omitting a trailing `.0`.
     fn real(&mut self, value: f64) -> &[u8] {
         let text = self.real.format(value);
         text.strip_suffix(".0").unwrap_or(text).as_bytes()

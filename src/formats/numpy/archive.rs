@@ -1,4 +1,4 @@
-//! The arrays of an `.npz` archive. None inflates to more than the archive claims of it.
+//! Reads the arrays in an `.npz` archive. No array is decompressed beyond its declared size.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -10,7 +10,7 @@ use super::NumpyError;
 use super::array::Array;
 use super::header::Header;
 
-/// An archive that is read from memory.
+/// An `.npz` archive in memory.
 pub struct Archive<'f> {
     zip: ZipSliceArchive<&'f [u8]>,
     members: BTreeMap<String, Member>,
@@ -20,31 +20,31 @@ pub struct Archive<'f> {
 struct Member {
     location: ZipArchiveEntryWayfinder,
     method: CompressionMethod,
-    /// Bytes that it claims to inflate to.
+    /// Declared uncompressed size.
     declared_bytes: u64,
 }
 
-/// Arrays of an archive; a matrix has six at most.
+/// Maximum number of arrays in an archive. A sparse matrix has at most six.
 const MAX_MEMBERS: usize = 64;
 
-/// The head of an array, with room for long ones.
+/// Number of bytes decompressed to read an array header. Ample even for long headers.
 const HEADER_BYTES: u64 = 4 << 10;
 
-/// Bytes reserved in advance at most; what is longer grows as it inflates.
+/// Maximum number of bytes to preallocate. Larger buffers grow during decompression.
 const MAX_RESERVED_BYTES: u64 = 1 << 20;
 
 impl<'f> Archive<'f> {
-    /// Reads the list of what is in it.
+    /// Reads the directory of the archive, without decompressing anything.
     ///
     /// # Errors
-    /// It is no zip archive, or one of many files.
+    /// Fails if `file` is not a zip archive or has more than 64 members.
     pub fn open(file: &'f [u8]) -> Result<Self, NumpyError> {
         let zip = ZipArchive::from_slice(file).map_err(|error| archive_error(&error))?;
         let mut members = BTreeMap::new();
         let mut entries = zip.entries();
         while let Some(entry) = entries.next_entry().map_err(|error| archive_error(&error))? {
             if members.len() == MAX_MEMBERS {
-                let message = format!("it has more than {MAX_MEMBERS} files");
+                let message = format!("it contains more than {MAX_MEMBERS} files");
                 return Err(NumpyError::Archive { message });
             }
             let name = String::from_utf8_lossy(entry.file_path().as_ref()).into_owned();
@@ -62,27 +62,27 @@ impl<'f> Archive<'f> {
         self.members.keys().map(String::as_str)
     }
 
-    /// To how many bytes all arrays together claim to inflate.
+    /// Returns the total declared uncompressed size of all arrays.
     pub fn declared_bytes(&self) -> u64 {
         self.members.values().fold(0, |sum, member| sum.saturating_add(member.declared_bytes))
     }
 
-    /// The array `name`, if there is one.
+    /// Decompresses the array `name`, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// It cannot be inflated or is none.
+    /// Fails if the member cannot be decompressed or is not a valid array.
     pub fn array(&self, name: &str) -> Result<Option<Array<'static>>, NumpyError> {
         let Some(&member) = self.members.get(name) else { return Ok(None) };
         let mut file = Vec::with_capacity(member.declared_bytes.min(MAX_RESERVED_BYTES) as usize);
         self.inflate(name, member, member.declared_bytes.saturating_add(1), &mut file)?;
         if file.len() as u64 != member.declared_bytes {
-            let message = "it inflates to another size than the archive says".to_owned();
+            let message = "the decompressed size differs from the declared size".to_owned();
             return Err(NumpyError::Malformed { array: name.to_owned(), message });
         }
         Array::read(name, file).map(Some)
     }
 
-    /// How many numbers the array `name` claims to have; 0 where there is none.
+    /// Returns the declared number of elements in the array `name`, or 0 if it does not exist.
     pub fn array_len(&self, name: &str) -> Result<u64, NumpyError> {
         let Some(&member) = self.members.get(name) else { return Ok(0) };
         let mut prefix = vec![];
@@ -91,7 +91,7 @@ impl<'f> Archive<'f> {
         Ok(member.declared_bytes.saturating_sub(header.bytes as u64) / header.dtype.bytes as u64)
     }
 
-    /// Inflates at most `max_bytes` bytes of a member into `file`.
+    /// Decompresses at most `max_bytes` bytes of a member into `file`.
     fn inflate(
         &self,
         name: &str,
@@ -111,7 +111,7 @@ impl<'f> Archive<'f> {
             _ => {
                 return Err(NumpyError::Unsupported {
                     array: name.to_owned(),
-                    found: "its way of compression".to_owned(),
+                    found: "the compression method".to_owned(),
                     hint: "save it with `scipy.sparse.save_npz` or `numpy.savez`",
                 });
             }

@@ -1,11 +1,11 @@
-//! The numbers of an array, as `f64` or as indices.
+//! Converts the elements of a NumPy array to `f64` values or to indices.
 
 use std::borrow::Cow;
 
 use super::NumpyError;
 use super::header::{Dtype, DtypeKind, Header};
 
-/// An array whose head was read and whose numbers are all there.
+/// A NumPy array whose header has been parsed and whose data length has been checked.
 #[derive(Debug)]
 pub struct Array<'f> {
     name: String,
@@ -15,10 +15,11 @@ pub struct Array<'f> {
 }
 
 impl<'f> Array<'f> {
-    /// Reads the array called `name`, which an archive may have held.
+    /// Parses an array in `.npy` format. `name` is its name in an archive, or empty, and is used in
+    /// errors.
     ///
     /// # Errors
-    /// Its head cannot be read, or promises another number of bytes.
+    /// Fails if the header is invalid or does not match the length of the data.
     pub fn read(name: &str, file: impl Into<Cow<'f, [u8]>>) -> Result<Self, NumpyError> {
         let file = file.into();
         let header = Header::read(name, &file)?;
@@ -39,7 +40,7 @@ impl<'f> Array<'f> {
             }
             _ => {
                 let message = format!(
-                    "its shape {} does not fit the {} bytes that follow",
+                    "shape {} does not match the data size of {} bytes",
                     format_shape(&header.shape),
                     data.len()
                 );
@@ -52,7 +53,7 @@ impl<'f> Array<'f> {
         &self.header.shape
     }
 
-    /// How many numbers there are.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         self.length
     }
@@ -62,19 +63,24 @@ impl<'f> Array<'f> {
     }
 
     pub fn shape_error(&self, expected: &str) -> NumpyError {
-        let found = format!("an array of shape {}", format_shape(&self.header.shape));
+        let kind = match self.header.dtype.kind {
+            DtypeKind::Text => "a byte string",
+            DtypeKind::Float => "a floating-point array",
+            _ => "an array",
+        };
+        let found = format!("{kind} of shape {}", format_shape(&self.header.shape));
         NumpyError::Shape { array: self.name.clone(), expected: expected.to_owned(), found }
     }
 
-    /// Text that is kept as an array without dimensions.
+    /// Returns the contents of a 0-dimensional byte string array as text.
     pub fn into_text(self) -> Result<String, NumpyError> {
         match self.header.dtype.kind {
             DtypeKind::Text => Ok(String::from_utf8_lossy(&self.data).into_owned()),
-            _ => Err(self.shape_error("a text")),
+            _ => Err(self.shape_error("a byte string")),
         }
     }
 
-    /// What is stored by columns, by rows.
+    /// Reorders the elements into row-major order if they are stored in Fortran order.
     fn to_row_major<T: Copy>(&self, stored: Vec<T>) -> Vec<T> {
         let shape = &self.header.shape;
         if !self.header.fortran_order || shape.len() < 2 {
@@ -82,7 +88,7 @@ impl<'f> Array<'f> {
         }
         let mut indices = vec![0; shape.len()];
         let next = |_| {
-            // Of the first dimension neighbours lie side by side; of each further one, all before it apart.
+            // In Fortran order, the stride of a dimension is the product of all earlier dimensions.
             let offset = indices
                 .iter()
                 .zip(shape)
@@ -100,14 +106,15 @@ impl<'f> Array<'f> {
         (0..stored.len()).map(next).collect()
     }
 
-    /// What `float`, `signed` or `unsigned` make of each number, row by row.
+    /// Converts each element with `float`, `signed` or `unsigned`, depending on the dtype, and
+    /// returns the results in row-major order.
     fn convert<T: Copy>(
         &self,
         float: impl Fn(f64) -> T,
         signed: impl Fn(i64) -> T,
         unsigned: impl Fn(u64) -> T,
     ) -> Result<Vec<T>, NumpyError> {
-        /// Little-endian or big-endian numbers of one type.
+        /// Decodes all elements as `$type`, in the byte order of the array.
         macro_rules! all {
             ($type:ty, $into:expr) => {{
                 let chunks = self.data.as_chunks::<{ size_of::<$type>() }>().0.iter();
@@ -137,23 +144,24 @@ impl<'f> Array<'f> {
     }
 }
 
-/// The numbers, row by row. O(numbers).
+/// Converts the elements to `f64`, in row-major order.
 ///
 /// # Errors
-/// The array holds text.
+/// Fails if the array contains text.
 pub fn to_values(array: Array<'_>) -> Result<Vec<f64>, NumpyError> {
     array.convert(|value| value, |value| value as f64, |value| value as f64)
 }
 
-/// The numbers as indices or pointers. O(numbers).
+/// Converts the elements to `u32` indices or pointers, in row-major order.
 ///
 /// # Errors
-/// One of them is no whole number from 0 to 2³² − 1.
+/// Fails unless every element is an integer from 0 to 2³² − 2.
 pub fn to_indices(array: Array<'_>) -> Result<Vec<u32>, NumpyError> {
     if array.header.dtype.kind == DtypeKind::Float && !array.is_empty() {
-        return Err(array.shape_error("whole numbers, not fractions"));
+        return Err(array.shape_error("an integer dtype instead of a floating-point one"));
     }
-    // What does not fit becomes the number that no index has; it is looked for once, afterwards.
+    // Out-of-range values map to `u32::MAX`, which is never a valid index, and are detected in one
+    // pass afterward.
     let indices = array.convert(
         |_| u32::MAX,
         |value| u32::try_from(value).unwrap_or(u32::MAX),
@@ -163,13 +171,13 @@ pub fn to_indices(array: Array<'_>) -> Result<Vec<u32>, NumpyError> {
         None => Ok(indices),
         Some(offset) => Err(NumpyError::Shape {
             array: array.name,
-            expected: format!("whole numbers from 0 to {}", u32::MAX - 1),
-            found: format!("another number at position {offset}"),
+            expected: format!("integers from 0 to {}", u32::MAX - 1),
+            found: format!("an out-of-range value at position {offset}"),
         }),
     }
 }
 
-/// Offsets of diagonals, which may be negative.
+/// Converts the elements to diagonal offsets, which may be negative.
 pub(super) fn to_offsets(array: &Array<'_>) -> Result<Vec<i64>, NumpyError> {
     array.convert(|_| i64::MAX, |value| value, |value| i64::try_from(value).unwrap_or(i64::MAX))
 }

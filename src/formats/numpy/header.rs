@@ -1,12 +1,12 @@
-//! The head of an array: what its numbers are, how they lie, and how many there are. It is text: the literal of a
-//! Python dictionary.
+//! Parses the header of an `.npy` file: a Python dictionary literal that gives the dtype, memory
+//! order and shape.
 
 use super::{ARRAY_MAGIC, NumpyError};
 
-/// The longest head that is read; those of arrays of numbers have about 100 bytes.
+/// Maximum header length. The header of a numeric array is about 100 bytes.
 const MAX_HEADER_BYTES: usize = 1 << 16;
 
-/// What one number is.
+/// The element type of an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Dtype {
     pub kind: DtypeKind,
@@ -20,7 +20,7 @@ pub enum DtypeKind {
     Signed,
     Unsigned,
     Bool,
-    /// Bytes of text, as names of formats are kept.
+    /// A byte string, which SciPy uses for the name of the sparse format.
     Text,
 }
 
@@ -29,28 +29,29 @@ pub struct Header {
     pub dtype: Dtype,
     pub fortran_order: bool,
     pub shape: Vec<usize>,
-    /// Where the numbers begin.
+    /// Length of the header, which is also the offset of the data.
     pub bytes: usize,
 }
 
 impl Header {
-    /// Reads the head of the array called `name` from the beginning of its file.
+    /// Parses the header at the start of `file`. `name` identifies the array in errors.
     pub fn read(name: &str, file: &[u8]) -> Result<Self, NumpyError> {
         let malformed = |message: &str| NumpyError::Malformed {
             array: name.to_owned(),
             message: message.to_owned(),
         };
-        let truncated = || malformed("the file ends within its head");
+        let truncated = || malformed("the header is truncated");
         if !file.starts_with(ARRAY_MAGIC) {
-            return Err(malformed("it is no array as `numpy.save` writes it"));
+            return Err(malformed("the data is not in `.npy` format"));
         }
         let rest = &file[ARRAY_MAGIC.len()..];
-        // The version, then the length of the text: of two bytes in version 1, of four since.
+        // The version is followed by the header length, which takes two bytes in version 1 and four
+        // in later versions.
         let length_bytes = if rest.first() == Some(&1) { 2 } else { 4 };
         let length = rest.get(2..2 + length_bytes).ok_or_else(truncated)?;
         let length = length.iter().rev().fold(0_usize, |sum, &byte| sum << 8 | usize::from(byte));
         if length > MAX_HEADER_BYTES {
-            return Err(malformed("its head is too long"));
+            return Err(malformed("the header is too long"));
         }
         let text = rest.get(2 + length_bytes..2 + length_bytes + length).ok_or_else(truncated)?;
         let text = String::from_utf8_lossy(text);
@@ -58,19 +59,19 @@ impl Header {
             let (_, after) = text.split_once(&format!("'{name}':"))?;
             Some(after.trim_start())
         };
-        let dtype = field("descr").ok_or_else(|| malformed("its head names no type"))?;
+        let dtype = field("descr").ok_or_else(|| malformed("the header has no `descr` field"))?;
         let fortran_order = field("fortran_order").is_some_and(|value| value.starts_with("True"));
         let shape = field("shape").and_then(parse_shape);
         Ok(Self {
             dtype: Dtype::parse(name, dtype)?,
             fortran_order,
-            shape: shape.ok_or_else(|| malformed("its head names no shape"))?,
+            shape: shape.ok_or_else(|| malformed("the header has no valid `shape` field"))?,
             bytes: ARRAY_MAGIC.len() + 2 + length_bytes + length,
         })
     }
 }
 
-/// `(3, 4)`, `(3,)` or `()`; Python 2 wrote `3L`.
+/// Parses a tuple such as `(3, 4)`, `(3,)` or `()`. Accepts the Python 2 form `3L`.
 fn parse_shape(text: &str) -> Option<Vec<usize>> {
     let (inside, _) = text.strip_prefix('(')?.split_once(')')?;
     let lengths = inside.split(',').map(|length| length.trim().trim_end_matches('L'));
@@ -78,13 +79,16 @@ fn parse_shape(text: &str) -> Option<Vec<usize>> {
 }
 
 impl Dtype {
-    /// Reads a type such as `'<f8'`: byte order, kind, bytes.
+    /// Parses a dtype string such as `'<f8'`: byte order, kind, and size in bytes.
     fn parse(name: &str, text: &str) -> Result<Self, NumpyError> {
         let unsupported = |found: String, hint| {
             Err(NumpyError::Unsupported { array: name.to_owned(), found, hint })
         };
         let Some((code, _)) = text.strip_prefix('\'').and_then(|text| text.split_once('\'')) else {
-            return unsupported("an array of records".to_owned(), "save one of its fields");
+            return unsupported(
+                "a structured dtype (records)".to_owned(),
+                "save a single field instead",
+            );
         };
         let is_big_endian = code.starts_with('>');
         let code = code.trim_start_matches(['<', '>', '|', '=']);
@@ -97,17 +101,19 @@ impl Dtype {
             ("b", 1) => DtypeKind::Bool,
             ("S", 1..) => DtypeKind::Text,
             ("c", _) => {
-                let hint = "write the real system [Re A, -Im A; Im A, Re A] of twice the size";
-                return unsupported("an array of complex numbers".to_owned(), hint);
+                let hint =
+                    "use the equivalent real system [Re A, -Im A; Im A, Re A] of twice the size";
+                return unsupported("a complex dtype".to_owned(), hint);
             }
             ("O", _) => {
-                let hint = "save a sparse matrix with `scipy.sparse.save_npz`, else numbers";
+                let hint = "use `scipy.sparse.save_npz` for a sparse matrix, or a numeric dtype for a \
+                     dense one";
                 return unsupported("an array of Python objects".to_owned(), hint);
             }
             _ => {
                 let shown: String = code.chars().take(20).collect();
-                let hint = "convert it with `.astype(float)` before you save it";
-                return unsupported(format!("an array of the type `{shown}`"), hint);
+                let hint = "convert the array with `.astype(float)` before saving it";
+                return unsupported(format!("dtype `{shown}`"), hint);
             }
         };
         Ok(Self { kind, bytes, is_big_endian })

@@ -1,4 +1,4 @@
-//! A sparse matrix as `scipy.sparse.save_npz` writes it, in any of SciPy's formats that it takes.
+//! Reads sparse matrices written by `scipy.sparse.save_npz`, in CSR, CSC, COO, DIA or BSR format.
 
 use weir_solver::advanced::MatrixArrays;
 
@@ -6,14 +6,14 @@ use super::array::{Array, to_indices, to_offsets, to_values};
 use super::{Archive, NumpyError};
 use crate::matrix_market::{RawMatrix, ReadLimits};
 
-const HINT: &str = "`scipy.sparse.save_npz` writes what is needed";
+const HINT: &str = "save the matrix with `scipy.sparse.save_npz`";
 
-/// Reads the matrix of an archive.
+/// Reads the sparse matrix in `archive`.
 pub fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatrix, NumpyError> {
     let format = required(archive, "format")?.into_text()?;
     let shape = required(archive, "shape")?;
     let &[rows, cols] = &to_indices(shape)?[..] else {
-        return Err(required(archive, "shape")?.shape_error("rows and columns"));
+        return Err(required(archive, "shape")?.shape_error("two values (rows, columns)"));
     };
     let (rows, cols) = (rows as usize, cols as usize);
     let data = required(archive, "data")?;
@@ -36,7 +36,7 @@ pub fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatrix, Nump
             return Err(NumpyError::Unsupported {
                 array: "format".to_owned(),
                 found: format!("`{}`", other.chars().take(20).collect::<String>()),
-                hint: "save the matrix as `A.tocsr()`",
+                hint: "convert the matrix with `A.tocsr()` before saving it",
             });
         }
     };
@@ -48,7 +48,7 @@ fn required(archive: &Archive<'_>, name: &'static str) -> Result<Array<'static>,
         let names: Vec<&str> = archive.names().collect();
         let hint = match names.len() {
             0 => HINT.to_owned(),
-            _ => format!("it has `{}`; {HINT}", names.join("`, `")),
+            _ => format!("it contains only `{}`; {HINT}", names.join("`, `")),
         };
         NumpyError::Missing { array: name, hint }
     })
@@ -58,14 +58,15 @@ fn read_indices(archive: &Archive<'_>, name: &'static str) -> Result<Vec<u32>, N
     to_indices(required(archive, name)?)
 }
 
-/// `row` and `col`; newer versions may write both as `coords`, 2 by entries.
+/// Reads COO format. The indices are in `row` and `col` or, in newer SciPy versions, in a 2 by nnz
+/// array `coords`.
 fn read_coo(archive: &Archive<'_>, data: Array<'_>) -> Result<MatrixArrays, NumpyError> {
     let values = to_values(data)?;
     let (row_indices, col_indices) = match archive.array("coords")? {
         None => (read_indices(archive, "row")?, read_indices(archive, "col")?),
         Some(coords) => {
             if coords.shape() != [2, values.len()] {
-                return Err(coords.shape_error(&format!("2 by {} indices", values.len())));
+                return Err(coords.shape_error(&format!("shape (2, {})", values.len())));
             }
             let flat = to_indices(coords)?;
             let (rows, cols) = flat.split_at(values.len());
@@ -75,7 +76,7 @@ fn read_coo(archive: &Archive<'_>, data: Array<'_>) -> Result<MatrixArrays, Nump
     Ok(MatrixArrays::Coordinates { row_indices, col_indices, values })
 }
 
-/// Row `k` of the data holds the diagonal `offsets[k]`: its entry in column `j` stands there at `j`.
+/// Reads DIA format. `data[k, j]` is the entry in column `j` of the diagonal `offsets[k]`.
 fn read_dia(
     archive: &Archive<'_>,
     data: Array<'_>,
@@ -84,17 +85,19 @@ fn read_dia(
 ) -> Result<MatrixArrays, NumpyError> {
     let offsets = to_offsets(&required(archive, "offsets")?)?;
     let &[count, length] = data.shape() else {
-        return Err(data.shape_error("one row for each diagonal"));
+        return Err(data.shape_error("a 2-dimensional array with one row per diagonal"));
     };
     if count != offsets.len() {
-        return Err(data.shape_error(&format!("{} diagonals, as `offsets` has", offsets.len())));
+        return Err(
+            data.shape_error(&format!("one row per element of `offsets` ({})", offsets.len()))
+        );
     }
     let mut sorted = offsets.clone();
     sorted.sort_unstable();
     if let Some(duplicate) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
         return Err(NumpyError::Shape {
             array: "offsets".to_owned(),
-            expected: "each diagonal once".to_owned(),
+            expected: "distinct offsets".to_owned(),
             found: format!("{} twice", duplicate[0]),
         });
     }
@@ -114,7 +117,7 @@ fn read_dia(
     Ok(MatrixArrays::Coordinates { row_indices, col_indices, values })
 }
 
-/// Compressed rows of dense blocks, all of one size.
+/// Reads BSR format: compressed rows of equally sized dense blocks.
 fn read_bsr(
     archive: &Archive<'_>,
     data: Array<'_>,
@@ -123,14 +126,16 @@ fn read_bsr(
     let (pointers, block_cols) =
         (read_indices(archive, "indptr")?, read_indices(archive, "indices")?);
     let &[count, height, width] = data.shape() else {
-        return Err(data.shape_error("blocks by rows by columns"));
+        return Err(data.shape_error("a 3-dimensional array (blocks, rows, columns)"));
     };
     let covers = (pointers.len().saturating_sub(1)).checked_mul(height) == Some(rows)
         && pointers.first() == Some(&0)
         && pointers.last().is_some_and(|&last| last as usize == count)
         && pointers.is_sorted();
     if !covers || block_cols.len() != count {
-        return Err(data.shape_error("blocks for all rows, as many as `indptr` and `indices` say"));
+        return Err(
+            data.shape_error("blocks that match `indptr`, `indices` and the number of rows")
+        );
     }
     let stored = to_values(data)?;
     let (mut row_indices, mut col_indices) = (vec![], vec![]);

@@ -1,16 +1,16 @@
-//! Vectors as `numpy.load` reads them.
+//! Writes vectors in `.npy` format, for `numpy.load`.
 
 use std::io::{self, Write};
 
 use super::ARRAY_MAGIC;
 
-/// The numbers begin at a multiple of this.
+/// Alignment of the data within the file, in bytes.
 const ALIGNMENT: usize = 64;
 
-/// Writes `x` as an array of 64-bit numbers. O(n).
+/// Writes `x` as a 1-dimensional `float64` array.
 ///
 /// # Errors
-/// Those of the output.
+/// Returns any error from `output`.
 pub fn write_vector(output: &mut impl Write, x: &[f64]) -> io::Result<()> {
     let mut header =
         format!("{{'descr': '<f8', 'fortran_order': False, 'shape': ({},), }}", x.len());

@@ -1,4 +1,5 @@
-//! Matrix Market in and out: every form, every kind of mistake with its line, and bit-for-bit round trips.
+//! Tests of the Matrix Market reader and writer: format variants, error messages and positions, and
+//! exact round trips.
 
 use proptest::prelude::*;
 use weir_formats::matrix_market::{
@@ -9,7 +10,7 @@ use weir_solver::advanced::{MatrixArrays, assemble};
 
 fn read(text: &str) -> Result<CsrMatrix, MatrixMarketError> {
     let read = read_matrix(text.as_bytes(), ReadLimits::default())?;
-    Ok(assemble(read.rows, read.cols, read.arrays).expect("what was read is well formed"))
+    Ok(assemble(read.rows, read.cols, read.arrays).expect("the parsed matrix should assemble"))
 }
 
 fn check(text: &str, expected: &[&[f64]]) {
@@ -73,7 +74,7 @@ fn duplicates_are_summed() {
 
 #[test]
 fn syntax_errors_report_line_and_column() {
-    assert_rejected("", "line 1, column 1: expected `%%MatrixMarket`, found an empty text");
+    assert_rejected("", "line 1, column 1: expected `%%MatrixMarket`, found an empty file");
     assert_rejected("1 2 3\n", "line 1, column 1: expected `%%MatrixMarket`, found `1`");
     assert_rejected(
         "A title\n1 2 3\n4\n",
@@ -85,11 +86,11 @@ fn syntax_errors_report_line_and_column() {
     );
     assert_rejected(
         GENERAL,
-        "line 1, column 1: expected the line of sizes: rows, columns, entries, found the end of the text",
+        "line 1, column 1: expected a size line (rows, columns, entries), found the end of the file",
     );
     assert_rejected(
         &format!("{GENERAL}2 2 1\n0 1 4\n"),
-        "line 3, column 1: expected a row index between 1 and 2, counted from 1, found `0`",
+        "line 3, column 1: expected a row index between 1 and 2 (indices are 1-based), found `0`",
     );
     assert_rejected(
         &format!("{GENERAL}2 2 1\n1 3 4\n"),
@@ -113,7 +114,8 @@ fn syntax_errors_report_line_and_column() {
     );
     assert_rejected(
         "%%MatrixMarket matrix coordinate integer general\n1 1 1\n1 1 1.5\n",
-        "line 3, column 5: expected an integer of at most 2^53, as the header promises, found `1.5`",
+        "line 3, column 5: expected an integer of magnitude at most 2^53 (the header declares \
+         `integer`), found `1.5`",
     );
     assert_rejected(
         "%%MatrixMarket matrix coordinate real skew-symmetric\n2 2 1\n1 1 1\n",
@@ -127,30 +129,35 @@ fn header_mismatch_reports_declared_format() {
     for (text, message) in [
         (
             format!("{GENERAL}2 2\n1 1 1\n"),
-            "line 2: the header promises `coordinate`, three sizes (rows, columns, entries), found `2 2`; add the number of entries",
+            "line 2: expected three sizes (rows, columns, entries) in a `coordinate` file, found \
+             `2 2`; add the number of entries",
         ),
         (
             "%%MatrixMarket matrix array real general\n2 2 2\n1 1 1\n2 2 1\n".to_owned(),
-            "line 2: the header promises `array`, two sizes (rows, columns), found `2 2 2`; write `coordinate` if the lines hold a row, a column and a value",
+            "line 2: expected two sizes (rows, columns) in an `array` file, found `2 2 2`; change \
+             the header to `coordinate` if each line has a row, a column and a value",
         ),
         (
             "%%MatrixMarket matrix array real general\n2 2\n1 2\n3 4\n".to_owned(),
-            "line 3: the header promises `array`, one value a line, found `2`; write the values one below the other, column by column",
+            "line 3: expected one value per line in an `array` file, found `2`; put each value on \
+             its own line, in column-major order",
         ),
         (
             format!("{pattern}2 2 2\n1 1\n2 2 7\n"),
-            "line 4: the header promises `pattern`, no values, found `7`; write `real` if the values count",
+            "line 4: expected no value in a `pattern` file, found `7`; change the header to \
+             `real` to use the values",
         ),
         (
             format!("{GENERAL}2 2 2\n1 1\n2 2\n"),
-            "line 3: the header promises a value on each line, found the end of the line; write `pattern` if all are 1",
+            "line 3: expected a value after the indices, found the end of the line; change the \
+             header to `pattern` if all values are 1",
         ),
     ] {
         assert_rejected(&text, message);
     }
 }
 
-/// What SciPy 1.17 reads, by `scipy.io.mmread(io.BytesIO(text)).toarray()`.
+/// The expected values come from SciPy 1.17: `scipy.io.mmread(io.BytesIO(text)).toarray()`.
 #[test]
 fn parsing_matches_scipy() {
     check(
@@ -175,7 +182,7 @@ fn parsing_matches_scipy() {
     );
 }
 
-/// SciPy drops such exponents, and reads 2.5, 1 and 1.
+/// SciPy ignores Fortran exponents and reads 2.5, 1 and 1 instead.
 #[test]
 fn reads_fortran_exponents() {
     for (number, value) in [
@@ -211,11 +218,13 @@ fn mirrored_entries_are_deduplicated_and_must_agree() {
     check(&format!("{skew}2 2 3\n1 2 -3\n2 1 3\n2 2 0\n"), &[&[0.0, -3.0], &[3.0, 0.0]]);
     assert_rejected(
         &format!("{symmetric}3 3 3\n3 1 2\n1 3 2.5\n2 2 2\n"),
-        "(3, 1) is 2 and (1, 3) is 2.5, but the matrix is declared symmetric; declare it general if both count",
+        "entry (3, 1) is 2 and entry (1, 3) is 2.5, but the matrix is declared symmetric; correct \
+         one of them or declare the matrix `general`",
     );
     assert_rejected(
         &format!("{skew}2 2 2\n1 2 3\n2 1 3\n"),
-        "(2, 1) is 3 and (1, 2) is 3, but the matrix is declared skew-symmetric; declare it general if both count",
+        "entry (2, 1) is 3 and entry (1, 2) is 3, but the matrix is declared skew-symmetric; \
+         correct one of them or declare the matrix `general`",
     );
 }
 
@@ -248,19 +257,20 @@ fn other_file_formats_are_rejected_with_a_hint() {
 fn wrong_entry_count_is_rejected() {
     assert_rejected(
         &format!("{GENERAL}2 2 3\n1 1 1\n2 2 1\n"),
-        "the text ends after line 4 with 2 entries, expected 3",
+        "too few entries: expected 3, found 2; check whether the file was truncated after line 4",
     );
     assert_rejected(
         &format!("{GENERAL}2 2 1\n1 1 1\n2 2 1\n"),
-        "line 4: expected 1 entries, found more",
+        "line 4: too many entries: expected 1; remove the extra lines or correct the matrix size",
     );
     assert_rejected(
         "%%MatrixMarket matrix array real general\n2 2\n1\n2\n3\n",
-        "the text ends after line 5 with 3 values, expected 4",
+        "too few values: expected 4, found 3; check whether the file was truncated after line 5",
     );
     assert_rejected(
         "%%MatrixMarket matrix array real symmetric\n2 2\n1\n2\n2\n3\n",
-        "line 6: expected 3 values on and below the diagonal, found more",
+        "line 6: too many values on and below the diagonal: expected 3; remove the extra lines or \
+         correct the matrix size",
     );
 }
 
@@ -268,11 +278,12 @@ fn wrong_entry_count_is_rejected() {
 fn complex_and_array_pattern_are_rejected_with_a_hint() {
     assert_rejected(
         "%%MatrixMarket matrix coordinate complex general\n",
-        "line 1: `complex` is not supported; write it as the real system [Re A, -Im A; Im A, Re A] of twice the size",
+        "line 1: a complex matrix is not supported; use the equivalent real system [Re A, -Im A; \
+         Im A, Re A] of twice the size",
     );
     assert_rejected(
         "%%MatrixMarket matrix array pattern general\n",
-        "line 1: `array pattern` is not supported; an array has values: write `array real`",
+        "line 1: `array pattern` is not supported; change the header to `array real`",
     );
 }
 
@@ -280,19 +291,20 @@ fn complex_and_array_pattern_are_rejected_with_a_hint() {
 fn declared_size_does_not_allocate() {
     assert_rejected(
         &format!("{GENERAL}3 3 1000000000000\n"),
-        "line 2: 1000000000000 entries, the limit is 500000000",
+        "line 2: found 1000000000000 entries, expected at most 500000000",
     );
     assert_rejected(
         &format!("{GENERAL}3 3 99999999999999999999999\n"),
-        "line 2: 18446744073709551615 entries, the limit is 500000000",
+        "line 2: found 18446744073709551615 entries, expected at most 500000000",
     );
     assert_rejected(
         "%%MatrixMarket matrix array real general\n4000000000 4000000000\n",
-        "line 2: 16000000000000000000 entries, the limit is 500000000",
+        "line 2: found 16000000000000000000 entries, expected at most 500000000",
     );
     assert_rejected(
         &format!("{GENERAL}3 3 400000000\n1 1 1\n"),
-        "the text ends after line 3 with 1 entries, expected 400000000",
+        "too few entries: expected 400000000, found 1; check whether the file was truncated after \
+         line 3",
     );
     let read = read_matrix(
         format!("{GENERAL}4000000000 4000000000 1\n1 1 1\n").as_bytes(),
@@ -308,7 +320,8 @@ fn declared_order_does_not_allocate_rhs() {
     let text = format!("{GENERAL}{order} 1 1\n1 1 1\n");
     assert_eq!(
         read_rhs(text.as_bytes(), order).unwrap_err().to_string(),
-        "line 3: `a sparse right-hand side of so many rows with so few entries` is not supported; write it as `array real general`, n by 1"
+        "line 3: a sparse right-hand side with this many empty rows is not supported; write it as \
+         an n by 1 `array real general` matrix"
     );
     let text = format!("{GENERAL}5000000 1 1\n7 1 1\n");
     assert_eq!(read_rhs(text.as_bytes(), 5_000_000).unwrap().iter().sum::<f64>(), 1.0);
@@ -318,7 +331,7 @@ fn declared_order_does_not_allocate_rhs() {
 fn overlong_line_is_rejected() {
     let text = format!("{GENERAL}% {}", "x".repeat(200_000));
     let message = read(&text).unwrap_err().to_string();
-    assert_eq!(message, "line 2: 65537 bytes or more, the limit is 65536");
+    assert_eq!(message, "line 2: found 65537 or more bytes, expected at most 65536");
 }
 
 #[test]
@@ -348,12 +361,21 @@ fn rhs_of_wrong_size_is_rejected() {
             "%%MatrixMarket matrix array real general\n1 3\n1\n2\n3\n",
             "line 2: expected a right-hand side of 3 by 1, found 1 by 3",
         ),
-        ("1\n2\n", "the text ends after line 2 with 2 numbers, expected 3"),
-        ("1\n2\n3\n4\n", "line 4: expected 3 numbers, found more"),
+        (
+            "1\n2\n",
+            "too few numbers: expected 3, found 2; check whether the file was truncated after \
+             line 2",
+        ),
+        (
+            "1\n2\n3\n4\n",
+            "line 4: too many numbers: expected 3; remove the extra lines or correct the matrix \
+             size",
+        ),
         ("1\n2,5\n3\n", "line 2, column 1: expected a number, found `2,5`"),
         (
             "%%MatrixMarket matrix array real symmetric\n1 1\n1\n",
-            "line 1: `a symmetric right-hand side` is not supported; write it as `array real general`, n by 1",
+            "line 1: a symmetric right-hand side is not supported; write it as an n by 1 `array \
+             real general` matrix",
         ),
     ] {
         assert_eq!(read_rhs(text.as_bytes(), 3).unwrap_err().to_string(), message);
@@ -412,8 +434,8 @@ proptest! {
     }
 }
 
-/// Longer than a block, with comments, blank lines and both kinds of line ends strewn in; `spoiled` lines
-/// (from 0, among those after the sizes) hold something else.
+/// Builds a file longer than one block, with comments, blank lines and both kinds of line ending.
+/// `corrupted` replaces lines, given by their 0-based index after the size line.
 fn long_text(entries: usize, declared: usize, corrupted: &[(usize, &str)]) -> String {
     let mut text = format!("{GENERAL}{entries} {entries} {declared}\n");
     for index in 0..entries {
@@ -437,7 +459,7 @@ fn chunked_parsing_matches_sequential_parsing() {
     let entries = 200_000;
     let data_lines = || (0..entries).filter(|index| !(7..=8).contains(&(index % 1_000)));
     let text = long_text(entries, data_lines().count(), &[]);
-    assert!(text.len() > 3 << 20, "{} bytes are one block", text.len());
+    assert!(text.len() > 3 << 20, "{} bytes fit in one block", text.len());
     let read = read_matrix(text.as_bytes(), ReadLimits::default()).unwrap();
     let expected = MatrixArrays::Coordinates {
         row_indices: data_lines().map(|index| index as u32).collect(),
@@ -445,7 +467,7 @@ fn chunked_parsing_matches_sequential_parsing() {
         values: data_lines().map(|index| index as f64 + 0.5).collect(),
     };
     assert!(read.arrays == expected);
-    // However the text arrives.
+    // The result must not depend on the buffer size of the reader.
     let small_buffer = std::io::BufReader::with_capacity(97, text.as_bytes());
     assert!(read_matrix(small_buffer, ReadLimits::default()).unwrap().arrays == expected);
 }
@@ -465,16 +487,23 @@ fn chunked_parsing_reports_the_first_error() {
     );
     assert_eq!(
         error_message(lines - 1, &[]),
-        "line 200002: expected 199599 entries, found more".to_owned()
+        "line 200002: too many entries: expected 199599; remove the extra lines or correct the \
+         matrix size"
+            .to_owned()
     );
-    // What follows the last entry is too much before it is anything else.
-    assert_eq!(error_message(10, &bad_lines), "line 15: expected 10 entries, found more");
+    // A surplus line is reported before any later syntax error.
+    assert_eq!(
+        error_message(10, &bad_lines),
+        "line 15: too many entries: expected 10; remove the extra lines or correct the matrix size"
+    );
     assert_eq!(
         error_message(lines + 2, &[]),
-        "the text ends after line 200002 with 199600 entries, expected 199602"
+        "too few entries: expected 199602, found 199600; check whether the file was truncated \
+         after line 200002"
     );
     let long = format!("% {}", "x".repeat(1 << 16));
     assert!(
-        error_message(lines, &[(170_000, &long)]).starts_with("line 170003: 65537 bytes or more")
+        error_message(lines, &[(170_000, &long)])
+            .starts_with("line 170003: found 65537 or more bytes")
     );
 }

@@ -1,4 +1,5 @@
-//! Finds out who asks, and counts what he asks for. Each server has one authenticator, or none if everybody may use it.
+//! Authentication and rate limiting of requests. A server has one [`Authenticator`], or none if
+//! authentication is disabled.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -24,26 +25,27 @@ use crate::runtime::clock::Clock;
 use crate::runtime::file_version::FileVersion;
 use crate::runtime::moment::Moment;
 
-/// What was found out about a token is believed for so long (plan 6.2),
+/// Maximum time for which a successful token verification is cached.
 const TOKEN_CACHE_TTL: Duration = Duration::from_secs(300);
-/// and that it is not valid, or cannot be checked, for less: it may be soon.
+/// Time for which a failed token verification is cached. Short, because a retry may soon succeed.
 const NEGATIVE_CACHE_TTL: Duration = Duration::from_secs(3);
-/// Tokens about which something is remembered.
+/// Capacity of the token cache.
 const MAX_CACHED_TOKENS: u64 = 100_000;
 
-/// What somebody shows to be let in.
+/// A credential presented with a request.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credential {
-    /// A key or a token.
+    /// An API key or a token.
     Bearer(String),
     Link(String),
 }
 
 impl Credential {
-    /// What a request shows, if anything. The header decides where there is a link, too.
+    /// Extracts the credential of a request, if it has one. The `Authorization` header takes
+    /// precedence over the `link` query parameter.
     ///
     /// # Errors
-    /// 401 where the header is something else than `Bearer` and a token (RFC 6750 §2.1).
+    /// 401 if the header is not `Bearer` followed by a token (RFC 6750 §2.1).
     pub fn from_request_parts(
         authorization: Option<&HeaderValue>,
         query: &str,
@@ -59,7 +61,7 @@ impl Credential {
                 Ok(Some(Self::Bearer(token.to_owned())))
             }
             _ => {
-                let detail = "`Authorization` is not `Bearer` and a key";
+                let detail = "malformed `Authorization` header; send `Authorization: Bearer KEY`";
                 Err(Problem::new(ProblemKind::InvalidCredentials, detail))
             }
         }
@@ -71,54 +73,56 @@ struct LinkParameter {
     link: String,
 }
 
-/// Somebody who was let in.
+/// An authenticated caller with its rate limit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     pub caller: Arc<Caller>,
     pub limit: Limit,
-    /// When it ends, in seconds since 1970.
+    /// Expiry of the credential, in Unix seconds.
     pub expires_s: Option<u64>,
-    /// The key that he showed, or with which his link was made.
+    /// Hash of the API key that was presented, or that created the presented link.
     key: Option<KeyHash>,
 }
 
-/// Where keys come from.
+/// The sources of a server's access settings.
 #[derive(Clone, Default)]
 pub struct KeySource {
-    /// `access.yaml`.
+    /// Path of the access file (`access.yaml`).
     pub file: Option<PathBuf>,
-    /// One key that may do everything.
+    /// An API key with all permissions.
     pub key: Option<String>,
 }
 
-/// Why a server does not know whom to let in.
+/// An error in loading the access settings.
 #[derive(Debug, thiserror::Error)]
 pub enum KeySourceError {
-    #[error("it cannot be read: {0}")]
+    #[error("cannot read the file: {0}; check the path given to `--access`")]
     Unreadable(#[from] std::io::Error),
     #[error(transparent)]
     Invalid(#[from] AccessFileError),
-    #[error("it names no key, no issuer and no introspection, so nobody could use the server")]
+    #[error(
+        "no credentials are configured; add an API key, a token issuer or an introspection endpoint"
+    )]
     NoCredentials,
 }
 
 impl KeySource {
     fn read(&self) -> Result<String, std::io::Error> {
         let Some(file) = &self.file else { return Ok(String::new()) };
-        // A pipe could not be read a second time, and would hold everybody up.
+        // A pipe cannot be reread, and reading it would block all requests.
         if !std::fs::metadata(file)?.is_file() {
-            return Err(std::io::Error::other("it is no regular file"));
+            return Err(std::io::Error::other("not a regular file"));
         }
         let text = std::fs::read_to_string(file)?;
         match text.trim().is_empty() {
-            // So it is for a moment when another file is copied there.
-            true => Err(std::io::Error::other("it is empty")),
+            // The file is briefly empty while another one is copied over it.
+            true => Err(std::io::Error::other("the file is empty")),
             false => Ok(text),
         }
     }
 }
 
-/// Lets callers in.
+/// Authenticates callers and enforces their rate limits. Reloads the access file when it changes.
 pub struct Authenticator {
     source: KeySource,
     state: RwLock<ReloadState>,
@@ -127,21 +131,21 @@ pub struct Authenticator {
     clock: Clock,
 }
 
-/// What the file says.
+/// The active access configuration and the result of the last reload.
 struct ReloadState {
-    /// As it was read last; `None` where it has to be read again.
+    /// Version of the file at the last read, or `None` to force a reload.
     version: Option<FileVersion>,
     config: Arc<AccessConfig>,
-    /// Why what was read last is not used.
+    /// Why the last reload failed.
     last_error: Option<String>,
 }
 
-/// The settings, with all that was found out by them.
+/// Parsed access settings, with the caches that are valid only for these settings.
 struct AccessConfig {
     text: String,
     settings: AccessSettings,
     issuers: Vec<JwtValidator>,
-    /// By the hashes of tokens.
+    /// Cached verification results by token hash.
     tokens: Cache<KeyHash, Result<Identity, AuthError>>,
 }
 
@@ -175,8 +179,10 @@ impl Expiry<KeyHash, Result<Identity, AuthError>> for TokenExpiry {
 }
 
 impl Authenticator {
+    /// Loads the access settings from `source`.
+    ///
     /// # Errors
-    /// The file cannot be used, or nobody could use the server.
+    /// Fails if the file is unreadable or invalid, or if no credentials are configured.
     pub fn new(
         source: KeySource,
         link_secret: LinkSecret,
@@ -191,9 +197,10 @@ impl Authenticator {
         Ok(Self { source, state, link_secret, rate_limiter: Mutex::default(), clock })
     }
 
-    /// What is known at present. The file is read again if it has changed. One that cannot be used changes nothing.
+    /// Returns the current configuration, reloading the file if it has changed. If the reload
+    /// fails, the previous configuration stays active.
     fn config(&self) -> Arc<AccessConfig> {
-        // Nothing that could panic leaves it half changed.
+        // Ignoring poison is safe: no panic can leave the state partially updated.
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         let Some(file) = &self.source.file else { return Arc::clone(&state.config) };
         let version = FileVersion::read(file, &self.clock);
@@ -213,14 +220,15 @@ impl Authenticator {
         let file = file.display();
         if let Some(error) = error.as_ref().filter(|_| state.last_error != error) {
             tracing::warn!(
-                "{file} cannot be used, so what it said before still holds, also for keys that were taken out: {error}"
+                "cannot reload {file}; the previous settings stay active, including any removed \
+                 keys, until the file is fixed: {error}"
             );
         }
         state.last_error = error;
         if let Ok(config) = config
             && !Arc::ptr_eq(&config, &state.config)
         {
-            tracing::info!("{file} has changed, and holds from now on");
+            tracing::info!("reloaded the access settings from {file}");
             if config.settings.limits != state.config.settings.limits {
                 self.rate_limiter().reset();
             }
@@ -229,10 +237,10 @@ impl Authenticator {
         Arc::clone(&state.config)
     }
 
-    /// Who shows this.
+    /// Returns the identity behind `credential`, without charging any quota.
     ///
     /// # Errors
-    /// 401 where nobody does, 503 where that cannot be found out.
+    /// 401 if the credential is invalid, 503 if its issuer is unavailable.
     pub async fn identify(&self, credential: &Credential) -> Result<Identity, Problem> {
         let config = self.config();
         let found = match self.identify_locally(&config, credential).await {
@@ -242,7 +250,8 @@ impl Authenticator {
         found.map_err(auth_problem)
     }
 
-    /// Who is known to show this, without anybody being asked.
+    /// Resolves a credential from the API keys, the link secret or the token cache. Returns `None`
+    /// if it is a token that still has to be verified.
     async fn identify_locally(
         &self,
         config: &AccessConfig,
@@ -258,26 +267,33 @@ impl Authenticator {
             return Some(Ok(Identity { caller, limit, expires_s: None, key: Some(hash) }));
         }
         if token.starts_with(KEY_PREFIX) {
-            return Some(Err(AuthError::Invalid("the server does not know this key".to_owned())));
+            return Some(Err(AuthError::Invalid(
+                "unknown API key; check the key, or ask the operator for a new one".to_owned(),
+            )));
         }
         let found = config.tokens.get(&hash).await?;
-        // Kept to the second, and it may end within one.
+        // Cache lifetimes are whole seconds, so an entry can outlive its token by up to one second.
         let is_expired =
             |identity: &Identity| identity.expires_s.is_some_and(|at| at <= self.unix_seconds());
         match found.as_ref().is_ok_and(is_expired) {
-            true => Some(Err(AuthError::Invalid("it has expired".to_owned()))),
+            true => {
+                Some(Err(AuthError::Invalid("the token has expired; get a new one".to_owned())))
+            }
             false => Some(found),
         }
     }
 
-    /// Asks whoever gave a token out. However many show one token at a time, he is asked once.
+    /// Verifies a token as a JWT or by introspection, and caches the result. Concurrent requests
+    /// with the same token share one verification.
     async fn verify_token(
         &self,
         config: &AccessConfig,
         credential: &Credential,
     ) -> Result<Identity, AuthError> {
         let Credential::Bearer(token) = credential else {
-            return Err(AuthError::Invalid("it is no link of this server".to_owned()));
+            return Err(AuthError::Invalid(
+                "the link is not signed by this server; create a new link".to_owned(),
+            ));
         };
         let limit = config.settings.limits.user;
         let verification = async {
@@ -290,7 +306,8 @@ impl Authenticator {
                     tokens::introspect(introspection, token, &self.clock).await?
                 }
                 (None, None) => {
-                    let reason = "the server takes no tokens of its issuer";
+                    let reason = "the token's issuer is not trusted; use an API key or a token from an \
+                         issuer in the access file";
                     return Err(AuthError::Invalid(reason.to_owned()));
                 }
             };
@@ -302,10 +319,11 @@ impl Authenticator {
     fn verify_link(&self, config: &AccessConfig, text: &str) -> Result<Identity, AuthError> {
         let invalid = |reason: &str| AuthError::Invalid(reason.to_owned());
         let SignedLink { session, expires_s, tenant, name, key } =
-            SignedLink::verify(text, &self.link_secret)
-                .ok_or_else(|| invalid("it is no link of this server"))?;
+            SignedLink::verify(text, &self.link_secret).ok_or_else(|| {
+                invalid("the link is not signed by this server; create a new link")
+            })?;
         if expires_s <= self.unix_seconds() {
-            return Err(invalid("the link has expired"));
+            return Err(invalid("the link has expired; create a new link"));
         }
         let tenant = Tenant::new(&tenant);
         let limit = match key {
@@ -317,7 +335,7 @@ impl Authenticator {
                             && caller.can_access(session, &tenant)
                     });
                 key_holder
-                    .ok_or_else(|| invalid("the key that it was made with is no longer valid"))?
+                    .ok_or_else(|| invalid("the API key that created the link no longer has access; create a new link"))?
                     .limit
             }
         };
@@ -331,8 +349,8 @@ impl Authenticator {
         Ok(Identity { caller, limit, expires_s: Some(expires_s), key })
     }
 
-    /// A link to a session of this tenant for `valid`, or for as long as the token of its maker, and when it ends in
-    /// seconds since 1970.
+    /// Creates a signed link to `session`, and returns it with its expiry in Unix seconds. The link
+    /// expires after `lifetime`, or with the creator's token if that is earlier.
     pub fn create_link(
         &self,
         session: SessionId,
@@ -343,7 +361,7 @@ impl Authenticator {
         let expires_s = self.unix_seconds() + lifetime.as_secs();
         let expires_s =
             creator.expires_s.map_or(expires_s, |token_expiry| token_expiry.min(expires_s));
-        // Whoever uses it does not use up what its maker may ask for.
+        // A separate name keeps users of the link from consuming the creator's quota.
         let name = match creator.caller.session_scope {
             Some(_) => creator.caller.name.to_string(),
             None => format!("link of {}", creator.caller.name),
@@ -357,11 +375,15 @@ impl Authenticator {
         u64::try_from(self.clock.wall().unix_microseconds / 1_000_000).unwrap_or(0)
     }
 
-    /// Lets a request in, and counts it: who asks, and how he and others stand with their quotas then.
+    /// Authenticates a request and charges it to the applicable quotas. Returns the identity and
+    /// the state of those quotas.
+    ///
+    /// An uncached token is verified only if the client address has quota left. Unauthenticated
+    /// requests are charged even if `is_rate_limited` is false.
     ///
     /// # Errors
-    /// 401, 429 or 503. A token that nobody knows yet is asked about only if its address has something left. Whoever is
-    /// not let in is always counted.
+    /// 401 if the credential is missing or invalid, 429 if a quota is exhausted, 503 if the issuer
+    /// is unavailable.
     pub async fn authenticate(
         &self,
         credential: Option<&Credential>,
@@ -383,7 +405,7 @@ impl Authenticator {
             Err(problem) => return (Err(problem), vec![]),
         };
         let Some(credential) = credential else {
-            let detail = "the request has neither key nor token";
+            let detail = "the request has no API key or token";
             let problem = Problem::new(ProblemKind::AuthenticationRequired, detail);
             return (Err(problem.with_hint("send `Authorization: Bearer KEY`")), quota_states);
         };
@@ -402,10 +424,10 @@ impl Authenticator {
         (result, quota_states)
     }
 
-    /// Counts a request, and tells how those stand with their quotas whose it is.
+    /// Charges one request to each applicable quota, and returns the states of these quotas.
     ///
     /// # Errors
-    /// 429 where one of them is used up.
+    /// 429 if one of them is exhausted.
     fn charge_quotas(
         &self,
         limits: Limits,
@@ -418,15 +440,15 @@ impl Authenticator {
         let now = self.clock.now().since(Moment::default());
         self.rate_limiter().try_acquire(&quotas, now).map_err(
             |QuotaExceeded { policies, retry_after }| {
-                quota_problem("the quota of requests is used up", policies, retry_after)
+                quota_problem("request rate limit exceeded", policies, retry_after)
             },
         )
     }
 
-    /// Counts one more request of somebody who was let in.
+    /// Charges one request to the quotas of an authenticated caller.
     ///
     /// # Errors
-    /// 429 where a quota is used up.
+    /// 429 if a quota is exhausted.
     pub fn check_rate_limit(
         &self,
         identity: &Identity,
@@ -435,10 +457,10 @@ impl Authenticator {
         self.charge_quotas(self.config().settings.limits, Some(identity), address).map(drop)
     }
 
-    /// A place for a stream, which lasts until it is dropped.
+    /// Acquires a permit for one open stream. Dropping the permit releases it.
     ///
     /// # Errors
-    /// 429 where there is none.
+    /// 429 if a limit on concurrent streams is reached.
     pub fn acquire_stream_permit(
         self: &Arc<Self>,
         identity: &Identity,
@@ -449,18 +471,19 @@ impl Authenticator {
         let stream_limits = subjects.filter_map(|(subject, limit)| Some((subject, limit.streams?)));
         let stream_limits: Vec<(Subject, u32)> = stream_limits.collect();
         self.rate_limiter().acquire_stream(&stream_limits).map_err(|policies| {
-            quota_problem("as many streams are open as may be", policies, Duration::from_secs(1))
+            quota_problem("too many open streams", policies, Duration::from_secs(1))
         })?;
         Ok(StreamPermit { authenticator: Arc::clone(self), stream_limits })
     }
 
     fn rate_limiter(&self) -> MutexGuard<'_, RateLimiter> {
-        // Nothing that could panic leaves it half changed.
+        // Ignoring poison is safe: no panic can leave the limiter partially updated.
         self.rate_limiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Whose limits hold for a request or stream: those of nobody where the caller has none.
+/// Returns the limits that apply to a request or stream, each with its subject. Administrators are
+/// exempt.
 fn applicable_limits(
     limits: Limits,
     identity: Option<&Identity>,
@@ -470,7 +493,8 @@ fn applicable_limits(
         return vec![];
     }
     let Some(identity) = identity else {
-        // Others at the address are not to suffer from them.
+        // A separate quota, so that failed attempts do not throttle authenticated callers at the
+        // same address.
         let anonymous = address.cloned().map(Subject::into_unauthenticated);
         return anonymous.map(|anonymous| (anonymous, limits.address)).into_iter().collect();
     };
@@ -482,7 +506,8 @@ fn applicable_limits(
     [user].into_iter().chain(address).chain([(Subject::All, limits.all)]).collect()
 }
 
-/// A stream's place among those that its caller, its address and all together may have.
+/// Counts one open stream against the per-caller, per-address and global limits until it is
+/// dropped.
 pub struct StreamPermit {
     authenticator: Arc<Authenticator>,
     stream_limits: Vec<(Subject, u32)>,
@@ -490,7 +515,7 @@ pub struct StreamPermit {
 
 impl fmt::Debug for StreamPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("StreamPlace").field(&self.stream_limits).finish()
+        f.debug_tuple("StreamPermit").field(&self.stream_limits).finish()
     }
 }
 
@@ -501,9 +526,9 @@ impl Drop for StreamPermit {
 }
 
 fn quota_problem(reason: &str, policies: Vec<&'static str>, retry_after: Duration) -> Problem {
-    let detail = format!("{reason}, by the limits `{}`", policies.join("` and `"));
+    let detail = format!("{reason} (policy `{}`)", policies.join("`, `"));
     let problem = Problem::new(ProblemKind::QuotaExceeded, detail).with_retry_after(retry_after);
-    let problem = problem.with_hint("`limits` in the server's access.yaml sets others");
+    let problem = problem.with_hint("retry later, or raise `limits` in the server's access file");
     let extensions =
         ProblemExtensions { violated_policies: policies, ..ProblemExtensions::default() };
     Problem { extensions: Some(Box::new(extensions)), ..problem }

@@ -1,5 +1,5 @@
-//! What a request may reach. Every handler that has to do with sessions gets an [`Access`], and there is no other way to
-//! the node: its caller's rights, tenant and limits hold for whatever is asked through it.
+//! Access control. A handler can reach the node only through an [`Access`], so the caller's
+//! permissions, tenant and limits apply to everything it does.
 
 mod authenticator;
 mod proxies;
@@ -40,16 +40,16 @@ use crate::protocol::frame::{End, EndReason};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::moment::Moment;
 
-/// How often it is looked whether whoever has a stream open may still have it.
+/// Interval at which the credential of an open stream or a long request is revalidated.
 const REVALIDATION_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a stream goes on while the issuer of its token does not answer.
+/// How long a stream stays open while the issuer of its token is unavailable.
 const ISSUER_OUTAGE_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
-/// The way to the node. Only an [`Access`] leads through it.
+/// Owns the node handle and the authenticator. Handlers reach the node only through an [`Access`].
 pub struct AccessControl {
     node: Node,
-    /// None where everybody may do everything.
+    /// `None` if authentication is disabled.
     authenticator: Option<Arc<Authenticator>>,
     proxies: Vec<TrustedProxy>,
 }
@@ -63,29 +63,31 @@ impl AccessControl {
         Self { node, authenticator, proxies }
     }
 
-    /// Whether everybody may do everything.
+    /// Returns whether authentication is disabled.
     pub fn is_disabled(&self) -> bool {
         self.authenticator.is_none()
     }
 
-    /// What anybody may know of the node.
+    /// Returns whether the node is ready: its lease has not expired and it is not draining. Needs
+    /// no credential.
     pub async fn is_ready(&self) -> bool {
         self.node.outdated_ms().is_none()
             && self.node.health().await.is_ok_and(|status| !status.draining)
     }
 }
 
-/// What the caller of a request may reach; cheap to clone.
+/// An extractor that authenticates a request and gives its handler access to the node. Cheap to
+/// clone.
 #[derive(Clone)]
 pub struct Access {
-    /// The node as this caller may use it.
+    /// A node handle restricted to the caller's tenant and permissions.
     pub node: Node,
     pub state: Data<AppState>,
     rule: AccessRule,
     auth: Option<Rc<AuthContext>>,
 }
 
-/// A caller who had to say who he is.
+/// The authentication state of a request.
 struct AuthContext {
     authenticator: Arc<Authenticator>,
     credential: Credential,
@@ -113,11 +115,11 @@ impl FromRequest for Access {
 }
 
 impl Access {
-    /// Checks the permission that the endpoint's [`AccessRule`] states. A handler calls it after it has validated the
-    /// URL and headers, and before it reads the body or uses the node.
+    /// Checks the permission that the endpoint's [`AccessRule`] requires. A handler calls this
+    /// after it has validated the URL and headers, and before it reads the body or uses the node.
     ///
     /// # Errors
-    /// 403.
+    /// 403 if the caller lacks the permission.
     pub fn authorize(&self) -> Result<(), NodeError> {
         self.rule.permission.map_or(Ok(()), |permission| self.node.require(permission))
     }
@@ -131,15 +133,17 @@ impl Access {
     async fn authenticate(request: &HttpRequest) -> Result<Self, Problem> {
         let (control, state) =
             (request.app_data::<Data<AccessControl>>(), request.app_data::<Data<AppState>>());
-        let (control, state) = control.zip(state).expect("every server has both");
+        let (control, state) =
+            control.zip(state).expect("`AccessControl` and `AppState` are registered at startup");
         let (state, rule) = (state.clone(), AccessRule::for_request(request));
         let Some(authenticator) = &control.authenticator else {
             if request.headers().contains_key("x-forwarded-for") {
                 static PROXY_WARNING: Once = Once::new();
                 PROXY_WARNING.call_once(|| {
                     tracing::warn!(
-                        "requests come through a proxy, and everybody who reaches it may do everything: \
-                         start with --access to know who asks"
+                        "requests arrive through a proxy, but authentication is disabled, so \
+                         every client of the proxy has full access; start the server with \
+                         `--access`"
                     );
                 });
             }
@@ -156,7 +160,7 @@ impl Access {
         let authenticator = Arc::clone(authenticator);
         let node = control.node.for_caller(Arc::clone(&identity.caller));
         let authenticated_at = state.clock.now();
-        let credential = credential.expect("whoever shows nothing is not let in");
+        let credential = credential.expect("authentication fails without a credential");
         let auth = Some(Rc::new(AuthContext {
             authenticator,
             credential,
@@ -167,10 +171,11 @@ impl Access {
         Ok(Self { node, state, rule, auth })
     }
 
-    /// The same caller with his next token, which takes the place of the one that is about to end.
+    /// Returns the same caller's access under a new token, which replaces one that is about to
+    /// expire.
     ///
     /// # Errors
-    /// It is not valid, or is somebody else's.
+    /// Fails if the token is invalid, belongs to another caller or has fewer permissions.
     pub async fn reauthenticate(&self, token: String) -> Result<Self, Problem> {
         let Some(auth) = &self.auth else { return Ok(self.clone()) };
         let AuthContext { authenticator, identity: previous, address, .. } = &**auth;
@@ -180,16 +185,17 @@ impl Access {
         let identity = result?;
         let (new_caller, old_caller) = (&identity.caller, &previous.caller);
         let is_same = match old_caller.session_scope {
-            // Whoever came by a link shows his own key afterwards.
+            // A caller that connected with a link may switch to any credential that can access the
+            // session.
             Some(session) => new_caller.can_access(session, &old_caller.tenant),
             None => {
                 (&new_caller.tenant, &new_caller.name) == (&old_caller.tenant, &old_caller.name)
             }
         };
         if !is_same || !new_caller.permissions.contains_all(old_caller.permissions) {
-            let detail = "the token is somebody else's, or allows less than the one before";
+            let detail = "the token belongs to another caller or has fewer permissions than the previous one";
             return Err(Problem::new(ProblemKind::InvalidCredentials, detail)
-                .with_hint("open a socket of its own for it"));
+                .with_hint("open a new WebSocket for this token"));
         }
         let node = self.node.for_caller(Arc::clone(&identity.caller));
         let (authenticator, address) = (Arc::clone(authenticator), address.clone());
@@ -204,11 +210,11 @@ impl Access {
         Ok(Self { node, state: self.state.clone(), rule: self.rule, auth })
     }
 
-    /// To be asked before something is done that was asked for long ago: a body may take its time, and so may a solution
-    /// that is waited for.
+    /// Checks that the credential is still valid. Call this after a step that can take long, such
+    /// as reading a body or waiting for a solution.
     ///
     /// # Errors
-    /// 401 where the caller may no longer do what he could do when he came.
+    /// 401 if the credential has expired, was revoked or has different permissions now.
     pub async fn revalidate(&self) -> Result<(), Problem> {
         let Some(auth) = &self.auth else { return Ok(()) };
         if self.clock.now().since(auth.authenticated_at) < REVALIDATION_INTERVAL {
@@ -221,26 +227,26 @@ impl Access {
         }
     }
 
-    /// Counts a request that came over a connection of this caller.
+    /// Charges one request to the caller's quotas. Used for messages on an open WebSocket.
     ///
     /// # Errors
-    /// 429.
+    /// 429 if a quota is exhausted.
     pub fn check_rate_limit(&self) -> Result<(), Problem> {
         let Some(auth) = &self.auth else { return Ok(()) };
         auth.authenticator.check_rate_limit(&auth.identity, auth.address.as_ref())
     }
 
-    /// A place for something that stays open.
+    /// Acquires a permit for one open stream. Returns `None` if authentication is disabled.
     ///
     /// # Errors
-    /// 429 where the caller has as many open as he may.
+    /// 429 if a limit on concurrent streams is reached.
     pub fn acquire_stream_permit(&self) -> Result<Option<StreamPermit>, Problem> {
         let Some(auth) = &self.auth else { return Ok(None) };
         auth.authenticator.acquire_stream_permit(&auth.identity, auth.address.as_ref()).map(Some)
     }
 
-    /// Resolves when the caller may no longer do what he could do when he came: his token has ended or was revoked, his
-    /// key was taken out, or his rights have changed.
+    /// Resolves when the caller loses access: its token has expired or was revoked, its API key was
+    /// removed, or its permissions have changed.
     pub async fn revoked(self) -> Problem {
         let Some(auth) = &self.auth else { return pending().await };
         let AuthContext { authenticator, credential, identity, .. } = &**auth;
@@ -258,7 +264,7 @@ impl Access {
                     (expires_s, validated_at) = (found.expires_s, self.clock.now());
                 }
                 Ok(_) => return permissions_changed(),
-                // Whoever cannot be asked for a while ends nothing.
+                // Tolerate an issuer outage for the grace period, unless the token expires.
                 Err(unavailable) if unavailable.kind == ProblemKind::IssuerUnavailable => {
                     let is_expired = remaining.is_some_and(|remaining| remaining.is_zero());
                     if is_expired
@@ -272,13 +278,14 @@ impl Access {
         }
     }
 
-    /// Resolves to the end of a stream when the caller may no longer follow it; none where everybody may.
+    /// Returns a future that yields the stream's `end` frame when the caller loses access, or
+    /// `None` if authentication is disabled.
     pub fn end_on_revocation(&self, session: SessionId) -> Option<LocalBoxFuture<'static, End>> {
         self.auth.as_ref()?;
         let access = self.clone();
         let end_frame = async move {
             let problem = access.clone().revoked().await;
-            // He could still ask for it a moment ago.
+            // The caller was allowed to read this status until a moment ago.
             let status = access.node.status(session).await.ok();
             End {
                 reason: EndReason::AccessEnded,
@@ -293,8 +300,8 @@ impl Access {
         Some(end_frame.boxed_local())
     }
 
-    /// A link with which anybody may read this session, and when it ends, in seconds since 1970; none where nobody needs
-    /// one.
+    /// Creates a signed link that grants read access to `session`, and returns it with its expiry
+    /// in Unix seconds. Returns `None` if authentication is disabled.
     pub fn create_link(
         &self,
         session: SessionId,
@@ -307,11 +314,13 @@ impl Access {
 }
 
 fn permissions_changed() -> Problem {
-    let detail = "the rights of the key or token have changed";
+    let detail =
+        "the permissions of the API key or token have changed; send a new request or reconnect";
     Problem::new(ProblemKind::InvalidCredentials, detail)
 }
 
-/// Tells callers how they stand with their quotas (IETF draft `ratelimit-headers`, revision 12).
+/// Middleware that adds the `RateLimit` and `RateLimit-Policy` headers (IETF draft
+/// `ratelimit-headers`, revision 12).
 pub async fn add_rate_limit_headers<B: MessageBody>(
     request: ServiceRequest,
     next: Next<B>,
@@ -328,7 +337,7 @@ fn write_rate_limit_headers(headers: &mut HeaderMap, quota_states: &[QuotaState]
     }
     let list_header = |format_item: fn(&QuotaState) -> String| {
         let text = quota_states.iter().map(format_item).collect::<Vec<_>>().join(", ");
-        HeaderValue::from_str(&text).expect("names and numbers")
+        HeaderValue::from_str(&text).expect("policy names and numbers are valid in a header")
     };
     let policies = list_header(|QuotaState { policy, quota, .. }| {
         format!("\"{policy}\";q={};w={}", quota.requests, quota.window.as_secs())

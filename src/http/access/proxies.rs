@@ -1,15 +1,15 @@
-//! Where a request comes from when proxies stand before the server.
+//! Determines the client's IP address behind reverse proxies.
 
 use std::net::IpAddr;
 use std::str::FromStr;
 
 use actix_web::HttpRequest;
 
-/// A proxy that may say for whom it asks, or a network of them.
+/// The address or network of proxies whose `X-Forwarded-For` header is trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrustedProxy {
     address: IpAddr,
-    /// How many of its first bits count.
+    /// Length of the CIDR prefix, in bits.
     prefix_len: u8,
 }
 
@@ -17,7 +17,8 @@ impl FromStr for TrustedProxy {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const EXPECTED: &str = "expected an address or a network, such as 10.0.0.7 or 10.0.0.0/8";
+        const EXPECTED: &str =
+            "expected an IP address or a CIDR network, such as 10.0.0.7 or 10.0.0.0/8";
         let (address, prefix_len) = match text.split_once('/') {
             Some((address, prefix_len)) => (address, Some(prefix_len)),
             None => (text, None),
@@ -45,13 +46,13 @@ impl TrustedProxy {
     }
 }
 
-/// Whoever asks: the peer, or where that is a trusted proxy, the last in `X-Forwarded-For` that is none. What stands
-/// before it was written by somebody whom nobody knows.
+/// Returns the client's address: the peer address or, if the peer is a trusted proxy, the last
+/// untrusted address in `X-Forwarded-For`. Earlier entries may be forged.
 pub fn client_address(request: &HttpRequest, proxies: &[TrustedProxy]) -> Option<IpAddr> {
     let is_trusted = |address: IpAddr| proxies.iter().any(|proxy| proxy.contains(address));
     let mut client = request.peer_addr()?.ip();
     let headers = request.headers().get_all("x-forwarded-for");
-    // What a client writes before the address that his proxy adds may be no text.
+    // The client controls the bytes before the proxy's entry, so they may not be UTF-8.
     let headers: Vec<_> =
         headers.map(|header| String::from_utf8_lossy(header.as_bytes())).collect();
     let mut forwarded = headers.iter().rev().flat_map(|header| header.rsplit(','));
@@ -63,7 +64,7 @@ pub fn client_address(request: &HttpRequest, proxies: &[TrustedProxy]) -> Option
     Some(client)
 }
 
-/// Some proxies add the port.
+/// Parses an IP address with an optional port, which some proxies append.
 fn parse_address(text: &str) -> Option<IpAddr> {
     let with_port = || text.parse().ok().map(|address: std::net::SocketAddr| address.ip());
     text.trim_matches(['[', ']']).parse().ok().or_else(with_port)

@@ -1,11 +1,12 @@
-//! What an endpoint requires of its caller.
+//! The access requirements of an endpoint.
 
 use actix_web::HttpRequest;
 use actix_web::http::Method;
 
 use crate::policy::access::Permission;
 
-/// The authentication, permission and rate limiting of an endpoint. A server without access settings ignores it.
+/// The authentication, permission and rate limiting of an endpoint. Ignored if authentication is
+/// disabled.
 #[derive(Debug, Clone, Copy)]
 pub struct AccessRule {
     pub is_authenticated: bool,
@@ -25,7 +26,8 @@ impl AccessRule {
         Self { permission: Some(permission), ..Self::AUTHENTICATED }
     }
 
-    /// Exempts requests from the rate limit. For updates and solutions, whose rate the session limits by backpressure.
+    /// Exempts the endpoint from the rate limit. Used for updates and solution reads, which the
+    /// session throttles by backpressure.
     pub const fn without_rate_limit(self) -> Self {
         Self { is_rate_limited: false, ..self }
     }
@@ -38,5 +40,5 @@ impl AccessRule {
     }
 }
 
-/// The rules of one path by method, stored as the resource's app data.
+/// The access rules of one path by HTTP method, stored as the resource's app data.
 pub struct AccessRules(pub Vec<(Method, AccessRule)>);

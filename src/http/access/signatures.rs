@@ -1,7 +1,8 @@
-//! Signatures of tokens, verified by `ring`, which TLS brings. `jsonwebtoken` reads tokens and checks what they say.
+//! JWT signature verification with `ring`, which TLS already depends on. `jsonwebtoken` parses the
+//! tokens and validates their claims.
 //!
-//! There is no HMAC here: who can verify such a token can make one, and a public key that is used as its secret is known
-//! to everybody (RFC 8725 §2.1).
+//! HMAC is deliberately unsupported: anyone who can verify such a token can forge one, and an
+//! attacker could use a public key as the secret (algorithm confusion, RFC 8725 §2.1).
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{Error, ErrorKind};
@@ -14,14 +15,14 @@ use ring::signature::{
     UnparsedPublicKey, VerificationAlgorithm,
 };
 
-/// Has `jsonwebtoken` verify signatures here.
+/// Installs `ring` as the crypto provider of `jsonwebtoken`. Idempotent.
 pub fn install_crypto_provider() {
     static PROVIDER: CryptoProvider = CryptoProvider {
         signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
         verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier::new(*algorithm, key)?)),
         key_utils: KeyUtils::new_unimplemented(),
     };
-    // Whoever was quicker has installed the same.
+    // Fails only if an earlier call has installed the same provider.
     let _ = PROVIDER.install_default();
 }
 

@@ -1,5 +1,5 @@
-//! Tokens that others have given out: signed ones, whose keys are found by discovery, and opaque ones, about which their
-//! issuer is asked.
+//! Verification of tokens from external issuers: JWTs, whose signing keys are found by OpenID
+//! Connect discovery, and opaque tokens, which are checked by introspection.
 
 use std::pin::pin;
 use std::sync::{PoisonError, RwLock};
@@ -24,30 +24,31 @@ use crate::protocol::access_file::{Grant, Introspection, Issuer};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 
-/// Whoever is asked about a token has this long to answer,
+/// Timeout for a request to an issuer.
 const ISSUER_TIMEOUT: Duration = Duration::from_secs(5);
-/// in at most so many bytes.
+/// Maximum size of an issuer's response.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
-/// Keys are asked for anew after this time, so that one which was withdrawn is not trusted for much longer.
+/// Time after which an issuer's key set is fetched again, so that a revoked key soon stops being
+/// trusted.
 const JWKS_CACHE_TTL: Duration = Duration::from_secs(300);
-/// How often keys are asked for at most: a token may name one that nobody has.
+/// Rate limit on key set fetches, because every token with an unknown key ID triggers one.
 const JWKS_FETCH_QUOTA: Quota = Quota { requests: 5, window: Duration::from_secs(60) };
-/// How far the clock of an issuer may be ahead of ours.
+/// How far an issuer's clock may be ahead of the local clock, in seconds.
 const MAX_CLOCK_SKEW_S: u64 = 10;
 
-/// Who holds a token, and until when, in seconds since 1970.
+/// The caller that a token identifies, and the token's expiry in Unix seconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedToken {
     pub caller: Caller,
     pub expires_s: Option<u64>,
 }
 
-/// Why nobody is known to hold a token.
+/// An error in verifying a credential.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
     #[error("{0}")]
     Invalid(String),
-    /// It may be valid.
+    /// The issuer is unavailable, so the token may still be valid.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -58,16 +59,17 @@ impl AuthError {
     }
 }
 
-/// An issuer, with the keys that it signs with at present.
+/// Validates the JWTs of one issuer and caches its signing keys (JWKS).
 #[derive(Debug)]
 pub struct JwtValidator {
     issuer: Issuer,
     keys: RwLock<Option<(Moment, JwkSet)>>,
-    /// Held by whoever fetches them; when the quota of fetches is full again.
+    /// Serializes key set fetches. Holds the time at which [`JWKS_FETCH_QUOTA`] is fully
+    /// replenished.
     fetch_lock: Mutex<Duration>,
 }
 
-/// What every issuer says of itself (OpenID Connect Discovery 1.0 §3).
+/// An issuer's metadata (OpenID Connect Discovery 1.0 §3).
 #[derive(Deserialize)]
 struct DiscoveryDocument {
     issuer: String,
@@ -80,7 +82,7 @@ impl From<Issuer> for JwtValidator {
     }
 }
 
-/// What a signed token says, before anybody has verified it.
+/// Returns the `iss` claim of a JWT without verifying the signature.
 pub fn unverified_issuer(token: &str) -> Option<String> {
     let claims: Value = dangerous::insecure_decode_claims(token).ok()?;
     Some(claims.get("iss")?.as_str()?.to_owned())
@@ -91,14 +93,16 @@ impl JwtValidator {
         self.issuer.url == issuer
     }
 
-    /// Who holds a token of this issuer (RFC 7519, RFC 8725).
+    /// Validates the signature and claims of a JWT from this issuer (RFC 7519, RFC 8725).
     ///
     /// # Errors
-    /// It is not valid here and now, or its keys cannot be had.
+    /// Fails if the token is invalid or the issuer's keys cannot be fetched.
     pub async fn validate(&self, token: &str, clock: &Clock) -> Result<VerifiedToken, AuthError> {
         let header = jsonwebtoken::decode_header(token).map_err(AuthError::invalid)?;
         if header.alg.family() == AlgorithmFamily::Hmac {
-            return Err(AuthError::invalid("tokens with a shared secret are not taken"));
+            return Err(AuthError::invalid(
+                "HMAC-signed tokens are not supported; use a token signed with RSA, ECDSA or EdDSA",
+            ));
         }
         let keys = self.keys_for(&header, clock).await?;
         let mut validation = Validation::new(header.alg);
@@ -106,7 +110,10 @@ impl JwtValidator {
         validation.set_issuer(&[&self.issuer.url]);
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         validation.leeway = 0;
-        let mut last_error = AuthError::invalid("its issuer has no key of this name and kind");
+        let mut last_error = AuthError::invalid(
+            "the issuer has no signing key that matches the token's `kid` and `alg`; get a new \
+             token",
+        );
         for key in keys {
             match jsonwebtoken::decode::<Value>(token, &key, &validation) {
                 Ok(token) => return validate_claims(&self.issuer.grant, &token.claims),
@@ -116,7 +123,8 @@ impl JwtValidator {
         Err(last_error)
     }
 
-    /// The keys that may have signed a token with this header.
+    /// Returns the candidate signing keys for a token with this header, fetching the key set if
+    /// necessary.
     async fn keys_for(
         &self,
         header: &Header,
@@ -125,7 +133,7 @@ impl JwtValidator {
         if let Some((true, found)) = self.cached_keys(header, clock) {
             return Ok(found);
         }
-        // Tokens whose keys are known do not wait here.
+        // Only cache misses wait for the lock.
         let mut full_at = self.fetch_lock.lock().await;
         let cached = self.cached_keys(header, clock);
         if let Some((true, found)) = cached {
@@ -143,19 +151,25 @@ impl JwtValidator {
                     return Ok(found);
                 }
                 Err(error) => {
-                    tracing::warn!("the keys of {} cannot be had: {error}", self.issuer.url);
+                    tracing::warn!(
+                        "cannot fetch the signing keys of issuer {}: {error}",
+                        self.issuer.url
+                    );
                 }
             }
         }
-        // Keys that were there before are better than none.
+        // Fall back to stale keys.
         cached.map(|(_, found)| found).ok_or_else(|| {
-            AuthError::Unavailable("the keys of the token's issuer cannot be had".to_owned())
+            AuthError::Unavailable(
+                "cannot fetch the signing keys of the token's issuer; retry later".to_owned(),
+            )
         })
     }
 
-    /// Those that are known, and whether they will do: they are there, and were fetched lately.
+    /// Returns whether the cache can serve `header` (it is fresh and has a matching key), and the
+    /// matching keys. Returns `None` before the first successful fetch.
     fn cached_keys(&self, header: &Header, clock: &Clock) -> Option<(bool, Vec<DecodingKey>)> {
-        // Nothing that could panic leaves them half changed.
+        // Ignoring poison is safe: no panic can leave the keys partially updated.
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
         let (fetched_at, set) = keys.as_ref()?;
         let found = matching_keys(set, header);
@@ -170,17 +184,20 @@ impl JwtValidator {
         let DiscoveryDocument { issuer, jwks_uri } =
             receive_json(client().get(&discovery_url).send(), clock).await?;
         if issuer != *url {
-            return Err(format!("it calls itself {issuer}"));
+            return Err(format!(
+                "its discovery document names the issuer `{issuer}`; make the URL in the access \
+                 file match exactly"
+            ));
         }
         let set: Value = receive_json(client().get(&jwks_uri).send(), clock).await?;
-        // One key that nobody here understands must not cost the others.
+        // Skip unsupported keys instead of rejecting the whole set.
         let keys = set.get("keys").and_then(Value::as_array).into_iter().flatten();
         let keys = keys.filter_map(|key| Jwk::deserialize(key).ok()).collect();
         Ok(JwkSet { keys })
     }
 }
 
-/// Keys of a set for this header. Many sets name no algorithm, and some no key.
+/// Returns the keys in `set` that match `header`. Many keys omit `alg`, and some tokens omit `kid`.
 fn matching_keys(set: &JwkSet, header: &Header) -> Vec<DecodingKey> {
     let is_match = |key: &&Jwk| {
         let id_matches = header.kid.is_none() || key.common.key_id == header.kid;
@@ -195,7 +212,7 @@ fn matching_keys(set: &JwkSet, header: &Header) -> Vec<DecodingKey> {
     keys.filter(|key| key.family() == header.alg.family()).collect()
 }
 
-/// What a server says of a token (RFC 7662 §2.2).
+/// A token introspection response (RFC 7662 §2.2).
 #[derive(Deserialize)]
 struct IntrospectionResponse {
     active: bool,
@@ -203,10 +220,10 @@ struct IntrospectionResponse {
     claims: serde_json::Map<String, Value>,
 }
 
-/// Asks who holds an opaque token.
+/// Verifies an opaque token at the introspection endpoint.
 ///
 /// # Errors
-/// Nobody does any more, or the server does not say.
+/// Fails if the token is inactive or invalid, or if the endpoint is unavailable.
 pub async fn introspect(
     config: &Introspection,
     token: &str,
@@ -217,53 +234,63 @@ pub async fn introspect(
     let form = [("token", token), ("token_type_hint", "access_token")];
     let response = receive_json(request.send_form(&form), clock).await;
     let IntrospectionResponse { active, claims } = response.map_err(|error| {
-        tracing::warn!("{url} does not say who holds a token: {error}");
-        AuthError::Unavailable("whoever gave out the token does not answer".to_owned())
+        tracing::warn!("token introspection at {url} failed: {error}");
+        AuthError::Unavailable(
+            "the token introspection endpoint is unavailable; retry later".to_owned(),
+        )
     })?;
     if !active {
-        return Err(AuthError::invalid("whoever gave it out says that it is not valid"));
+        return Err(AuthError::invalid("the issuer reports the token as inactive; get a new one"));
     }
     if let Some(audience) = audience
         && !has_audience(audience, claims.get("aud"))
     {
-        return Err(AuthError::invalid("it is for somebody else"));
+        return Err(AuthError::invalid(
+            "the token has the wrong audience (`aud`); get a token for this server",
+        ));
     }
     validate_claims(grant, &Value::Object(claims))
 }
 
-/// Whether a token is for `audience`, which may be one of several.
+/// Returns whether the `aud` claim, a string or an array, contains `audience`.
 fn has_audience(audience: &str, claim: Option<&Value>) -> bool {
     let array_items = claim.and_then(Value::as_array).into_iter().flatten();
     claim.into_iter().chain(array_items).any(|value| value == audience)
 }
 
-/// Who holds a token that says this, if it is valid now.
+/// Checks the `nbf` and `exp` claims and maps the claims to a caller.
 fn validate_claims(grant: &Grant, claims: &Value) -> Result<VerifiedToken, AuthError> {
     let seconds = |name: &str| match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(at) => match at.as_f64() {
             Some(at) => Ok(Some(at as u64)),
-            None => Err(AuthError::Invalid(format!("its `{name}` is no number"))),
+            None => Err(AuthError::Invalid(format!(
+                "the token's `{name}` claim is invalid: expected a number of seconds since the \
+                 Unix epoch"
+            ))),
         },
     };
     let (now, expires_s) = (jsonwebtoken::get_current_timestamp(), seconds("exp")?);
     if seconds("nbf")?.is_some_and(|not_before| not_before > now + MAX_CLOCK_SKEW_S) {
-        return Err(AuthError::invalid("it is not valid yet"));
+        return Err(AuthError::invalid(
+            "the token is not valid yet (`nbf`); retry later, or check the clocks of the issuer \
+             and the server",
+        ));
     }
     if expires_s.is_some_and(|expiry| expiry <= now) {
-        return Err(AuthError::invalid("it has expired"));
+        return Err(AuthError::invalid("the token has expired; get a new one"));
     }
     let caller = grant.caller(claims).map_err(AuthError::Invalid)?;
     Ok(VerifiedToken { caller, expires_s })
 }
 
-/// As RFC 6749 §2.3.1 wants names and secrets in a header.
+/// Form-encodes a client ID or secret for HTTP Basic authentication (RFC 6749 §2.3.1).
 fn url_encode(text: &str) -> String {
     let form = serde_urlencoded::to_string([("", text)]).unwrap_or_default();
     form.trim_start_matches('=').to_owned()
 }
 
-/// What is answered within [`ISSUER_TIMEOUT`], head and body.
+/// Awaits a response and parses its body as JSON. [`ISSUER_TIMEOUT`] covers both headers and body.
 async fn receive_json<T: DeserializeOwned, S: Stream<Item = Result<Bytes, PayloadError>>>(
     request: impl Future<Output = Result<ClientResponse<S>, SendRequestError>>,
     clock: &Clock,
@@ -271,20 +298,21 @@ async fn receive_json<T: DeserializeOwned, S: Stream<Item = Result<Bytes, Payloa
     let received = async {
         let mut response = request.await.map_err(|error| error.to_string())?;
         if !response.status().is_success() {
-            return Err(format!("status {}", response.status()));
+            return Err(format!("HTTP status {}", response.status()));
         }
-        // Whatever its type: a key set has one of its own.
+        // Ignore the content type: key sets have their own (`application/jwk-set+json`).
         let body = response.body().limit(MAX_RESPONSE_BYTES).await;
         let body = body.map_err(|error| error.to_string())?;
         serde_json::from_slice(&body).map_err(|error| error.to_string())
     };
     match select(pin!(received), pin!(clock.sleep(ISSUER_TIMEOUT))).await {
         Either::Left((received, _)) => received,
-        Either::Right(_) => Err(format!("no answer within {} s", ISSUER_TIMEOUT.as_secs())),
+        Either::Right(_) => Err(format!("timed out after {} s", ISSUER_TIMEOUT.as_secs())),
     }
 }
 
-/// That of this thread. It reads the certificates that the machine trusts when it is made.
+/// Returns this thread's HTTP client. It is reused because building one loads the system's root
+/// certificates.
 fn client() -> Client {
     thread_local!(static CLIENT: Client = Client::builder().timeout(ISSUER_TIMEOUT).finish());
     CLIENT.with(Clone::clone)

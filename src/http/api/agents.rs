@@ -1,4 +1,5 @@
-//! Agents join, are listed and are removed. Their reports come where updates do, in `costs`.
+//! Endpoints that register, list and remove agents. Agents send their reports to the endpoints in
+//! `costs`.
 
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
@@ -26,13 +27,13 @@ pub const JOIN_SWARM: Endpoint = Endpoint {
     operation: |operation| {
         use ProblemKind::*;
         operation
-            .named("joinSwarm", Tag::Updates, "Join as an agent")
+            .named("joinSwarm", Tag::Updates, "Register an agent")
             .description(
-                "An agent may report costs to any server. \
-                 It may join again with the same key.",
+                "A registered agent can send cost reports to any node. Registering again with the \
+                 same key is idempotent.",
             )
             .typed_body::<JoinRequest>("application/json")
-            .json::<JoinResponse>(200, "The agent has joined")
+            .json::<JoinResponse>(200, "The agent is registered")
             .problems(&[AgentConflict, TooManyAgents, AgentListReadOnly])
     },
 };
@@ -66,9 +67,12 @@ pub const LIST_AGENTS: Endpoint = Endpoint {
     handler: |route| route.to(list),
     operation: |operation| {
         operation
-            .named("listAgents", Tag::Updates, "The agents")
-            .description("The agents of the caller's tenant, or the server's fixed list.")
-            .json::<AgentList>(200, "Their names and keys")
+            .named("listAgents", Tag::Updates, "List agents")
+            .description(
+                "Returns the agents of the caller's tenant, or the server's static roster if it \
+                 has one.",
+            )
+            .json::<AgentList>(200, "The names and public keys of the agents")
             .problems(&[ProblemKind::NotAcceptable])
     },
 };
@@ -89,8 +93,11 @@ pub const REMOVE_AGENT: Endpoint = Endpoint {
     operation: |operation| {
         operation
             .named("removeAgent", Tag::Updates, "Remove an agent")
-            .description("Its values stay in their sessions until they are withdrawn.")
-            .response(204, "No agent has this name any longer")
+            .description(
+                "The values that the agent reported stay in their sessions until they are \
+                 withdrawn.",
+            )
+            .response(204, "The agent is no longer registered")
             .problems(&[ProblemKind::AgentListReadOnly, ProblemKind::NotFound])
     },
 };

@@ -1,4 +1,4 @@
-//! `GET /api/v1/sessions/{id}/certificate`: the latest statement about a session that a quorum has signed.
+//! `GET /api/v1/sessions/{id}/certificate`: the latest quorum certificate of a session.
 
 use std::time::Duration;
 
@@ -31,17 +31,20 @@ pub const GET_CERTIFICATE: Endpoint = Endpoint {
     handler: |route| route.to(certificate),
     operation: |operation| {
         use ProblemKind::*;
-        let wait = format!("How long to wait at most; {} by default.", DEFAULT_WAIT.as_millis());
+        let wait = format!(
+            "Maximum time to wait, in milliseconds (default: {}).",
+            DEFAULT_WAIT.as_millis()
+        );
         operation
-            .named("getCertificate", Tag::Sessions, "The latest certificate")
+            .named("getCertificate", Tag::Sessions, "Get the latest certificate")
             .description(
-                "A statement about a solved state that a quorum of validators has signed. The \
-                 request waits if there is none yet.",
+                "Returns a statement about a solved state, signed by a quorum of validators. If \
+                 there is no certificate yet, the request waits for one.",
             )
             .flag("settled", "Wait for a certificate of the current version.")
             .at_least("Wait for a certificate of this version or a later one.")
             .wait_ms(&wait)
-            .flag("include_solution", "Whether it includes its `x`.")
+            .flag("include_solution", "Include the certified solution `x`.")
             .json::<Certificate>(200, "The certificate")
             .problems(&[InvalidQuery, UnknownSession, NotAcceptable, NotCertified, SessionEnded])
             .problems(&[NoQuorum, SolutionNotReady, Busy, TooManySessions, InsufficientMemory])
@@ -65,8 +68,11 @@ async fn certificate(
     Ok(json_with_x(response, &certificate, x))
 }
 
+/// Waits for a certification of `session` that satisfies `request`.
+///
 /// # Errors
-/// Those of the node; or the caller has lost his access while he waited.
+/// Fails if the node rejects the request, the system is unsolvable, or the caller loses access
+/// while waiting.
 pub async fn certify(
     access: &Access,
     session: SessionId,
@@ -84,13 +90,14 @@ pub async fn certify(
         .map_or(outcome, |unsolvable_reason| Err(unsolvable_problem(&unsolvable_reason).into()))
 }
 
-/// Waiting does not help, so it names no time to ask again.
+/// Builds the error for an unsolvable system. It has no `Retry-After`, because waiting does not
+/// help.
 fn unsolvable_problem(unsolvable_reason: &str) -> Problem {
     Problem::new(
         ProblemKind::SolutionNotReady,
-        format!("there is nothing to certify: {unsolvable_reason}"),
+        format!("no solution to certify: {unsolvable_reason}"),
     )
-    .with_hint("change the system so that it can be solved")
+    .with_hint("update the system to make it solvable")
 }
 
 fn no_quorum_problem(
@@ -101,11 +108,11 @@ fn no_quorum_problem(
         unconfirmed.map(|it| format!("{} {}", it.validator, it.outcome.description())).collect();
     let (validators, unconfirmed) = (replies.len(), unconfirmed.join("; "));
     let detail = format!(
-        "{signed} of {validators} validators have signed, and it takes {quorum}: {unconfirmed}"
+        "{signed} of {validators} validators signed, but the quorum is {quorum}: {unconfirmed}"
     );
     Problem::new(ProblemKind::NoQuorum, detail)
         .with_retry_after(Duration::from_secs(1))
-        .with_hint("ask again when more validators are there; `GET /api/v1/swarm` lists them")
+        .with_hint("retry when more validators are available; `GET /api/v1/swarm` lists them")
 }
 
 fn parse_query(request: &HttpRequest) -> Result<CertificateRequest, Problem> {

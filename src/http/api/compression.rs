@@ -12,7 +12,7 @@ use crate::http::request::negotiation::{header_list, preferred};
 
 const INFALLIBLE: &str = "writing to a Vec cannot fail";
 
-/// Compresses a stream chunk by chunk. Uses less than a megabyte.
+/// A streaming gzip encoder. Uses less than 1 MB of memory.
 pub struct GzipEncoder(GzEncoder<Vec<u8>>);
 
 impl GzipEncoder {
@@ -28,11 +28,11 @@ impl GzipEncoder {
     }
 
     fn new() -> Self {
-        // The client waits while its stream is compressed.
+        // Use the fastest level, because compression time adds to the stream's latency.
         Self(GzEncoder::new(Vec::new(), Compression::fast()))
     }
 
-    /// Compresses `piece`. The result can be decoded without the bytes that follow it.
+    /// Compresses and flushes `chunk`. The output can be decoded without the bytes that follow it.
     pub fn encode(&mut self, chunk: &[u8]) -> Vec<u8> {
         self.0.write_all(chunk).and_then(|()| self.0.flush()).expect(INFALLIBLE);
         std::mem::take(self.0.get_mut())

@@ -1,5 +1,5 @@
-//! `POST /api/v1/swarm/costs` and `POST /api/v1/sessions/{id}/costs`: changes of costs for live sessions,
-//! one, an array, or a stream of lines that stays open.
+//! `POST /api/v1/swarm/costs` and `POST /api/v1/sessions/{id}/costs`: updates of live sessions,
+//! sent singly, as an array or as an NDJSON stream.
 
 mod feeds;
 mod params;
@@ -43,13 +43,14 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{self, CostRequest};
 use crate::protocol::warning::Warning;
 
-/// An item of a body is an edit at most (40 to 48 bytes), beside the arrays that it was read into (12).
+/// Memory per JSON array item: at most one edit (40 to 48 bytes), plus its share of the parsed
+/// arrays (12 bytes).
 const BYTES_PER_ITEM: u64 = 64;
 
-/// How long a part of an array waits for room in its session.
+/// How long each batch of an update array waits for capacity in its session's queue.
 const ARRAY_BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a session is asked whether it takes changes at all.
+/// Timeout for checking that a session accepts updates before a stream starts.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(20);
 
 pub const UPDATE_COSTS: Endpoint = Endpoint {
@@ -57,7 +58,9 @@ pub const UPDATE_COSTS: Endpoint = Endpoint {
     path: "/api/v1/sessions/{id}/costs",
     access: AccessRule::requires(Permission::Change).without_rate_limit(),
     handler: |route| route.to(update_costs),
-    operation: |operation| describe(operation.named("updateCosts", Tag::Updates, "Change costs")),
+    operation: |operation| {
+        describe(operation.named("updateCosts", Tag::Updates, "Update a session"))
+    },
 };
 
 pub const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
@@ -67,10 +70,11 @@ pub const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
     handler: |route| route.to(update_swarm_costs),
     operation: |operation| {
         describe(operation)
-            .named("updateSwarmCosts", Tag::Updates, "Change costs of several sessions")
+            .named("updateSwarmCosts", Tag::Updates, "Update several sessions")
             .query(
                 "session_id",
-                "The session of all updates. Without it, each names its own session or a feed.",
+                "The target session of all updates. If omitted, each update specifies its own \
+                 session or feed.",
                 json!({ "type": "string", "format": "uuid" }),
             )
             .problems(&[ProblemKind::TooManyFeeds])
@@ -79,9 +83,9 @@ pub const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
 
 fn describe(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
-    const NPZ_DESCRIPTION: &str = "The output of `numpy.savez`: `delta_indices` and `delta_values` are added to `b`, \
-        `rhs_indices` and `rhs_values` set it, and `matrix_rows`, `matrix_cols` and `matrix_values` set entries of \
-        `A`. Each may be absent.";
+    const NPZ_DESCRIPTION: &str = "An archive written by `numpy.savez`: `delta_indices` and `delta_values` add to entries \
+         of `b`, `rhs_indices` and `rhs_values` set entries of `b`, and `matrix_rows`, \
+         `matrix_cols` and `matrix_values` set entries of `A`. Each group is optional.";
     const NDJSON_DESCRIPTION: &str = "One `CostUpdate` or `CostReport` per line.";
     let name = json!({ "type": "string", "minLength": 1, "maxLength": MAX_NAME_BYTES });
     let sequence = json!({ "type": "integer", "minimum": 0 });
@@ -89,24 +93,27 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
     let arrays = json!({ "type": "string", "format": "binary", "description": NPZ_DESCRIPTION });
     operation
         .description(
-            "One update or report, or an array of them, each with its own acknowledgement. With a stream of lines \
-             the request stays open, and each line is acknowledged as soon as it is applied.",
+            "Applies an update or report, or an array of them, and acknowledges each one \
+             separately. With NDJSON, the request stays open and each line is acknowledged as \
+             soon as it is applied.",
         )
-        .query("source_node", "The sender of an update that is a NumPy archive.", name)
-        .query("sequence", "Its sequence number, which makes a retry idempotent.", sequence)
+        .query("source_node", "The sender's name. Only for NumPy archives.", name)
+        .query("sequence", "The sender's sequence number, which makes retries idempotent. Only for NumPy archives.", sequence)
         .at_least(
-            "Keeps updates in order across a failover: set it to the version of your previous update.",
+            "Set this to the version of your previous update to keep updates in order across a \
+             failover.",
         )
-        .query("acknowledge", "Which lines of a stream are acknowledged.", acknowledge)
+        .query("acknowledge", "Which lines of an NDJSON stream to acknowledge.", acknowledge)
         .wait_ms(
-            "Wait up to this many milliseconds until the accepted changes are solved. Not for streams of lines.",
+            "Wait up to this many milliseconds until the accepted updates are solved. Not \
+             supported with NDJSON.",
         )
         .typed_body::<CostRequest>("application/json")
         .body_example("application/json", request::CostUpdate::example())
         .body("application/x-ndjson", json!({ "type": "string", "description": NDJSON_DESCRIPTION }))
         .body_example("application/x-ndjson", format!("{}\n", request::CostUpdate::example()))
         .body("application/x-npz", arrays)
-        .json::<CostResponse>(200, "The update was accepted, or the outcomes of an array or a stream")
+        .json::<CostResponse>(200, "The acknowledgement of a single update, or one per update for an array or a stream")
         .typed_content::<CostStreamLine>(200, "application/x-ndjson")
         .problems(&[InvalidQuery, UnknownSession, InvalidCosts, StaleCosts, IdempotencyConflict])
         .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
@@ -150,13 +157,14 @@ async fn handle_updates(
         return handle_npz(&request, payload, &access, params).await;
     }
     if params.source.is_some() {
-        let detail = "`source_node` and `sequence` stand in the update itself, if it is JSON";
+        let detail = "the query parameters `source_node` and `sequence` apply only to NumPy archives; with \
+             JSON, set them in the update itself";
         return Err(Problem::new(ProblemKind::InvalidQuery, detail).into());
     }
     if kind == BodyKind::Ndjson {
         if params.wait.is_some() {
-            let detail =
-                "`wait_ms` is for one update or an array: lines are answered as they count";
+            let detail = "`wait_ms` is not supported with NDJSON; remove it, or send a single update or an \
+                 array";
             return Err(Problem::new(ProblemKind::InvalidRequest, detail).into());
         }
         negotiate(&request, &["application/x-ndjson"])?;
@@ -179,7 +187,7 @@ async fn handle_updates(
     }
 }
 
-/// One update as an archive of arrays.
+/// Handles one update sent as a NumPy `.npz` archive.
 async fn handle_npz(
     request: &HttpRequest,
     payload: Payload,
@@ -188,8 +196,11 @@ async fn handle_npz(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(request, &["application/json"])?;
     let session = params.session.ok_or_else(|| {
-        Problem::new(ProblemKind::InvalidQuery, "arrays change one session")
-            .with_hint("name it in the address, as `?session_id=`")
+        Problem::new(
+            ProblemKind::InvalidQuery,
+            "an update in a NumPy archive needs a target session",
+        )
+        .with_hint("add the query parameter `session_id`")
     })?;
     let source = params.source.clone();
     let decoder = &access.decoder;
@@ -198,7 +209,7 @@ async fn handle_npz(
         check_inflated_size(body, max_bytes)?;
         CostUpdate::from_npz(body, session, source)
     };
-    // At most so many edits are made of it, and none takes less than two of its bytes.
+    // Each edit takes at least two bytes of the decompressed archive.
     let estimate_bytes = |body: &[u8]| {
         let inflated = inflated_bytes(body).unwrap_or(0);
         BYTES_PER_ITEM * (inflated / 2).min(MAX_EDITS as u64)
@@ -210,8 +221,9 @@ async fn handle_npz(
     handle_single(access, Ok(update), params).await
 }
 
-/// Tells before a stream begins that its session takes no changes, by sending it none. A session that is in
-/// a long step is not waited for: its refusals come at once.
+/// Checks that `session` accepts updates by sending it an empty batch, so that a stream can fail
+/// before it starts. Rejections are immediate, so a timeout (the session is in a long step) counts
+/// as success.
 async fn check_accepts_updates(access: &Access, session: SessionId) -> Result<(), Problem> {
     let probe = pin!(access.node.apply_updates(session, vec![]));
     let timeout = pin!(access.clock.sleep(PROBE_TIMEOUT));
@@ -247,7 +259,8 @@ fn strip_line_numbers(
     completed.into_iter().map(|(_, receipt, outcome)| (receipt, outcome))
 }
 
-/// Waits until all that was accepted is solved, if that is asked for, and notes of each update whether it is.
+/// If `wait_ms` is set, waits until the accepted updates are solved and sets `settled` in their
+/// receipts.
 async fn wait_until_settled(
     access: &Access,
     params: &CostParams,
@@ -257,7 +270,8 @@ async fn wait_until_settled(
     let accepted = |(receipt, outcome): &(Receipt, CostOutcome)| {
         Some((receipt.session.or(params.session)?, outcome.version()?))
     };
-    // By epoch: a solved version of a later epoch does not show that an earlier update has survived.
+    // Group by epoch: a solved version in a later epoch does not prove that an earlier update
+    // survived.
     let key = |session, version: SystemVersion| (session, epoch_of(version.0));
     let mut latest = BTreeMap::<(SessionId, u64), SystemVersion>::new();
     for (session, version) in outcomes.iter().filter_map(accepted) {
@@ -265,7 +279,7 @@ async fn wait_until_settled(
         *max_version = version.max(*max_version);
     }
     let settled = latest.into_iter().map(|(key @ (session, _), version)| async move {
-        // A session that cannot be read any more has solved nothing that anybody could see.
+        // If the session can no longer be read, its updates are reported as not settled.
         let node = access.node.at_least(Some(version));
         let result = node.read_solved(session, version, wait, Some(&[])).await.ok();
         let result = result.filter(|result| result.state.is_some());
@@ -275,7 +289,8 @@ async fn wait_until_settled(
     for outcome in outcomes {
         if outcome.0.feed.is_some() {
             let detail =
-                "ignored for a feed: read a session's solution with `settled=1`".to_owned();
+                "ignored for feed updates; to wait, read the session's solution with `settled=1`"
+                    .to_owned();
             outcome.0.warnings.push(Warning { pointer: "?wait_ms".to_owned(), detail });
         }
         let Some((session, version)) = accepted(outcome) else { continue };
@@ -283,8 +298,8 @@ async fn wait_until_settled(
     }
 }
 
-/// Each update is answered for itself, so the answer as a whole is always 200. The updates come in
-/// batches, in order; one that finds the session full is refused.
+/// Applies an array of updates in order, in batches. Each update has its own acknowledgement, so
+/// the status is always 200. An update is rejected if its session's queue stays full.
 async fn handle_array(
     access: &Access,
     updates: Vec<ParsedUpdate>,

@@ -1,5 +1,5 @@
-//! `POST /api/v1/entries`: a system or a live session in, some entries of its solution out, each with what
-//! is known of its error and how it was found. No session is opened.
+//! `POST /api/v1/entries`: selected entries of the solution of an uploaded system or a live
+//! session, each with its error bound and the method used. No session is created.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,17 +40,17 @@ pub const GET_ENTRIES: Endpoint = Endpoint {
         let parts =
             json!({ "matrix": matrix, "vector": "1\n2\n3\n", "options": { "entries": [1] } });
         operation
-            .named("getEntries", Tag::Entries, "Some entries only")
+            .named("getEntries", Tag::Entries, "Compute selected entries")
             .description(
-                "Entries of the solution of a system or of a live session, each with its error \
-                 bound and the work it took.",
+                "Returns selected entries of the solution of an uploaded system or a live \
+                 session, each with its error bound and the work needed to compute it.",
             )
             .reads_your_writes()
             .typed_body::<EntriesRequest>("application/json")
             .body_example("application/json", EntriesRequest::example())
             .typed_body::<EntriesUpload>("multipart/form-data")
             .body_example("multipart/form-data", parts)
-            .json::<EntriesResponse>(200, "The entries")
+            .json::<EntriesResponse>(200, "The requested entries")
             .problems(&[UnknownSession, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
             .problems(&[
                 InsufficientMemory,
@@ -64,7 +64,7 @@ pub const GET_ENTRIES: Endpoint = Endpoint {
     },
 };
 
-/// A client that disconnects cancels the work.
+/// Computes the requested entries. The computation is cancelled if the client disconnects.
 async fn entries(
     request: HttpRequest,
     payload: Payload,
@@ -94,7 +94,7 @@ async fn entries(
         .body(document))
 }
 
-/// Asks a live session.
+/// Queries a live session for entries and returns the JSON response body.
 async fn query_session(
     access: &Access,
     query: SessionEntriesRequest,
@@ -106,7 +106,11 @@ async fn query_session(
         Ok(state) => state,
         Err(QueryError::OutOfRange { unknowns }) => {
             selection.check(unknowns)?;
-            return Err(Problem::new(ProblemKind::Internal, "an entry went missing").into());
+            return Err(Problem::new(
+                ProblemKind::Internal,
+                "the session rejected a valid index as out of range; please report this bug",
+            )
+            .into());
         }
         Err(unavailable) => return Err(Problem::from(unavailable).into()),
     };
@@ -131,7 +135,7 @@ async fn query_session(
     }))
 }
 
-/// Set when the request is dropped: nobody waits for its answer any more.
+/// A cancellation flag that is set when the handler's future is dropped.
 #[derive(Debug, Default)]
 struct CancelOnDrop(Arc<AtomicBool>);
 
@@ -165,7 +169,7 @@ fn entries_problem(cause: EntrySolveError) -> Problem {
             let error = Diagnosis::Stopped(reason.clone()).into();
             Problem::new(ProblemKind::from_solver_error(&error), cause.to_string())
         }
-        // Indices and options were checked where they were read.
+        // Unreachable: indices and options were validated during parsing.
         EntrySolveError::Entry(cause) => Problem::new(ProblemKind::Internal, cause.to_string()),
     }
 }

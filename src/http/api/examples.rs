@@ -1,4 +1,5 @@
-//! `GET /examples/{file}`: real systems to begin with, as Matrix Market files. The start page opens them; any client may.
+//! `GET /examples/{file}`: real-world example systems as Matrix Market files, for the start page
+//! and any other client.
 
 use actix_web::HttpResponse;
 use actix_web::http::Method;
@@ -10,7 +11,7 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// Each matrix, and its right-hand side.
+/// Name and contents of each matrix and right-hand side file.
 const FILES: [(&str, &str); 4] = [
     ("ieee118.mtx", include_str!("../../../scenarios/systems/ieee118.mtx")),
     ("ieee118_b.mtx", include_str!("../../../scenarios/systems/ieee118_b.mtx")),
@@ -25,8 +26,8 @@ pub const GET_EXAMPLE: Endpoint = Endpoint {
     handler: |route| route.to(example),
     operation: |operation| {
         operation
-            .named("getExample", Tag::Server, "An example system")
-            .description(&format!("One of {}.", file_names().join(", ")))
+            .named("getExample", Tag::Server, "Download an example system")
+            .description(&format!("Available files: {}.", file_names().join(", ")))
             .text(200, "text/plain", "A Matrix Market file")
             .problems(&[ProblemKind::NotFound])
     },
@@ -35,8 +36,8 @@ pub const GET_EXAMPLE: Endpoint = Endpoint {
 async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
     let found = FILES.into_iter().find(|(name, _)| *name == file.as_str());
     let (_, text) = found.ok_or_else(|| {
-        Problem::new(ProblemKind::NotFound, "there is no example of this name")
-            .with_hint(format!("the examples are {}", file_names().join(", ")))
+        Problem::new(ProblemKind::NotFound, "unknown example file")
+            .with_hint(format!("use one of: {}", file_names().join(", ")))
     })?;
     Ok(HttpResponse::Ok()
         .content_type("text/plain; charset=utf-8")
@@ -44,7 +45,6 @@ async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
         .body(text))
 }
 
-/// What the files are called.
 fn file_names() -> [&'static str; FILES.len()] {
     FILES.map(|(name, _)| name)
 }

@@ -1,4 +1,4 @@
-//! Liveness, readiness and health of the server.
+//! The liveness, readiness and health endpoints.
 
 use actix_web::HttpResponse;
 use actix_web::http::Method;
@@ -18,9 +18,9 @@ pub const GET_LIVENESS: Endpoint = Endpoint {
     handler: |route| route.to(livez),
     operation: |operation| {
         operation
-            .named("isLive", Tag::Server, "Whether the server runs")
-            .description("A liveness probe. It needs no authentication.")
-            .text(200, "text/plain", "It runs")
+            .named("isLive", Tag::Server, "Check liveness")
+            .description("A liveness probe. No authentication is required.")
+            .text(200, "text/plain", "The server is running")
     },
 };
 
@@ -35,10 +35,10 @@ pub const GET_READINESS: Endpoint = Endpoint {
     handler: |route| route.to(readyz),
     operation: |operation| {
         operation
-            .named("isReady", Tag::Server, "Whether the server accepts sessions")
-            .description("A readiness probe. It needs no authentication.")
-            .text(200, "text/plain", "It does")
-            .text(503, "text/plain", "It is shutting down, or its lease has expired")
+            .named("isReady", Tag::Server, "Check readiness")
+            .description("A readiness probe. No authentication is required.")
+            .text(200, "text/plain", "The server accepts sessions")
+            .text(503, "text/plain", "The server is shutting down, or its lease has expired")
     },
 };
 
@@ -61,12 +61,13 @@ pub const GET_HEALTH: Endpoint = Endpoint {
     handler: |route| route.to(health),
     operation: |operation| {
         operation
-            .named("getHealth", Tag::Server, "Whether the server is healthy")
+            .named("getHealth", Tag::Server, "Get server health")
             .description(
-                "`degraded` if it cannot persist all sessions, 503 while it is shutting down.",
+                "Reports `degraded` if the server cannot persist all sessions. Returns 503 during \
+                 shutdown.",
             )
-            .json::<Health>(200, "It accepts sessions")
-            .json::<Health>(503, "It is shutting down")
+            .json::<Health>(200, "The server accepts sessions")
+            .json::<Health>(503, "The server is shutting down")
     },
 };
 
@@ -77,10 +78,10 @@ pub const HEAD_HEALTH: Endpoint = Endpoint {
     handler: |route| route.to(health),
     operation: |operation| {
         operation
-            .named("headHealth", Tag::Server, "Whether the server is healthy")
-            .description("Only the status code.")
-            .response(200, "It accepts sessions")
-            .response(503, "It is shutting down")
+            .named("headHealth", Tag::Server, "Check server health")
+            .description("Like `GET /api/v1/health`, but without a response body.")
+            .response(200, "The server accepts sessions")
+            .response(503, "The server is shutting down")
     },
 };
 

@@ -1,5 +1,5 @@
-//! The HTTP endpoints, each with its route, permission, OpenAPI operation and handler, and the frame stream that
-//! several of them return. `router.rs` lists them.
+//! The HTTP endpoints, each with its route, permission, OpenAPI operation and handler, and the
+//! frame stream that several of them return. `router.rs` lists them.
 
 pub(super) mod agents;
 pub(super) mod certificate;

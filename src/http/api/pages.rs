@@ -1,4 +1,4 @@
-//! Pages for people: the start page, the interface, and what each problem means.
+//! Human-readable pages: the start page, the API reference and the explanations of problem types.
 
 use std::sync::LazyLock;
 
@@ -14,7 +14,7 @@ use crate::http::openapi::Tag;
 use crate::http::transport::text_body::static_text_body;
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// The start page, which names its parts as files beside it. Browsers get all of it as one text.
+/// The start page, with its scripts and style sheet inlined.
 static START_PAGE: LazyLock<String> = LazyLock::new(|| {
     let page = include_str!("../../../dashboards/start.html").to_owned();
     START_PAGE_ASSETS.iter().fold(page, |page, (file, text)| match file.ends_with(".css") {
@@ -29,30 +29,32 @@ static START_PAGE: LazyLock<String> = LazyLock::new(|| {
     })
 });
 
-/// A file of `dashboards/start`.
+/// Expands to the name and contents of a file in `dashboards/start`.
 macro_rules! part {
     ($file:literal) => {
         ($file, include_str!(concat!("../../../dashboards/start/", $file)))
     };
 }
 
-const START_PAGE_ASSETS: [(&str, &str); 11] = [
+const START_PAGE_ASSETS: [(&str, &str); 13] = [
     part!("style.css"),
-    part!("words.js"),
+    part!("dom.js"),
+    part!("format.js"),
     part!("access.js"),
     part!("examples.js"),
     part!("picture.js"),
     part!("chart.js"),
     part!("session.js"),
-    part!("hand.js"),
-    part!("code.js"),
-    part!("others.js"),
+    part!("editor.js"),
+    part!("snippets.js"),
+    part!("upload.js"),
+    part!("session_list.js"),
     part!("main.js"),
 ];
 
 const DOCS_PAGE: &str = include_str!("../../../dashboards/docs.html");
 
-/// The pages load nothing from anywhere else, and may not.
+/// A Content Security Policy that forbids loading anything from other origins.
 const SAME_ORIGIN_CSP: &str = "default-src 'none'; script-src 'self' 'unsafe-inline'; style-src \
      'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
      frame-ancestors 'none'";
@@ -64,9 +66,11 @@ pub const GET_START_PAGE: Endpoint = Endpoint {
     handler: |route| route.to(start_page),
     operation: |operation| {
         operation
-            .named("getStartPage", Tag::Server, "The start page")
-            .description("Draws live systems and lets you change them by hand.")
-            .text(200, "text/html", "A page")
+            .named("getStartPage", Tag::Server, "Open the start page")
+            .description(
+                "An interactive dashboard that visualizes live sessions and lets you update them.",
+            )
+            .text(200, "text/html", "The start page")
     },
 };
 
@@ -77,8 +81,8 @@ pub const HEAD_START_PAGE: Endpoint = Endpoint {
     handler: |route| route.to(start_page),
     operation: |operation| {
         operation
-            .named("headStartPage", Tag::Server, "The start page")
-            .description("Only its headers.")
+            .named("headStartPage", Tag::Server, "Get the start page headers")
+            .description("Like `GET /`, but without a response body.")
             .response(200, "The page exists")
     },
 };
@@ -95,8 +99,10 @@ pub const GET_DOCS: Endpoint = Endpoint {
     operation: |operation| {
         operation
             .named("getDocs", Tag::Server, "Open the API reference")
-            .description("This page. It works offline and can send requests to the server.")
-            .text(200, "text/html", "The page")
+            .description(
+                "Serves this reference. It works offline and can send requests to the server.",
+            )
+            .text(200, "text/html", "The API reference")
     },
 };
 
@@ -111,7 +117,7 @@ pub const GET_DOCS_SCRIPT: Endpoint = Endpoint {
     handler: |route| route.to(docs_script),
     operation: |operation| {
         operation
-            .named("getDocsScript", Tag::Server, "Get the script of the API reference")
+            .named("getDocsScript", Tag::Server, "Get the API reference script")
             .description("The Scalar OpenAPI viewer, which is embedded in the server.")
             .text(200, "text/javascript", "The script")
     },
@@ -142,9 +148,12 @@ pub const GET_PROBLEM: Endpoint = Endpoint {
     handler: |route| route.to(problem),
     operation: |operation| {
         operation
-            .named("getProblem", Tag::Server, "What a problem means")
-            .description("And what to do about it. The `type` of each problem links here.")
-            .text(200, "text/plain", "An explanation")
+            .named("getProblem", Tag::Server, "Explain a problem type")
+            .description(
+                "Describes an error and how to fix it. The `type` of every problem document links \
+                 here.",
+            )
+            .text(200, "text/plain", "The explanation")
             .problems(&[ProblemKind::NotFound])
     },
 };
@@ -153,8 +162,8 @@ async fn problem(code: Path<String>) -> Result<HttpResponse, HttpProblem> {
     let kind = ProblemKind::ALL.into_iter().find(|kind| kind.code() == code.as_str());
     let kind = kind.ok_or_else(|| {
         let known: Vec<&str> = ProblemKind::ALL.into_iter().map(ProblemKind::code).collect();
-        Problem::new(ProblemKind::NotFound, "there is no problem of this name")
-            .with_hint(format!("the problems are {}", known.join(", ")))
+        Problem::new(ProblemKind::NotFound, "unknown problem type")
+            .with_hint(format!("use one of: {}", known.join(", ")))
     })?;
     let text = format!(
         "{}\n\n{}\n\nStatus {}, type /problems/{}\n",
@@ -172,9 +181,9 @@ mod tests {
 
     #[test]
     fn start_page_inlines_all_assets() {
-        assert!(!START_PAGE.contains("start/"), "a part is missing in `PARTS`");
+        assert!(!START_PAGE.contains("start/"), "an asset is missing from `START_PAGE_ASSETS`");
         START_PAGE_ASSETS
             .iter()
-            .for_each(|(file, text)| assert!(START_PAGE.contains(text), "{file} is not in it"));
+            .for_each(|(file, text)| assert!(START_PAGE.contains(text), "{file} is not inlined"));
     }
 }

@@ -1,4 +1,4 @@
-//! `GET /api/v1/sessions/{id}/picture`: how `x` of a session may be drawn.
+//! `GET /api/v1/sessions/{id}/picture`: a layout for visualizing a session's solution.
 
 use actix_web::http::Method;
 use actix_web::web::Path;
@@ -23,13 +23,13 @@ pub const GET_PICTURE: Endpoint = Endpoint {
     operation: |operation| {
         use ProblemKind::*;
         operation
-            .named("getPicture", Tag::Sessions, "How to draw `x`")
+            .named("getPicture", Tag::Sessions, "Get a layout for plotting")
             .description(
-                "Positions of the unknowns and the edges between them: as a grid, as a graph, or \
-                 none if `x` is best plotted against its index.",
+                "Returns the positions of the unknowns and the edges between them, as a grid or a \
+                 graph. There is no layout if `x` is best plotted against its index.",
             )
             .reads_your_writes()
-            .json::<PictureResponse>(200, "Positions and edges")
+            .json::<PictureResponse>(200, "The layout")
             .problems(&[UnknownSession, NotAcceptable, SessionEnded, SolutionNotReady, Busy])
             .problems(&[TooManySessions, InsufficientMemory])
     },

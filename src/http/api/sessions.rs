@@ -1,4 +1,4 @@
-//! Sessions as resources: create one, read its status, share it, delete it, and list all of them.
+//! Endpoints that create, inspect, share, delete and list sessions.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ use crate::protocol::timestamp::Timestamp;
 const DEFAULT_LINK_TTL_S: u64 = 3_600;
 const MAX_LINK_TTL_S: u64 = 30 * 86_400;
 
-/// Most sessions that one answer lists.
+/// Maximum number of sessions in one listing.
 const MAX_LISTED_SESSIONS: usize = 1_000;
 
 pub const CREATE_SESSION: Endpoint = Endpoint {
@@ -39,12 +39,16 @@ pub const CREATE_SESSION: Endpoint = Endpoint {
     handler: |route| route.to(create),
     operation: |operation| {
         describe_system(operation.wait_ms("Wait up to this many milliseconds for the solution."))
-            .named("createSession", Tag::Solving, "Solve a system in the background")
+            .named("createSession", Tag::Solving, "Create a session")
             .description(
-                "The session runs to its end with or without subscribers; `Location` has its URL. \
-                 With the option `live`, it stays open and accepts cost updates.",
+                "Starts a solve in the background and returns the session's URL in `Location`. \
+                 The session runs to completion with or without subscribers. With the `live` \
+                 option, it stays open and accepts updates.",
             )
-            .json::<SessionStatus>(201, "The new session; as text only its URL, for shell scripts")
+            .json::<SessionStatus>(
+                201,
+                "The new session. With `Accept: text/plain`, only its URL, for shell scripts",
+            )
             .typed_content::<String>(201, "text/plain")
             .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
     },
@@ -69,7 +73,7 @@ async fn create(
     let session = open_session(&access, prepared, None).await?.session;
     let mut status = access.node.status(session).await?;
     if let Some(wait) = wait {
-        // It is open, whatever becomes of it meanwhile.
+        // The session has been created, so respond with 201 even if the wait fails.
         let result =
             access.node.read_solved(session, SystemVersion::default(), wait, Some(&[])).await;
         status = result.map_or(status, |result| result.status);
@@ -93,10 +97,10 @@ pub const GET_SESSION: Endpoint = Endpoint {
     handler: |route| route.to(status),
     operation: |operation| {
         operation
-            .named("getSession", Tag::Sessions, "What a session does")
-            .description("Its state, method and last residual.")
+            .named("getSession", Tag::Sessions, "Get a session")
+            .description("Returns the session's state, method and latest residual.")
             .reads_your_writes()
-            .json::<SessionStatus>(200, "The session")
+            .json::<SessionStatus>(200, "The session status")
             .problems(&[ProblemKind::UnknownSession, ProblemKind::NotAcceptable])
     },
 };
@@ -108,8 +112,8 @@ pub const GET_STATUS: Endpoint = Endpoint {
     handler: |route| route.to(status),
     operation: |operation| {
         (GET_SESSION.operation)(operation)
-            .named("getStatus", Tag::Sessions, "Status of a session")
-            .description("The same as `GET /api/v1/sessions/{id}`.")
+            .named("getStatus", Tag::Sessions, "Get a session's status")
+            .description("An alias of `GET /api/v1/sessions/{id}`.")
     },
 };
 
@@ -134,10 +138,10 @@ pub const GET_RESIDUALS: Endpoint = Endpoint {
     operation: |operation| {
         use ProblemKind::*;
         operation
-            .named("getResiduals", Tag::Sessions, "The residual history")
-            .description("The residual norms of the last 1,000 states, and their trend.")
+            .named("getResiduals", Tag::Sessions, "Get the residual history")
+            .description("Returns the residual norms of the last 1,000 states, and their trend.")
             .reads_your_writes()
-            .json::<ResidualHistoryResponse>(200, "The history")
+            .json::<ResidualHistoryResponse>(200, "The residual history")
             .problems(&[UnknownSession, NotAcceptable, TooManySessions, InsufficientMemory])
     },
 };
@@ -163,8 +167,8 @@ pub const DELETE_SESSION: Endpoint = Endpoint {
     handler: |route| route.to(delete),
     operation: |operation| {
         operation
-            .named("deleteSession", Tag::Sessions, "End a session")
-            .description("The session is deleted. Its subscribers get an `end` frame.")
+            .named("deleteSession", Tag::Sessions, "Delete a session")
+            .description("Ends and deletes the session. Its subscribers receive an `end` frame.")
             .response(204, "The session no longer exists")
             .problems(&[ProblemKind::UnknownSession, ProblemKind::OriginNotAllowed])
     },
@@ -187,16 +191,17 @@ pub const CREATE_LINK: Endpoint = Endpoint {
         operation
             .named("createLink", Tag::Sessions, "Share a session")
             .description(
-                "A link that grants read access to this session for a limited time: as a page, or as \
-                 `?link=` in the session's URLs, where a browser sends no key. It expires with the key \
-                 or token that created it.",
+                "Creates a signed link that grants temporary read access to the session. Open it \
+                 as a page, or add it as `?link=` to the session's URLs when a browser cannot \
+                 send an API key. The link is valid no longer than the API key or token that \
+                 created it.",
             )
             .query(
                 "expires_in_s",
-                &format!("Its lifetime in seconds; {DEFAULT_LINK_TTL_S} by default."),
+                &format!("Lifetime of the link, in seconds (default: {DEFAULT_LINK_TTL_S})."),
                 json!({ "type": "integer", "minimum": 1, "maximum": MAX_LINK_TTL_S }),
             )
-            .json::<SessionLink>(201, "The link")
+            .json::<SessionLink>(201, "The signed link")
             .problems(&[UnknownSession, NotAcceptable, InvalidQuery, OriginNotAllowed])
     },
 };
@@ -216,7 +221,7 @@ async fn link(
             }
             Some(value) => expires_in_s = value,
             None => {
-                let expected = format!("seconds from 1 to {MAX_LINK_TTL_S}");
+                let expected = format!("a number of seconds from 1 to {MAX_LINK_TTL_S}");
                 errors.push(FieldError::invalid_parameter(&name, &expected, &value));
             }
         }
@@ -246,9 +251,9 @@ pub const GET_OVERVIEW: Endpoint = Endpoint {
     handler: |route| route.to(overview),
     operation: |operation| {
         operation
-            .named("getOverview", Tag::Sessions, "All sessions")
-            .description("The server and its sessions, oldest first, 1,000 at most.")
-            .json::<NodeOverview>(200, "The server and its sessions")
+            .named("getOverview", Tag::Sessions, "List sessions")
+            .description("Returns the server's status and up to 1,000 sessions, oldest first.")
+            .json::<NodeOverview>(200, "The server's status and its sessions")
             .problems(&[ProblemKind::NotAcceptable])
     },
 };

@@ -1,5 +1,5 @@
-//! `GET /api/v1/sessions/{id}/solution`: what a session has come to, now or when it has solved a version:
-//! `x` whole, for chosen indices, or binary.
+//! `GET /api/v1/sessions/{id}/solution`: all or selected entries of `x`, as JSON or binary, either
+//! immediately or once a version is solved.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,16 +30,16 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::{Residual, SolutionResponse};
 use crate::session::messages::ReadResult;
 
-/// Entries rendered at a time: 64 KiB in binary, about 150 KiB in JSON.
+/// Number of entries per response chunk: 64 KiB in binary, about 150 KiB in JSON.
 const ENTRIES_PER_CHUNK: usize = 8_192;
-/// Most indices that one request may name.
+/// Maximum number of indices per request.
 const MAX_INDICES: usize = 10_000;
 
-/// What is asked for.
+/// The query parameters of a solution request.
 #[derive(Debug, Default)]
 struct SolutionParams {
     indices: Option<Vec<u32>>,
-    /// The answer may wait so long for a solved system.
+    /// Maximum time to wait for a settled solution.
     wait: Option<Duration>,
     /// The version that the session must contain, and the one to wait for unless `settled` is set.
     at_least: Option<SystemVersion>,
@@ -54,25 +54,30 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
     handler: |route| route.to(solution),
     operation: |operation| {
         use ProblemKind::*;
-        let wait = format!("How long to wait at most; {} by default.", DEFAULT_WAIT.as_millis());
+        let wait = format!(
+            "Maximum time to wait, in milliseconds (default: {}).",
+            DEFAULT_WAIT.as_millis()
+        );
         let index = json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX });
         let indices = json!({
             "in": "query", "name": "indices", "style": "form", "explode": false,
-            "description": format!("Only these entries, from 0, separated by commas; at most {MAX_INDICES}."),
+            "description": format!("Return only these entries: up to {MAX_INDICES} comma-separated, zero-based \
+                 indices."),
             "schema": { "type": "array", "items": index, "minItems": 1 },
         });
         let binary = json!({
             "type": "string", "format": "binary",
-            "description": "Little-endian 64-bit floats; empty if there is no `x`. Headers carry the fields of the \
-                            JSON document: `weir-settled`, `weir-settled-version`, `weir-residual-norm` and so on.",
+            "description": "Little-endian 64-bit floats, or empty if there is no `x`. The other fields of \
+                 the JSON response are sent as headers: `weir-settled`, `weir-settled-version`, \
+                 `weir-residual-norm` and so on.",
         });
         let version = json!({ "type": "integer", "minimum": 0 });
         operation
-            .named("getSolution", Tag::Sessions, "The current solution")
+            .named("getSolution", Tag::Sessions, "Get the solution")
             .description(
-                "`x` with its measured residual, and whether it is `settled`. With `settled`, \
-                 `at_least` or `wait_ms`, the response comes when the system is solved, when it \
-                 cannot be solved before its next change, or at the timeout.",
+                "Returns `x`, its measured residual and whether it is `settled`. With `settled`, \
+                 `at_least` or `wait_ms`, the request waits until the system is solved, it turns \
+                 out to be unsolvable without another update, or the timeout expires.",
             )
             .flag("settled", "Wait until the current version is solved.")
             .at_least("Wait until this version or a later one is solved.")
@@ -80,7 +85,12 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
             .parameter(indices)
             .json::<SolutionResponse>(200, "The solution")
             .content(200, "application/octet-stream", binary)
-            .header(200, "weir-settled", "Whether `x` is solved.", json!({ "type": "boolean" }))
+            .header(
+                200,
+                "weir-settled",
+                "Whether the solution is settled.",
+                json!({ "type": "boolean" }),
+            )
             .header(200, "weir-system-version", "The version of the system.", version)
             .problems(&[InvalidQuery, UnknownSession, UnknownIndex, SolutionNotReady])
             .problems(&[NotAcceptable, TooManySessions, InsufficientMemory])
@@ -114,7 +124,8 @@ async fn solution(
     Ok(json_with_x(response, &document(&result, is_settled, indices), x))
 }
 
-/// Waits for a solution with all updates that were acknowledged so far, those of feeds too. Tells whether it is one.
+/// Waits for a solution that includes every update acknowledged so far, including feed updates.
+/// Returns the result and whether it is such a solution.
 async fn read_current(
     access: &Access,
     session: SessionId,
@@ -136,9 +147,10 @@ async fn read_current(
         }
         let version = status.system_version.max(at_least.unwrap_or_default());
         match checked_node.read_solved(session, version, remaining(), indices).await {
-            // The caller has not named the lost version, so the new epoch's current version takes its place.
+            // The caller did not ask for the lost version, so retry with the new epoch's current
+            // version.
             Err(error) if error.is_update_lost() && at_least.is_none() => {}
-            // A later epoch has greater versions, but may have to read the feeds again.
+            // A later epoch has higher versions, but may still have to replay the feeds.
             Ok(result)
                 if follows_feeds
                     && epoch_of(result.status.system_version.0) != epoch_of(version.0) => {}
@@ -147,13 +159,13 @@ async fn read_current(
     }
 }
 
-/// A reading, and whether it solves this version.
+/// Pairs `result` with whether it solves `version`.
 fn with_settled_flag(result: ReadResult, version: Option<SystemVersion>) -> (ReadResult, bool) {
     let is_settled = result.solves(version);
     (result, is_settled)
 }
 
-/// The head of an answer, which says what is known of its `x`.
+/// Starts a response with the `weir-*` headers that describe the solution.
 fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseBuilder {
     let ReadResult { status, state } = result;
     let mut response = HttpResponse::Ok();
@@ -198,7 +210,7 @@ fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseB
     response
 }
 
-/// Little-endian f64, one after the other; nothing where there is no `x`.
+/// Responds with `x` as little-endian `f64` values. The body is empty if there is no `x`.
 fn binary_response(mut response: HttpResponseBuilder, x: Option<Arc<Vec<f64>>>) -> HttpResponse {
     let x = x.unwrap_or_default();
     let size = 8 * x.len() as u64;
@@ -261,7 +273,8 @@ pub fn json_with_x(
     }))
 }
 
-/// Calls `render` for one range of entries after the other, as the socket takes them; once for none.
+/// Returns a stream that lazily calls `render` on consecutive ranges of `0..entries`. If `entries`
+/// is 0, it is called once with the empty range.
 fn chunked_stream(
     entries: usize,
     render: impl FnMut(std::ops::Range<usize>) -> Vec<u8> + 'static,
@@ -276,14 +289,14 @@ fn chunked_stream(
     })
 }
 
-/// Each of them must be below `unknowns`.
+/// Checks that every index is less than `unknowns`.
 fn check_indices(indices: &[u32], unknowns: usize) -> Result<(), Problem> {
     let mut errors = FieldErrors::default();
     for (position, &index) in indices.iter().enumerate() {
         if index as usize >= unknowns {
             errors.push(FieldError {
                 pointer: format!("?indices/{position}"),
-                expected: format!("an index below {unknowns}"),
+                expected: format!("an index less than {unknowns}"),
                 found: index.to_string(),
             });
         }
@@ -319,7 +332,7 @@ fn parse_query(request: &HttpRequest) -> Result<SolutionParams, Problem> {
         errors.push(FieldError {
             pointer: "?indices".into(),
             expected: format!(
-                "at most {MAX_INDICES} indices; leave them out for the whole solution"
+                "at most {MAX_INDICES} indices (omit `indices` to get the whole solution)"
             ),
             found: "more".into(),
         });
@@ -339,7 +352,7 @@ fn parse_indices(list: &str, indices: &mut Vec<u32>, errors: &mut FieldErrors) {
             Ok(index) => indices.push(index),
             Err(_) => errors.push(FieldError::invalid_parameter(
                 &format!("indices/{}", indices.len()),
-                "indices from 0 on, with commas between them",
+                "comma-separated, zero-based indices",
                 token,
             )),
         }

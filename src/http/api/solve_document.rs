@@ -1,5 +1,5 @@
-//! `POST /api/v1/solve-stream` with `Accept: application/json`: what a solve has come to, in one document.
-//! It is made of the frames that a stream would have had.
+//! `POST /api/v1/solve-stream` with `Accept: application/json`: the result of a solve as a single
+//! JSON document, assembled from the session's frames.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::protocol::warning::Warning;
 use crate::session::prepared::PreparedSession;
 use crate::stream::frame_channel::FrameReceiver;
 
-/// What the frames of a solve have said so far.
+/// The information collected from the frames of a solve.
 #[derive(Default)]
 struct SolveSummary {
     method: Option<(MethodName, PreconditionerName)>,
@@ -26,7 +26,8 @@ struct SolveSummary {
     end: Option<End>,
 }
 
-/// One document tells of one solve, so its session does not stay.
+/// Turns off the options that keep a session live, with a warning, because the response describes a
+/// single solve.
 pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
     if std::mem::take(&mut prepared.stream.live) {
         let follows_feeds = !std::mem::take(&mut prepared.stream.feeds).is_empty();
@@ -37,18 +38,19 @@ pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
         };
         prepared.warnings.push(Warning {
             pointer: format!("/options/{option}"),
-            detail: "ignored: the answer is one document; `POST /api/v1/sessions` opens a session \
-                     that stays"
+            detail: "ignored with `Accept: application/json`; create a live session with `POST \
+                 /api/v1/sessions`"
                 .to_owned(),
         });
     }
     prepared
 }
 
-/// Answers when the solve has ended. A client that leaves ends it.
+/// Waits for the solve to end and responds with its result. The solve is cancelled if the client
+/// disconnects.
 ///
 /// # Errors
-/// 500 when the session went without an end.
+/// 500 if the stream closes without an `end` frame.
 pub async fn respond(
     session: SessionId,
     mut frames: FrameReceiver,
@@ -58,7 +60,11 @@ pub async fn respond(
         batch.frames().for_each(|frame| summary.record(&frame.body));
     }
     let Some(end) = summary.end.take() else {
-        return Err(Problem::new(ProblemKind::Internal, "the session went without an end").into());
+        return Err(Problem::new(
+            ProblemKind::Internal,
+            "the session closed without a result; retry the request",
+        )
+        .into());
     };
     let mut response = HttpResponse::Ok();
     response
@@ -115,12 +121,12 @@ impl SolveSummary {
     }
 }
 
-/// What helps where a limit ended the solve that the client has set.
+/// Returns a hint for a solve that was stopped by a limit or a shutdown.
 fn limit_hint(reason: EndReason) -> Option<&'static str> {
     match reason {
-        EndReason::MaxIterations => Some("raise `max_iterations`"),
-        EndReason::TimeBudget => Some("raise `time_budget_ms`"),
-        EndReason::Draining => Some("send it again when the server is back"),
+        EndReason::MaxIterations => Some("increase `max_iterations`"),
+        EndReason::TimeBudget => Some("increase `time_budget_ms`"),
+        EndReason::Draining => Some("retry after the server has restarted"),
         _ => None,
     }
 }

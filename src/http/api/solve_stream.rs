@@ -1,5 +1,5 @@
-//! `POST /api/v1/solve-stream`: a system in, its frames out, over one connection; or one document when it is
-//! solved.
+//! `POST /api/v1/solve-stream`: uploads a system and streams the frames of its solve in the
+//! response, or returns a single JSON document.
 
 use std::pin::pin;
 
@@ -36,17 +36,17 @@ pub const SOLVE: Endpoint = Endpoint {
         describe_frames(describe_system(operation))
             .named("solve", Tag::Solving, "Solve a system and stream the result")
             .description(
-                "Streams the frames of the solve: the analysis, the convergence history, and `x`. The \
-                 session ends with its stream, unless `linger_ms` is set. With \
-                 `Accept: application/json`, the response is one document when the solve has ended, \
-                 whatever its outcome.",
+                "Streams the frames of the solve: the matrix analysis, the convergence history \
+                 and `x`. The session ends with the stream, unless `linger_ms` is set. With \
+                 `Accept: application/json`, the response is a single document, sent when the \
+                 solve ends, whether or not it converged.",
             )
             .typed_content::<SolveResponse>(200, "application/json")
             .problems(&[ProblemKind::TooManyStreams])
     },
 };
 
-/// Adds the body, the options and the problems of a request that opens a session.
+/// Adds the body, options and problems of a request that creates a session.
 pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
     let file = json!({ "type": "string", "description": "A square matrix; `b` is all ones." });
@@ -83,7 +83,10 @@ async fn solve_stream(
     let OpenedSession { session, frames } =
         open_session(&access, prepared, Some(ClientSocket::default())).await?;
     let frames = frames.ok_or_else(|| {
-        Problem::new(ProblemKind::Internal, "the session was opened without its listener")
+        Problem::new(
+            ProblemKind::Internal,
+            "the session was created without a subscriber; please report this bug",
+        )
     })?;
     let Some(format) = format else {
         let pending_response = pin!(solve_document::respond(session, frames));
@@ -96,7 +99,7 @@ async fn solve_stream(
     Ok(stream_response(&request, subscription, &access))
 }
 
-/// Opens a prepared session.
+/// Opens a prepared session, optionally with a first subscriber.
 pub async fn open_session(
     access: &Access,
     prepared: PreparedSession,

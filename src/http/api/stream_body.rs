@@ -1,5 +1,5 @@
-//! A session's frames as a response body: gathers what is there into chunks, renders long frames piece
-//! by piece, and writes each frame as soon as it is there.
+//! Streams a session's frames as an NDJSON or SSE response body. Frames are written as soon as they
+//! are available: small ones are coalesced into chunks, and large ones are encoded incrementally.
 
 use std::collections::VecDeque;
 use std::io;
@@ -31,24 +31,24 @@ use crate::protocol::stream_format::StreamFormat;
 use crate::runtime::clock::Clock;
 use crate::stream::frame_channel::FrameReceiver;
 
-/// Frames on their way into a body.
+/// A [`ChunkSource`] that encodes a session's frames.
 struct FrameChunks {
     frames: FrameReceiver,
     format: StreamFormat,
     queue: VecDeque<Arc<PublishedFrames>>,
-    /// What is too long to be shared, frame by frame.
+    /// Frames that are too large for a shared encoding and are encoded incrementally.
     large_frames: VecDeque<Arc<Frame>>,
     frame_encoder: Option<FrameEncoder>,
     buffer: Vec<u8>,
-    /// A chunk that is shared with other listeners; nothing is gathered then.
+    /// An encoded chunk that is shared with other subscribers. Set only while `buffer` is empty.
     shared_chunk: Option<Bytes>,
     gzip: Option<GzipEncoder>,
     bytes_since_yield: usize,
     ended: bool,
     flush: Option<FlushTimer>,
-    /// The last frame that was written, and the version of its system.
+    /// Sequence number and system version of the last frame written.
     last_position: (FrameSequence, SystemVersion),
-    /// Resolves to the end of the stream when its listener may no longer follow it.
+    /// Yields the `end` frame when the subscriber loses access.
     access_revoked: Option<LocalBoxFuture<'static, End>>,
     end: Option<End>,
     permit: Option<StreamPermit>,
@@ -57,7 +57,7 @@ struct FrameChunks {
     _stream_guard: Option<StreamGuard>,
 }
 
-/// What is to be streamed, and how.
+/// A subscription to a session's frames, with its output settings.
 pub struct FrameSubscription {
     pub session: SessionId,
     pub frames: FrameReceiver,
@@ -66,7 +66,7 @@ pub struct FrameSubscription {
     pub permit: Option<StreamPermit>,
 }
 
-/// Returns the response that streams a session, compressed if the client asks for that.
+/// Returns a response that streams a session's frames, gzip-compressed if the client accepts that.
 pub fn stream_response(
     request: &HttpRequest,
     subscription: FrameSubscription,
@@ -167,8 +167,8 @@ fn frame_position(frame: &Arc<Frame>) -> (FrameSequence, SystemVersion) {
 }
 
 impl FrameChunks {
-    /// Writes the next announcement, or the next piece of one that is too long for that; tells whether there
-    /// was one.
+    /// Encodes the next group of published frames, or the next part of a large frame. Returns
+    /// `false` if nothing is left to encode.
     fn encode_next(&mut self) -> bool {
         if self.frame_encoder.is_none() {
             let next = self.large_frames.pop_front().filter(|_| self.end.is_none());
@@ -188,7 +188,8 @@ impl FrameChunks {
         let Some(published) = self.queue.pop_front() else { return false };
         if let Some(last) = published.frames().last() {
             self.last_position = frame_position(last);
-            // Whoever has read it may come again at once.
+            // Release the permit now, so that the client can reconnect as soon as it reads the
+            // `end` frame.
             if let FrameBody::End(_) = last.body {
                 self.permit = None;
             }
@@ -201,8 +202,8 @@ impl FrameChunks {
         true
     }
 
-    /// Ends the stream for its listener alone. The frame has the number of the one before it, so that he who comes back
-    /// misses nothing.
+    /// Ends the stream for this subscriber only. The `end` frame repeats the previous sequence
+    /// number, so a client that resumes misses no frame.
     fn write_end(&mut self, end: End) {
         let (sequence, system_version) = self.last_position;
         let (session_id, timestamp) = (self.session, self.clock.wall());
@@ -214,7 +215,7 @@ impl FrameChunks {
         (self.ended, self.permit) = (true, None);
     }
 
-    /// Whether a text may go out as it is, with nothing to wait for.
+    /// Returns whether `text` can be sent immediately as its own chunk, without copying.
     fn can_send_shared(&self, text: &Bytes) -> bool {
         let is_plain = self.gzip.is_none() && self.flush.is_none();
         is_plain && self.buffer.is_empty() && text.len() >= MIN_SHARED_CHUNK_BYTES

@@ -1,4 +1,4 @@
-//! The frame stream of an existing session.
+//! `GET /api/v1/sessions/{id}/stream`: the frame stream of an existing session.
 
 use std::time::Duration;
 
@@ -44,11 +44,12 @@ pub const SUBSCRIBE: Endpoint = Endpoint {
         describe_frames(operation)
             .named("subscribe", Tag::Sessions, "Subscribe to a session")
             .description(
-                "The events so far, then all new frames. With `Last-Event-ID` or `from_sequence`, only \
-                 the missed frames, or a `snapshot` and a `gap` if they are no longer available.",
+                "Streams the events so far, then all new frames. With `Last-Event-ID` or \
+                 `from_sequence`, the stream resumes with the missed frames, or with a `snapshot` \
+                 and a `gap` if they are no longer available.",
             )
             .reads_your_writes()
-            .query("from_sequence", "The first frame to send.", sequence)
+            .query("from_sequence", "The sequence number of the first frame to send.", sequence)
             .query_fields::<Options>(|name| SUBSCRIBER_OPTIONS.contains(&name))
             .parameter(last_event_id)
             .response(204, "The session has ended, and no frame was missed")
@@ -57,16 +58,17 @@ pub const SUBSCRIBE: Endpoint = Endpoint {
     },
 };
 
-/// Adds the response that is a stream of frames.
+/// Adds the frame stream response to an operation.
 pub fn describe_frames(operation: Operation<'_>) -> Operation<'_> {
     operation
-        .response(200, "Frames, each as soon as it is available")
+        .response(200, "A stream of frames, each sent as soon as it is available")
         .typed_content::<Frame>(200, "application/x-ndjson")
         .typed_content::<FrameEvent>(200, "text/event-stream")
-        .header(200, "weir-session-id", "The session of the stream.", json!({ "type": "string" }))
+        .header(200, "weir-session-id", "The session ID.", json!({ "type": "string" }))
 }
 
-/// Responds with 204 if no frame was missed and none will follow, which stops a browser's `EventSource`.
+/// Responds with 204 if no frame was missed and none will follow, which stops a browser's
+/// `EventSource`.
 async fn subscribe(
     request: HttpRequest,
     path: Path<String>,
@@ -94,7 +96,8 @@ async fn subscribe(
     }
 }
 
-/// A browser reconnects after an empty stream, but never after a status other than 200.
+/// Returns an empty event stream, which makes a browser reconnect. It would give up after any
+/// status other than 200.
 fn empty_event_stream() -> HttpResponse {
     HttpResponse::Ok()
         .content_type("text/event-stream")
@@ -149,7 +152,7 @@ fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem>
     for (name, value) in pairs.extract_if(.., |(name, _)| name == "from_sequence") {
         from = value.parse().ok().map(FrameSequence);
         if from.is_none() {
-            errors.push(FieldError::invalid_parameter(&name, "the number of a frame", &value));
+            errors.push(FieldError::invalid_parameter(&name, "a frame sequence number", &value));
         }
     }
     for (name, _) in &pairs {
@@ -172,7 +175,7 @@ fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem>
     })
 }
 
-/// Returns the last frame of this session that the client has received.
+/// Returns the sequence number in `Last-Event-ID`, if the header refers to `session`.
 fn last_event_id(request: &HttpRequest, session: SessionId) -> Option<FrameSequence> {
     sse::parse_last_event_id(request.headers().get("last-event-id")?.to_str().ok()?, session)
 }

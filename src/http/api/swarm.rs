@@ -1,4 +1,4 @@
-//! `GET /api/v1/swarm`: the servers that keep their sessions in the same store.
+//! `GET /api/v1/swarm`: the nodes of the cluster, which share one store.
 
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse};
@@ -20,11 +20,12 @@ pub const GET_SWARM: Endpoint = Endpoint {
     handler: |route| route.to(swarm),
     operation: |operation| {
         operation
-            .named("getSwarm", Tag::Sessions, "All servers")
+            .named("getSwarm", Tag::Sessions, "List cluster nodes")
             .description(
-                "The servers that share this one's store, with their leases and session counts.",
+                "Returns the nodes that share this server's store, with their leases and session \
+                 counts.",
             )
-            .json::<SwarmStatus>(200, "The servers")
+            .json::<SwarmStatus>(200, "The cluster status")
             .problems(&[ProblemKind::NotAcceptable])
     },
 };

@@ -1,5 +1,5 @@
-//! `POST /api/v1/verify`: rows of a live session's state are looked at afresh, drawn by the node, named by
-//! the client, or all of them. The validators may be asked for a certificate, too.
+//! `POST /api/v1/verify`: recomputes the residual of a live session for random, selected or all
+//! rows, and optionally requests a quorum certificate.
 
 use actix_web::http::Method;
 use actix_web::web::Payload;
@@ -23,7 +23,7 @@ use crate::protocol::verification::{
 };
 use crate::session::messages::{Challenge, QueryError};
 
-/// An item of a body is a row at most, beside the text that it was read from.
+/// Memory per JSON array item, which is at most one row index. Excludes the body itself.
 const BYTES_PER_ITEM: u64 = 8;
 
 pub const VERIFY: Endpoint = Endpoint {
@@ -34,14 +34,14 @@ pub const VERIFY: Endpoint = Endpoint {
     operation: |operation| {
         use ProblemKind::*;
         operation
-            .named("verify", Tag::Entries, "Check a state")
+            .named("verify", Tag::Entries, "Verify a solution")
             .description(
                 "Recomputes rows of a session's residual, `bᵢ − aᵢ·x`, from the stored data. With \
-                 `certificate`, the validators check the state too.",
+                 `certificate`, the validators also verify the solution.",
             )
             .reads_your_writes()
             .typed_body::<request::VerifyRequest>("application/json")
-            .json::<VerifyResponse>(200, "The result")
+            .json::<VerifyResponse>(200, "The verification result")
             .problems(&[UnknownSession, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
             .problems(&[InsufficientMemory, NotCertified, SolutionNotReady])
     },
@@ -67,13 +67,13 @@ async fn verify(
         .body(run_verification(&access, query).await?))
 }
 
-/// Checks as asked and answers with the document of the result.
+/// Runs the requested verification and returns the JSON response body.
 ///
 /// # Errors
-/// The session takes no questions, or has no such rows.
+/// Fails if the session cannot be queried or certified, or if a row is out of range.
 pub async fn run_verification(access: &Access, query: VerifyRequest) -> Result<Vec<u8>, Problem> {
     let VerifyRequest { session, selection, certificate, warnings } = query;
-    // This comes first: it waits for a solved state.
+    // Certify first, because certification waits for a solved state.
     let certification = match certificate {
         Some(request) => {
             Some(certify(access, session, request).await.map_err(|problem| *problem.0)?)
@@ -104,13 +104,13 @@ pub async fn run_verification(access: &Access, query: VerifyRequest) -> Result<V
     }))
 }
 
-/// Rows that there are not.
+/// Builds the problem that lists the rows that are out of range.
 fn rows_out_of_range(rows: &[u32], unknowns: usize) -> Problem {
     let mut errors = FieldErrors::default();
     for row in rows.iter().filter(|row| **row as usize >= unknowns) {
         errors.push(FieldError {
             pointer: "/rows".to_owned(),
-            expected: format!("rows below {unknowns}, the number of unknowns"),
+            expected: format!("row indices less than {unknowns}, the number of unknowns"),
             found: row.to_string(),
         });
     }

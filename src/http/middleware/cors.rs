@@ -1,10 +1,10 @@
-//! Which web pages may use this server. A page is always asked for by a browser that says where the
-//! page came from; programs say nothing and are not concerned.
+//! Cross-origin resource sharing (CORS) and protection against cross-site request forgery. Only
+//! browsers send `Origin`, so other clients are unaffected.
 //!
-//! Pages served from this machine (`localhost`, `127.0.0.0/8`, `[::1]`, any port) may do everything;
-//! others only what the operator allows by name. Answering everybody, as the plan's CORS setting does,
-//! would let any page in a browser on this machine start, read and end sessions, because there is no
-//! access control yet. Which names are this server's own is decided by `hosts`.
+//! Same-origin pages and loopback origins (`localhost`, `127.0.0.0/8`, `[::1]`, any port) are
+//! always allowed. The operator must list any other origin. Allowing all origins by default would
+//! let any website create, read and delete sessions on a local server that has no authentication.
+//! The `hosts` module validates the server's own host name.
 
 use actix_cors::Cors;
 use actix_web::body::{EitherBody, MessageBody};
@@ -19,18 +19,20 @@ use actix_web::{Error, ResponseError};
 use crate::http::error::HttpProblem;
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// The origins whose pages may use this server, beside those of this machine.
+/// The origins that may use this server, in addition to loopback origins.
 #[derive(Debug, Clone, Default)]
 pub struct AllowedOrigins {
-    /// As browsers write them, such as `https://example.org`; `*` allows all.
+    /// Origins as browsers send them, such as `https://example.org`. `*` allows all.
     pub allowlist: Vec<String>,
 }
 
 impl AllowedOrigins {
-    /// `requested` is the authority that the request was sent to.
+    /// Returns whether `origin` is allowed. `authority` is the host and port that the request was
+    /// sent to.
     fn allows(&self, origin: &HeaderValue, authority: Option<&str>) -> bool {
         let Ok(origin) = origin.to_str() else { return false };
-        // Pages that this server itself sent may use it. The name was found to be its own before.
+        // Same-origin requests are allowed. The `hosts` middleware has already validated the
+        // authority.
         let is_same_origin = origin
             .split_once("://")
             .is_some_and(|(_, origin_authority)| authority == Some(origin_authority));
@@ -40,15 +42,15 @@ impl AllowedOrigins {
     }
 }
 
-/// The authority that a request was sent to: HTTP/2 has it in `:authority`, HTTP/1.1 in `Host`.
+/// Returns the authority of a request: `:authority` in HTTP/2, `Host` in HTTP/1.1.
 fn request_authority(head: &RequestHead) -> Option<&str> {
     let authority = head.uri.authority().map(Authority::as_str);
     authority.or_else(|| head.headers().get(HOST)?.to_str().ok())
 }
 
-/// Whether an origin is a page of this machine.
+/// Returns whether the host of `origin` is `localhost` or a loopback address.
 fn is_loopback(origin: &str) -> bool {
-    // An origin names no user, path or anything else, so whatever has more is none.
+    // An origin is only a scheme, host and port, so anything with user info or a path is rejected.
     let Some((_, authority)) = origin.split_once("://") else { return false };
     let port_start = authority.rfind(':').filter(|index| !authority[*index..].contains(']'));
     let (host, port) = authority.split_at(port_start.unwrap_or(authority.len()));
@@ -63,7 +65,7 @@ fn is_loopback(origin: &str) -> bool {
         || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// Answers browsers that ask what a page may do.
+/// Returns the middleware that handles preflight requests and adds the CORS headers.
 pub fn cors(origins: &AllowedOrigins) -> Cors {
     let origins = origins.clone();
     Cors::default()
@@ -75,8 +77,9 @@ pub fn cors(origins: &AllowedOrigins) -> Cors {
         .max_age(3_600)
 }
 
-/// Refuses changes that a page of a foreign origin asks for: a browser sends forms, and opens WebSockets,
-/// without asking first, so the headers of [`cors`] alone do not stop them.
+/// Middleware that rejects writes and WebSocket upgrades from disallowed origins. Browsers submit
+/// forms and open WebSockets without a preflight request, so the headers of [`cors`] alone do not
+/// stop them.
 pub async fn reject_cross_origin_writes<B: MessageBody + 'static>(
     request: ServiceRequest,
     next: Next<B>,
@@ -91,9 +94,9 @@ pub async fn reject_cross_origin_writes<B: MessageBody + 'static>(
         let problem = HttpProblem::from(
             Problem::new(
                 ProblemKind::OriginNotAllowed,
-                "the request comes from a page of another site",
+                "cross-origin requests from this site are not allowed",
             )
-            .with_hint("start the server with `--cors-origin` naming that site"),
+            .with_hint("start the server with `--cors-origin` set to the site's origin"),
         );
         return Ok(request.into_response(problem.error_response()).map_into_right_body());
     }

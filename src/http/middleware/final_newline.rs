@@ -1,4 +1,5 @@
-//! Ends every JSON document with a newline: what reads line by line drops a last line without one.
+//! Appends a newline to every JSON response, because line-oriented tools drop an unterminated last
+//! line.
 
 use std::error::Error as StdError;
 use std::pin::Pin;
@@ -11,7 +12,8 @@ use actix_web::http::header::{CONTENT_TYPE, HeaderMap};
 use actix_web::middleware::Next;
 use actix_web::web::Bytes;
 
-/// Has every answer that is one JSON document end with a newline.
+/// Middleware that appends a newline to `application/json` and `application/problem+json`
+/// responses.
 pub async fn append_newline_to_json<B: MessageBody + 'static>(
     request: ServiceRequest,
     next: Next<B>,
@@ -34,9 +36,9 @@ fn is_json(headers: &HeaderMap) -> bool {
     matches!(media_type, Some("application/json" | "application/problem+json"))
 }
 
-/// A text and the newline after it.
+/// A response body followed by a newline.
 struct NewlineTerminated {
-    /// Until it has ended; it must not be asked again then.
+    /// The wrapped body, or `None` once it has ended and must not be polled again.
     inner: Option<BoxBody>,
     is_newline_sent: bool,
 }

@@ -1,7 +1,8 @@
-//! Under which names this server answers. A page whose name its owner points at 127.0.0.1 (DNS
-//! rebinding) counts as this server's own page in a browser on this machine; what gives it away is
-//! the name that it asks for. So a server on loopback answers to names of this machine only, and to
-//! those that the operator adds.
+//! Validation of the `Host` header, as protection against DNS rebinding.
+//!
+//! If an attacker points a domain at 127.0.0.1, a local browser treats the attacker's page and this
+//! server as the same origin. Only the requested host name reveals the attack. A server bound to
+//! loopback therefore accepts only loopback names and the names that the operator allows.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -16,7 +17,7 @@ use actix_web::{Error, ResponseError};
 use crate::http::error::HttpProblem;
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// The names that requests may ask for, whatever the port.
+/// The host names that the server accepts, on any port.
 #[derive(Debug, Clone)]
 pub struct AllowedHosts {
     allowlist: Vec<String>,
@@ -24,8 +25,8 @@ pub struct AllowedHosts {
 }
 
 impl AllowedHosts {
-    /// Names of this machine and those in `named`, among which `*` allows all. A server that listens on
-    /// other addresses than loopback cannot know its names: it answers to all unless some are named.
+    /// Allows loopback names and those in `allowlist`, where `*` allows all. A server that is not
+    /// bound to loopback cannot know its own names, so it allows all if `allowlist` is empty.
     pub fn new(bind_address: IpAddr, allowlist: &[String]) -> Self {
         let is_unrestricted = allowlist.is_empty() && !bind_address.is_loopback();
         Self {
@@ -34,7 +35,7 @@ impl AllowedHosts {
         }
     }
 
-    /// Whether a request for this `host[:port]` is answered.
+    /// Returns whether `authority` (`host[:port]`) is allowed.
     fn allows(&self, authority: &str) -> bool {
         if self.allow_all {
             return true;
@@ -46,7 +47,8 @@ impl AllowedHosts {
     }
 }
 
-/// `localhost`, names below it, `127.0.0.0/8` and `[::1]`: no other machine can own these (RFC 6761).
+/// Returns whether `host` is `localhost`, a subdomain of it, in `127.0.0.0/8`, or `[::1]`. These
+/// never refer to another machine (RFC 6761).
 fn is_loopback_host(host: &str) -> bool {
     let host = host.to_ascii_lowercase();
     if let Some(inner) = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
@@ -57,14 +59,14 @@ fn is_loopback_host(host: &str) -> bool {
         || host.parse().is_ok_and(|address: std::net::Ipv4Addr| address.is_loopback())
 }
 
-/// Refuses requests for a name that is not this server's. Browsers always say which name they ask for;
-/// a request without any comes from a program.
+/// Middleware that rejects requests for a host name that is not allowed. Requests without a host
+/// name pass, because browsers always send one.
 pub async fn reject_unknown_hosts<B: MessageBody + 'static>(
     request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<EitherBody<B>>, Error> {
     let allowed = request.app_data::<Data<AllowedHosts>>();
-    // HTTP/2 has it in `:authority`, HTTP/1.1 in `Host`, a request to a proxy in both.
+    // HTTP/2 uses `:authority`, HTTP/1.1 uses `Host`, and a proxy request has both.
     let authority = request.uri().authority().map(|authority| Some(authority.as_str()));
     let headers = request.headers().get_all(HOST).map(|host| host.to_str().ok());
     let is_allowed = |host: Option<&str>| {
@@ -73,11 +75,10 @@ pub async fn reject_unknown_hosts<B: MessageBody + 'static>(
     if authority.into_iter().chain(headers).all(is_allowed) {
         return Ok(next.call(request).await?.map_into_left_body());
     }
-    let detail = "this server does not go by the name that the request asks for";
-    let problem = HttpProblem::from(
-        Problem::new(ProblemKind::HostNotAllowed, detail)
-            .with_hint("start the server with `--allow-host` naming it, or ask for `localhost`"),
-    );
+    let detail = "the requested host name is not allowed";
+    let problem = HttpProblem::from(Problem::new(ProblemKind::HostNotAllowed, detail).with_hint(
+        "connect to `localhost`, or start the server with `--allow-host` set to this name",
+    ));
     Ok(request.into_response(problem.error_response()).map_into_right_body())
 }
 

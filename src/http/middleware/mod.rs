@@ -1,4 +1,4 @@
-//! Checks and adjustments that apply to every request or response.
+//! Middleware that applies to every request or response.
 
 pub(super) mod cors;
 pub(super) mod final_newline;

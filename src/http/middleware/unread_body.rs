@@ -1,5 +1,6 @@
-//! Bodies that nobody reads to their end, because the request was refused, or its stream has ended. HTTP/2 resets a stream
-//! whose body is dropped, and its client may lose the answer. So the rest is taken for a while, and thrown away.
+//! Draining of request bodies that are not read to the end, because the request was rejected or its
+//! stream has ended. Dropping a body resets its HTTP/2 stream, and the client may then lose the
+//! response, so the rest is read and discarded for a short time.
 
 use std::cell::{Cell, RefCell};
 use std::pin::{Pin, pin};
@@ -18,10 +19,11 @@ use futures_util::{Stream, StreamExt};
 
 use crate::runtime::clock::Clock;
 
-/// A client that goes on with a refused body is listened to for so long.
+/// How long an abandoned request body is still accepted, so that the client can read the response.
 pub const LINGER: Duration = Duration::from_secs(1);
 
-/// The body of a request, which is there until the request has its answer.
+/// A shared handle to a request body that tracks whether it was read to the end, and keeps it alive
+/// until the response is ready.
 #[derive(Clone)]
 pub struct TrackedBody(Rc<TrackedBodyInner>);
 
@@ -31,11 +33,11 @@ struct TrackedBodyInner {
 }
 
 impl TrackedBody {
-    /// Watches how far the body of a request is read.
+    /// Replaces the body of `request` with a tracked one, and returns a handle to it.
     pub fn wrap(request: &mut ServiceRequest) -> Self {
         let headers = request.headers();
         let has_length = headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
-        // HTTP/2 says nothing of a body before it comes.
+        // An HTTP/2 request can have a body without announcing it in a header.
         let may_have_body = request.version() >= Version::HTTP_2
             && !headers.contains_key(CONTENT_LENGTH)
             && ![Method::GET, Method::HEAD].contains(request.method());
@@ -65,14 +67,14 @@ impl Stream for TrackedBody {
     }
 }
 
-/// Takes what still comes of a body, for as long as [`LINGER`], beside whatever else is done.
+/// Spawns a task that reads and discards the rest of `body` for at most [`LINGER`].
 pub fn discard_body(
     mut body: impl Stream<Item = Result<Bytes, PayloadError>> + Unpin + 'static,
     clock: &Clock,
 ) {
     let timeout = clock.sleep(LINGER);
     actix_web::rt::spawn(async move {
-        // A connection that has broken says so again and again.
+        // Stop at the first error: a broken connection yields errors forever.
         let drain = pin!(async { while let Some(Ok(_)) = body.next().await {} });
         select(drain, pin!(timeout)).await;
     });

@@ -1,8 +1,8 @@
-//! The parts of the OpenAPI 3.1 document that belong to no single endpoint, and the builder for operations. The schemas
-//! are derived from the types in `protocol`.
+//! The parts of the OpenAPI 3.1 document that belong to no single endpoint, and the builder for
+//! operations. The schemas are derived from the types in `protocol`.
 //!
-//! `tests/it/http/contract.rs` validates two things against the document: every response that the tests' clients read,
-//! and every JSON body that the server accepts from them.
+//! `tests/it/http/contract.rs` validates two things against the document: every response that the
+//! tests' clients read, and every JSON body that the server accepts from them.
 
 mod operation;
 
@@ -13,7 +13,7 @@ pub use operation::{Operation, Tag};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::schema::Components;
 
-/// Builds the document around its `paths`.
+/// Builds the OpenAPI document from its `paths` and the schemas that they refer to.
 pub fn document(paths: Value, components: Components) -> Value {
     let tag = |tag: Tag| json!({ "name": tag.name(), "description": tag.description() });
     json!({
@@ -21,11 +21,12 @@ pub fn document(paths: Value, components: Components) -> Value {
         "info": {
             "title": "weir",
             "version": env!("CARGO_PKG_VERSION"),
-            "summary": "Solves large sparse linear systems, and keeps them solved while they change.",
+            "summary": "Solves large sparse linear systems and updates the solution incrementally as \
+                 they change.",
             "description": include_str!("overview.md"),
             "license": { "name": "MIT OR Apache-2.0", "identifier": "MIT OR Apache-2.0" },
         },
-        "servers": [{ "url": "/", "description": "The server that this description comes from." }],
+        "servers": [{ "url": "/", "description": "The server that serves this document." }],
         "tags": Tag::ALL.map(tag),
         "components": {
             "schemas": components.used_by(&paths),
@@ -49,7 +50,7 @@ pub fn without_security(mut document: Value) -> Value {
     document
 }
 
-/// Returns an example of each problem by its code. Operations refer to them.
+/// Returns an example of each problem type, keyed by its code, for operations to refer to.
 fn problem_examples() -> Map<String, Value> {
     let example = |kind: ProblemKind| {
         let value = Problem::new(kind, kind.explanation());

@@ -11,7 +11,7 @@ use crate::http::request::params::MAX_WAIT;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::schema::Components;
 
-/// A group of operations.
+/// An OpenAPI tag, which groups operations in the API reference.
 #[derive(Debug, Clone, Copy)]
 pub enum Tag {
     Solving,
@@ -29,29 +29,29 @@ impl Tag {
         match self {
             Self::Solving => "Solving",
             Self::Sessions => "Sessions",
-            Self::Updates => "Changes of costs",
-            Self::Entries => "Entries and checks",
+            Self::Updates => "Updates",
+            Self::Entries => "Entries and verification",
             Self::Server => "Server",
         }
     }
 
     pub(super) fn description(self) -> &'static str {
         match self {
-            Self::Solving => "Send a system, then stream its solution or fetch it.",
+            Self::Solving => "Upload a system, then stream or fetch its solution.",
             Self::Sessions => {
-                "Each system that is being solved is a session: its status and results."
+                "A session holds one system and its solver. Read its status and results, share it \
+                 or delete it."
             }
-            Self::Updates => "Change `b` and `A` of a live session, which stays solved.",
-            Self::Entries => {
-                "Single entries of a solution, and \
-                 checks of a state."
+            Self::Updates => {
+                "Update `b` and `A` of a live session. The solution is updated incrementally."
             }
-            Self::Server => "The server itself.",
+            Self::Entries => "Compute selected entries of a solution, and verify a solution.",
+            Self::Server => "Health checks, documentation and examples.",
         }
     }
 }
 
-/// An operation that is being described.
+/// A builder for an OpenAPI operation object.
 pub struct Operation<'c> {
     json: Value,
     problems: Vec<ProblemKind>,
@@ -60,7 +60,8 @@ pub struct Operation<'c> {
 }
 
 impl<'c> Operation<'c> {
-    /// Starts with what follows from the route and its access rule.
+    /// Creates an operation with the path parameter, security and problems that follow from its
+    /// route and access rule.
     pub fn new(
         method: &Method,
         path: &str,
@@ -73,7 +74,7 @@ impl<'c> Operation<'c> {
             .problems(&[NotSessionOwner, OwnerUnreachable, LeaseExpired]);
         if access.is_authenticated {
             let key = json!({ "key": access.permission.as_slice() });
-            // A link replaces the key for reading its session.
+            // A signed link can replace the API key for reading its session.
             let takes_link = method == Method::GET && path.contains("{id}");
             let security = if takes_link { json!([key, { "link": [] }]) } else { json!([key]) };
             operation = operation
@@ -83,7 +84,7 @@ impl<'c> Operation<'c> {
         }
         let (name, description, schema) = match path.split(['{', '}']).nth(1) {
             Some("id") => ("id", "The session ID.", json!({ "type": "string", "format": "uuid" })),
-            Some(name) => (name, "Its name.", json!({ "type": "string" })),
+            Some(name) => (name, "The name of the resource.", json!({ "type": "string" })),
             None => return operation,
         };
         operation.parameter(json!({
@@ -91,7 +92,7 @@ impl<'c> Operation<'c> {
         }))
     }
 
-    /// Sets the name that generated clients use, the group and the title.
+    /// Sets the `operationId` (the method name in generated clients), the tag and the summary.
     pub fn named(self, id: &str, tag: Tag, summary: &str) -> Self {
         self.extension("operationId", id.into())
             .extension("tags", json!([tag.name()]))
@@ -123,7 +124,7 @@ impl<'c> Operation<'c> {
         )
     }
 
-    /// Adds a query parameter that is true or false.
+    /// Adds a boolean query parameter.
     pub fn flag(self, name: &str, description: &str) -> Self {
         self.query(
             name,
@@ -148,11 +149,12 @@ impl<'c> Operation<'c> {
         self.query("wait_ms", description, schema)
     }
 
-    /// Adds the parameter `at_least` and its errors. `effect` is the first sentence of its description.
+    /// Adds the parameter `at_least` and its errors. `effect` is the first sentence of its
+    /// description.
     pub fn at_least(self, effect: &str) -> Self {
         use ProblemKind::*;
         let description = format!(
-            "{effect} If the update of this version was lost in a restart or failover, the request fails with \
+            "{effect} If this version was lost in a restart or failover, the request fails with \
              `update-lost`."
         );
         let version = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
@@ -168,7 +170,7 @@ impl<'c> Operation<'c> {
         self.at_least("Read the session only if it contains this version.")
     }
 
-    /// Adds a form of the request body, and the problems of every body.
+    /// Adds a media type of the request body, and the problems that any body can cause.
     pub fn body(mut self, media_type: &str, schema: Value) -> Self {
         use ProblemKind::*;
         self.json["requestBody"]["required"] = true.into();
@@ -177,7 +179,7 @@ impl<'c> Operation<'c> {
             .problems(&[BodyTooLarge, BodyTimeout, Busy, OriginNotAllowed])
     }
 
-    /// Adds a form of the request body whose schema is derived from `T`.
+    /// Adds a media type of the request body, with the schema of `T`.
     pub fn typed_body<T: JsonSchema>(self, media_type: &str) -> Self {
         let schema = self.components.request::<T>();
         self.body(media_type, schema)
@@ -188,35 +190,35 @@ impl<'c> Operation<'c> {
         self
     }
 
-    /// Adds a response, so far without content.
+    /// Adds a response without content.
     pub fn response(mut self, status: u16, description: &str) -> Self {
         self.response_mut(status)["description"] = description.into();
         self
     }
 
-    /// Adds a response that is a `T` as JSON.
+    /// Adds a JSON response with the schema of `T`.
     pub fn json<T: JsonSchema>(self, status: u16, description: &str) -> Self {
         self.response(status, description).typed_content::<T>(status, "application/json")
     }
 
-    /// Adds a response that is text.
+    /// Adds a text response.
     pub fn text(self, status: u16, media_type: &str, description: &str) -> Self {
         self.response(status, description).typed_content::<String>(status, media_type)
     }
 
-    /// Adds a form of a response.
+    /// Adds a media type to a response.
     pub fn content(mut self, status: u16, media_type: &str, schema: Value) -> Self {
         self.response_mut(status)["content"][media_type]["schema"] = schema;
         self
     }
 
-    /// Adds a form of a response whose schema is derived from `T`.
+    /// Adds a media type to a response, with the schema of `T`.
     pub fn typed_content<T: JsonSchema>(self, status: u16, media_type: &str) -> Self {
         let schema = self.components.response::<T>();
         self.content(status, media_type, schema)
     }
 
-    /// Adds a header that a response always has.
+    /// Adds a required header to a response.
     pub fn header(mut self, status: u16, name: &str, description: &str, schema: Value) -> Self {
         let header = json!({ "description": description, "schema": schema, "required": true });
         self.response_mut(status)["headers"][name] = header;

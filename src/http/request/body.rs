@@ -1,5 +1,5 @@
-//! Request bodies: how much of one is taken, for how long it may keep us waiting, and what it claims
-//! to be. All bodies together stay within one budget of memory.
+//! Reading of request bodies: size limits, timeouts, content types and gzip decompression. All
+//! bodies share one memory budget.
 
 use std::io::Read;
 use std::pin::pin;
@@ -16,60 +16,64 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
 
-/// So much needs no room: small requests are served beside whatever fills the budget.
+/// Bodies up to this size bypass the memory budget, so that small requests are served even when it
+/// is exhausted.
 pub const UNMETERED_BYTES: usize = 32 << 10;
 
-/// Room for a body before anything of it has come, and what has to come before there is room for all that is announced.
+/// Initial capacity of a body's buffer. The full `Content-Length` is allocated only after
+/// `PREALLOCATION_THRESHOLD` bytes have arrived.
 const INITIAL_CAPACITY: usize = 8 << 10;
 const PREALLOCATION_THRESHOLD: usize = 1 << 20;
 
-/// As many bytes a second must come, within each idle limit: a trickle is ended, however fast it began.
+/// Minimum data rate of a body. It is measured over windows of one idle timeout, so a fast start
+/// does not excuse a later trickle.
 const MIN_BYTES_PER_SECOND: f64 = 10_240.0;
 
-/// Members of a gzip body for each KiB of it, and some for small ones: made of empty ones it would be all work and no
-/// text.
+/// Number of gzip members allowed per KiB of body, in addition to `BASE_GZIP_MEMBERS`. Without a
+/// limit, empty members would cost CPU time and never reach the size limit.
 const GZIP_MEMBERS_PER_KIB: usize = 2;
 const BASE_GZIP_MEMBERS: usize = 64;
 
-/// What bodies may cost.
+/// Resource limits for request bodies.
 #[derive(Debug, Clone)]
 pub struct BodyLimits {
-    /// Of one body, as it arrives and as it inflates.
+    /// Maximum size of one body, both as received and after decompression.
     pub max_bytes: usize,
-    /// A body from which nothing arrives for this long is given up.
+    /// Time without data after which a body is rejected.
     pub idle_timeout: Duration,
-    /// KiB that all bodies together may hold.
+    /// The memory budget shared by all bodies, at one permit per KiB.
     pub budget: Arc<Semaphore>,
     pub clock: Clock,
 }
 
-/// Counts what one body takes, or what else is read until it is whole, and holds its share of the budget.
+/// Enforces the size limit and minimum data rate of one body or message, and holds its share of the
+/// memory budget.
 #[derive(Debug)]
 pub struct BodyMeter {
     limits: BodyLimits,
     bytes_read: usize,
     permit: Option<OwnedSemaphorePermit>,
     reserved_kib: usize,
-    /// For how long it has kept us waiting lately, and how much has come meanwhile.
+    /// Time spent waiting and bytes received in the current measurement window.
     rate_window: (Duration, usize),
 }
 
-/// What a body claims to be.
+/// The media type of a request body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BodyKind {
     Json,
-    /// JSON, one text a line.
+    /// Newline-delimited JSON.
     Ndjson,
     MatrixMarket,
-    /// An archive of NumPy arrays.
+    /// A NumPy `.npz` archive.
     Numpy,
     Form,
 }
 
 impl BodyKind {
-    /// What may describe a system.
+    /// The media types accepted for a linear system.
     pub const FOR_SYSTEMS: [Self; 4] = [Self::Json, Self::MatrixMarket, Self::Numpy, Self::Form];
-    /// What may hold updates of costs.
+    /// The media types accepted for updates.
     pub const FOR_UPDATES: [Self; 3] = [Self::Json, Self::Ndjson, Self::Numpy];
 
     fn from_content_type(content_type: &str) -> Option<Self> {
@@ -85,16 +89,16 @@ impl BodyKind {
 
     fn hint(self) -> &'static str {
         match self {
-            Self::Json => "application/json (may be gzip)",
-            Self::Ndjson => "application/x-ndjson (one JSON text a line)",
-            Self::MatrixMarket => "text/x-matrix-market (may be gzip)",
-            Self::Numpy => "application/x-npz (arrays as `numpy.savez` writes them)",
+            Self::Json => "application/json (optionally gzip-encoded)",
+            Self::Ndjson => "application/x-ndjson (one JSON value per line)",
+            Self::MatrixMarket => "text/x-matrix-market (optionally gzip-encoded)",
+            Self::Numpy => "application/x-npz (written by `numpy.savez`)",
             Self::Form => "multipart/form-data with the parts `matrix`, `vector` and `options`",
         }
     }
 }
 
-/// How a body is encoded.
+/// The `Content-Encoding` of a request body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BodyEncoding {
     Plain,
@@ -102,10 +106,10 @@ pub enum BodyEncoding {
 }
 
 impl BodyMeter {
-    /// Meters a body that announces its length, if it does.
+    /// Creates a meter for the body of `request`.
     ///
     /// # Errors
-    /// 413 when it announces more than the limit.
+    /// 413 if `Content-Length` exceeds the size limit.
     pub fn new(request: &HttpRequest, limits: &BodyLimits) -> Result<Self, Problem> {
         let content_length =
             header(request, &CONTENT_LENGTH).and_then(|text| text.parse::<u64>().ok());
@@ -115,16 +119,18 @@ impl BodyMeter {
         Ok(Self::for_message(limits))
     }
 
-    /// Meters something that is read in parts and announces nothing.
+    /// Creates a meter for a message of unknown length, such as an NDJSON line or a WebSocket
+    /// message.
     pub fn for_message(limits: &BodyLimits) -> Self {
         let rate_window = (Duration::ZERO, 0);
         Self { limits: limits.clone(), bytes_read: 0, permit: None, reserved_kib: 0, rate_window }
     }
 
-    /// The next piece of a body; `None` at its end.
+    /// Reads the next chunk of `body`. Returns `None` at its end.
     ///
     /// # Errors
-    /// 408 when nothing arrives, 413 beyond the limit, 503 beyond the budget, 400 when it breaks off.
+    /// 408 if the body is idle or too slow, 413 if it exceeds the size limit, 503 if the memory
+    /// budget is exhausted, 400 if it is interrupted.
     pub async fn next_chunk<E: std::fmt::Display>(
         &mut self,
         body: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin),
@@ -135,7 +141,10 @@ impl BodyMeter {
         };
         let waited = self.limits.clock.now().since(started);
         let chunk = chunk.map_err(|error| {
-            Problem::new(ProblemKind::MalformedBody, format!("the body broke off: {error}"))
+            Problem::new(
+                ProblemKind::MalformedBody,
+                format!("the request body was interrupted: {error}; retry the request"),
+            )
         })?;
         self.record_progress(chunk.len(), waited)?;
         self.bytes_read += chunk.len();
@@ -143,10 +152,11 @@ impl BodyMeter {
         Ok(Some(chunk))
     }
 
-    /// Counts what has come after it was waited for so long. Time in which nobody read does not count.
+    /// Records that `bytes` arrived after a wait of `waited`. Time during which the server was not
+    /// reading does not count.
     ///
     /// # Errors
-    /// 408 when it comes too slowly.
+    /// 408 if the data rate is below the minimum.
     pub fn record_progress(&mut self, bytes: usize, waited: Duration) -> Result<(), Problem> {
         let (window_elapsed, window_bytes) = &mut self.rate_window;
         *window_elapsed += waited;
@@ -157,17 +167,19 @@ impl BodyMeter {
         let is_slow = (*window_bytes as f64) < MIN_BYTES_PER_SECOND * window_elapsed.as_secs_f64();
         self.rate_window = (Duration::ZERO, 0);
         if is_slow {
-            let detail =
-                format!("the body comes more slowly than {MIN_BYTES_PER_SECOND} bytes a second");
+            let detail = format!(
+                "the upload is slower than {MIN_BYTES_PER_SECOND} bytes per second; retry \
+                     over a faster connection"
+            );
             return Err(Problem::new(ProblemKind::BodyTimeout, detail));
         }
         Ok(())
     }
 
-    /// Holds room for so many bytes in all.
+    /// Grows the memory reservation to a total of `bytes`.
     ///
     /// # Errors
-    /// 413 beyond the limit, 503 beyond the budget.
+    /// 413 if `bytes` exceeds the size limit, 503 if the memory budget is exhausted.
     pub fn reserve(&mut self, bytes: usize) -> Result<(), Problem> {
         if bytes > self.limits.max_bytes {
             return Err(too_large(self.limits.max_bytes));
@@ -179,7 +191,8 @@ impl BodyMeter {
         let permits = u32::try_from(additional_kib).unwrap_or(u32::MAX);
         let permit =
             Arc::clone(&self.limits.budget).try_acquire_many_owned(permits).map_err(|_| {
-                let detail = "the bodies being read fill the memory set aside for them";
+                let detail = "the memory for request bodies is exhausted; retry later, or increase \
+                     `--max-body-memory`";
                 Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(2))
             })?;
         self.reserved_kib += additional_kib;
@@ -190,13 +203,13 @@ impl BodyMeter {
         Ok(())
     }
 
-    /// The room that is held, for as long as what was read is there.
+    /// Returns the memory reservation. Hold it for as long as the data that was read.
     pub fn into_permit(self) -> Option<OwnedSemaphorePermit> {
         self.permit
     }
 }
 
-/// Waits for a part of a body, but not for longer than the idle limit.
+/// Awaits `future`, or fails with 408 after the idle timeout.
 pub async fn with_idle_timeout<T>(
     limits: &BodyLimits,
     future: impl Future<Output = T>,
@@ -206,7 +219,9 @@ pub async fn with_idle_timeout<T>(
         Either::Left((output, _)) => Ok(output),
         Either::Right(_) => {
             let seconds = limits.idle_timeout.as_secs_f64();
-            let detail = format!("nothing of the body arrived for {seconds} s");
+            let detail = format!(
+                "the request body timed out after {seconds} s without data; retry the request"
+            );
             Err(Problem::new(ProblemKind::BodyTimeout, detail))
         }
     }
@@ -215,7 +230,7 @@ pub async fn with_idle_timeout<T>(
 /// Reads a whole body into memory.
 ///
 /// # Errors
-/// As [`BodyMeter::next_chunk`].
+/// See [`BodyMeter::next_chunk`].
 pub async fn read_to_end(
     request: &HttpRequest,
     mut payload: Payload,
@@ -227,7 +242,8 @@ pub async fn read_to_end(
     let mut body = Vec::with_capacity(max_len.min(INITIAL_CAPACITY));
     while let Some(chunk) = meter.next_chunk(&mut payload).await? {
         if body.len() + chunk.len() > body.capacity() {
-            // What is promised alone takes no room; a vector that grows leaves as much behind as it becomes.
+            // Do not allocate on `Content-Length` alone. Past the threshold, allocate the rest at
+            // once: repeated doubling would leave behind as much freed memory as the final size.
             let remaining = max_len.saturating_sub(body.len());
             let additional = if body.len() < PREALLOCATION_THRESHOLD {
                 body.len().min(remaining)
@@ -241,10 +257,10 @@ pub async fn read_to_end(
     Ok(body)
 }
 
-/// What the request's headers say its body is, one of the kinds that are `taken`.
+/// Returns the media type and encoding of the request body.
 ///
 /// # Errors
-/// 415 for anything else.
+/// 415 if the media type is not in `accepted` or the encoding is unsupported.
 pub fn content_format(
     request: &HttpRequest,
     accepted: &[BodyKind],
@@ -260,11 +276,11 @@ pub fn content_format(
         .filter(|kind| accepted.contains(kind))
         .ok_or_else(|| {
             let found = if essence.is_empty() {
-                "no content type".to_owned()
+                "(none)".to_owned()
             } else {
                 format!("`{}`", essence.chars().take(60).collect::<String>())
             };
-            unsupported(format!("{found} is not read here"))
+            unsupported(format!("unsupported content type {found}"))
         })?;
     let encoding =
         header(request, &CONTENT_ENCODING).unwrap_or_default().trim().to_ascii_lowercase();
@@ -274,19 +290,22 @@ pub fn content_format(
             Ok((kind, BodyEncoding::Gzip))
         }
         ("gzip" | "x-gzip", BodyKind::Form | BodyKind::Ndjson | BodyKind::Numpy) => {
-            Err(unsupported("a body of this type is not read in compressed form".to_owned()))
+            Err(unsupported(
+                "`Content-Encoding: gzip` is not supported for this content type".to_owned(),
+            ))
         }
         (other, _) => {
             let truncated: String = other.chars().take(40).collect();
-            Err(unsupported(format!("the encoding `{truncated}` is not read here")))
+            Err(unsupported(format!("unsupported content encoding `{truncated}`")))
         }
     }
 }
 
-/// Inflates a gzip body of at most `max_bytes` bytes. Takes as long as the body is large.
+/// Decompresses a gzip body to at most `max_bytes` bytes, in time linear in its size.
 ///
 /// # Errors
-/// 413 beyond the limit, 400 where it is not gzip.
+/// 413 if the result exceeds `max_bytes`, 400 if the body is not valid gzip or has too many
+/// members.
 pub fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
     let malformed = |detail: String| Problem::new(ProblemKind::MalformedBody, detail);
     let max_members = BASE_GZIP_MEMBERS + GZIP_MEMBERS_PER_KIB * (body.len() >> 10);
@@ -295,9 +314,11 @@ pub fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
     for _ in 0..max_members {
         let limit = (max_bytes - inflated.len()) as u64 + 1;
         let mut member = flate2::bufread::GzDecoder::new(rest).take(limit);
-        member
-            .read_to_end(&mut inflated)
-            .map_err(|error| malformed(format!("the body is not gzip: {error}")))?;
+        member.read_to_end(&mut inflated).map_err(|error| {
+            malformed(format!(
+                "the body is not valid gzip: {error}; compress it again, or send it uncompressed"
+            ))
+        })?;
         if inflated.len() > max_bytes {
             return Err(too_large(max_bytes));
         }
@@ -306,7 +327,9 @@ pub fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
             return Ok(inflated);
         }
     }
-    Err(malformed(format!("the body is made of more than {max_members} gzip members")))
+    Err(malformed(format!(
+        "the body has more than {max_members} gzip members; compress it as a single member"
+    )))
 }
 
 fn header<'r>(request: &'r HttpRequest, name: &HeaderName) -> Option<&'r str> {
@@ -315,7 +338,8 @@ fn header<'r>(request: &'r HttpRequest, name: &HeaderName) -> Option<&'r str> {
 
 pub fn too_large(max_bytes: usize) -> Problem {
     let detail = format!(
-        "this server takes bodies of at most {max_bytes} bytes, also when they are unpacked"
+        "the body exceeds the limit of {max_bytes} bytes, which also applies after decompression; \
+         send less data, or increase `--max-body`"
     );
     Problem::new(ProblemKind::BodyTooLarge, detail)
 }
@@ -345,7 +369,7 @@ mod tests {
         let many = gzip(b"").repeat(10_000);
         let problem = inflate(&many, 1 << 20).unwrap_err();
         assert_eq!(problem.kind, ProblemKind::MalformedBody);
-        // As `cat` makes them of some files.
+        // A few members, as produced by `cat a.gz b.gz`, are accepted.
         let some = [gzip(b"1 "), gzip(b""), gzip(b"2")].concat();
         assert_eq!(inflate(&some, 100).unwrap(), b"1 2");
     }

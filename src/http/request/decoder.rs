@@ -1,6 +1,6 @@
-//! From a request's body to a session that only needs to be opened. Reading happens on the HTTP
-//! threads; decoding, assembling and analysing on threads that serve nobody, few at a time and no more
-//! than the memory set aside for that holds.
+//! Decodes request bodies into sessions that are ready to open. Bodies are read on the HTTP
+//! threads. Parsing, matrix assembly and analysis run on the blocking pool, with bounded
+//! concurrency and memory.
 
 mod entries;
 
@@ -20,11 +20,11 @@ use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::session::prepared::PreparedSession;
 
-/// A body of at most this many bytes is decoded by the thread that read it: that takes less time than to
-/// hand it over and back.
+/// Maximum size of a body that is decoded on the HTTP thread, where that is faster than a round
+/// trip to the blocking pool.
 pub const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
 
-/// Takes requests in, some at a time.
+/// Reads and decodes request bodies with bounded concurrency and memory.
 #[derive(Debug, Clone)]
 pub struct RequestDecoder {
     limits: BodyLimits,
@@ -35,8 +35,8 @@ pub struct RequestDecoder {
     memory: DecodeBudget,
 }
 
-/// Memory for what bodies become, beside the bodies themselves. Those who need it wait for it with
-/// nothing of it in hand, so that they cannot wait for each other.
+/// The memory budget for decoded data, separate from that for raw bodies. A request reserves its
+/// whole share at once, so requests cannot deadlock.
 #[derive(Debug, Clone)]
 struct DecodeBudget {
     available_kib: Arc<Semaphore>,
@@ -49,7 +49,8 @@ impl DecodeBudget {
         Self { available_kib: Arc::new(Semaphore::new(max_kib as usize)), max_kib }
     }
 
-    /// Waits until `bytes` are free; for all there is where that is less.
+    /// Waits until `bytes` are free and reserves them. A request for more than the whole budget
+    /// gets the whole budget.
     async fn reserve(&self, bytes: u64) -> OwnedSemaphorePermit {
         let kib = u32::try_from(bytes.div_ceil(1_024)).unwrap_or(u32::MAX);
         let reserved = Arc::clone(&self.available_kib).acquire_many_owned(kib.min(self.max_kib));
@@ -58,8 +59,8 @@ impl DecodeBudget {
 }
 
 impl RequestDecoder {
-    /// At most `max_concurrent` bodies are decoded at once, into at most `max_decoded_bytes`, and
-    /// `max_queued` wait for that.
+    /// Creates a decoder that decodes at most `max_concurrent` bodies at a time, into at most
+    /// `max_decoded_bytes` in total, and queues up to `max_queued` more.
     pub fn new(
         limits: BodyLimits,
         max_concurrent: usize,
@@ -72,15 +73,17 @@ impl RequestDecoder {
             decode_slots: Arc::new(Semaphore::new(max_concurrent)),
             queue_slots: Arc::new(Semaphore::new(max_concurrent + max_queued)),
             entries_queue_slots: Arc::new(Semaphore::new(entries::MAX_PENDING_REQUESTS)),
-            // One at least; the others of the threads stay for those who open sessions.
+            // Half of the slots, rounded up. The rest of the threads stay available for creating
+            // sessions.
             entries_compute_slots: Arc::new(Semaphore::new(max_concurrent.div_ceil(2))),
         }
     }
 
-    /// Reads and prepares the session that a request asks for; `pairs` are the options in its address.
+    /// Reads the request body and prepares its session. `pairs` are the options from the query
+    /// string.
     ///
     /// # Errors
-    /// The problem that answers the request.
+    /// Fails if the options or the body are invalid, or if a limit is exceeded.
     pub async fn read_session(
         &self,
         request: &HttpRequest,
@@ -93,7 +96,7 @@ impl RequestDecoder {
         let mut meter = BodyMeter::new(request, &self.limits)?;
         let max_bytes = self.limits.max_bytes;
         match kind {
-            // Lines are no way to describe a system, so they were refused above.
+            // NDJSON cannot occur here: `content_format` has rejected it.
             BodyKind::Json | BodyKind::Ndjson => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
                 self.decode_session(meter, move || {
@@ -117,11 +120,12 @@ impl RequestDecoder {
         }
     }
 
-    /// Reads a whole body and decodes it: a small one where it is, others in their turn on threads that serve
-    /// nobody, when there is room for what `estimate_bytes` says that it becomes.
+    /// Reads a whole body and decodes it with `decode`. Small, uncompressed bodies are decoded
+    /// inline. Others are decoded on the blocking pool, after the memory that `estimate_bytes`
+    /// predicts has been reserved.
     ///
     /// # Errors
-    /// The problem that answers the request.
+    /// Fails if the body cannot be read or decoded, or if a limit is exceeded.
     pub async fn read_and_decode<T: Send + 'static>(
         &self,
         request: &HttpRequest,
@@ -148,10 +152,10 @@ impl RequestDecoder {
         .await
     }
 
-    /// Decodes a piece of a stream that is too large to be decoded where it is.
+    /// Runs `decode` on the blocking pool, for a message that is too large to decode inline.
     ///
     /// # Errors
-    /// 503 where too many wait for that.
+    /// 503 if the decode queue is full.
     pub async fn decode_in_background<T: Send + 'static>(
         &self,
         decode: impl FnOnce() -> T + Send + 'static,
@@ -164,10 +168,10 @@ impl RequestDecoder {
         .await
     }
 
-    /// Prepares the session that a JSON text asks for, which holds `room`.
+    /// Prepares a session from a JSON solve request. `permit` is the memory reservation for `text`.
     ///
     /// # Errors
-    /// The problem that answers the request.
+    /// Fails if the request is invalid or the decode queue is full.
     pub async fn prepare_from_json(
         &self,
         text: String,
@@ -177,28 +181,31 @@ impl RequestDecoder {
         self.decode_session(permit, move || Ok(RawRequest::Json(text.into_bytes(), options))).await
     }
 
-    /// Most bytes of one body or message.
+    /// Returns the maximum size of one body or message, in bytes.
     pub fn max_bytes(&self) -> usize {
         self.limits.max_bytes
     }
 
-    /// Meters a part of a stream until it is whole.
+    /// Creates a meter for one message of a stream.
     pub fn new_meter(&self) -> BodyMeter {
         BodyMeter::for_message(&self.limits)
     }
 
-    /// Waits for a turn to decode.
+    /// Waits for a decode slot. Fails with 503 if the queue is full.
     async fn slot(&self) -> Result<(OwnedSemaphorePermit, OwnedSemaphorePermit), Problem> {
         let queue_permit = Arc::clone(&self.queue_slots).try_acquire_owned().map_err(|_| {
-            Problem::new(ProblemKind::Busy, "too many bodies wait to be decoded")
-                .with_retry_after(Duration::from_secs(1))
+            Problem::new(
+                ProblemKind::Busy,
+                "too many requests are waiting to be decoded; retry later",
+            )
+            .with_retry_after(Duration::from_secs(1))
         })?;
         let slot = Arc::clone(&self.decode_slots).acquire_owned().await;
         Ok((queue_permit, slot.expect("this semaphore is never closed")))
     }
 
-    /// Runs `unpack` and what follows on threads of their own kind; has hold of `holding`, the body's share
-    /// of the memory, until that is done.
+    /// Runs `unpack` and prepares the session on the blocking pool. `guard`, the body's memory
+    /// reservation, is held until that is done.
     async fn decode_session<H: Send + 'static>(
         &self,
         guard: H,
@@ -208,8 +215,8 @@ impl RequestDecoder {
         Ok(self.decode_with(guard, unpack, RawRequest::max_decoded_bytes, prepare).await?.0)
     }
 
-    /// As [`decode`](Self::decode), for whatever a body is to become; with the share of the memory that
-    /// it takes, for as long as it is kept.
+    /// Runs `unpack` and then `prepare` on the blocking pool, and reserves `estimate_bytes` of
+    /// memory in between. Returns the result with that reservation.
     async fn decode_with<H: Send + 'static, U: Send + 'static, T: Send + 'static>(
         &self,
         guard: H,
@@ -218,7 +225,7 @@ impl RequestDecoder {
         prepare: impl FnOnce(U) -> Result<T, Problem> + Send + 'static,
     ) -> Result<(T, MemoryReservation), Problem> {
         let guards = (self.slot().await?, guard);
-        // A job holds what it uses itself: a client that leaves does not free the thread at work.
+        // The job owns its guards, because it keeps running even if the client disconnects.
         let (raw, bytes, guards) = run_blocking(move || {
             let raw = unpack()?;
             let bytes = estimate_bytes(&raw);
@@ -234,7 +241,7 @@ impl RequestDecoder {
     }
 }
 
-/// A share of the memory for what bodies become.
+/// A reservation in the memory budget for decoded data.
 #[derive(Debug)]
 struct MemoryReservation {
     bytes: u64,
@@ -242,7 +249,7 @@ struct MemoryReservation {
 }
 
 impl MemoryReservation {
-    /// Of `bytes` that were wanted; there may have been fewer.
+    /// Wraps the `permit` obtained for `bytes`. It covers less if `bytes` exceeds the whole budget.
     fn new(bytes: u64, permit: OwnedSemaphorePermit) -> Self {
         Self { bytes: bytes.min(1_024 * permit.num_permits() as u64), _permit: permit }
     }
@@ -251,9 +258,12 @@ impl MemoryReservation {
 async fn run_blocking<T: Send + 'static>(
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    web::block(job)
-        .await
-        .map_err(|_| Problem::new(ProblemKind::Internal, "decoding the body failed unexpectedly"))?
+    web::block(job).await.map_err(|_| {
+        Problem::new(
+            ProblemKind::Internal,
+            "decoding the body failed unexpectedly; please report this bug",
+        )
+    })?
 }
 
 fn decompress(body: Vec<u8>, encoding: BodyEncoding, max_bytes: usize) -> Result<Vec<u8>, Problem> {
@@ -272,11 +282,14 @@ mod tests {
     #[test]
     fn budget_serializes_large_bodies_and_admits_small_ones() {
         let memory = DecodeBudget::new(1 << 20);
-        let large = memory.reserve(900 << 10).now_or_never().expect("there is room");
-        let small = memory.reserve(100 << 10).now_or_never().expect("there is room for it, too");
+        let large = memory.reserve(900 << 10).now_or_never().expect("the budget is unused");
+        let small = memory.reserve(100 << 10).now_or_never().expect("the small body also fits");
         assert!(memory.reserve(900 << 10).now_or_never().is_none());
         drop((large, small));
-        let too_large = memory.reserve(u64::MAX).now_or_never().expect("it gets all there is");
+        let too_large = memory
+            .reserve(u64::MAX)
+            .now_or_never()
+            .expect("the request is capped at the whole budget");
         assert!(memory.reserve(1).now_or_never().is_none());
         drop(too_large);
         assert!(memory.reserve(1).now_or_never().is_some());

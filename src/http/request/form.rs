@@ -1,5 +1,5 @@
-//! An uploaded form (`multipart/form-data`): the parts `matrix`, `vector` and `options`, so that
-//! `curl -F matrix=@A.mtx -F vector=@b.mtx` is a request.
+//! Parsing of `multipart/form-data` uploads with the parts `matrix`, `vector` and `options`, as
+//! sent by `curl -F matrix=@A.mtx -F vector=@b.mtx`.
 
 use actix_multipart::{Field, Multipart};
 use actix_web::HttpRequest;
@@ -13,10 +13,11 @@ use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
 use crate::runtime::system_files::GZIP_MAGIC;
 
-/// Most parts of a form; one more than there are names, so that a repeated one is named.
+/// Maximum number of parts to read. One more than the valid names, so that an error can name the
+/// duplicate.
 const MAX_PARTS: usize = 4;
 
-/// The parts of a form, as they came.
+/// The parts of a form, as received.
 #[derive(Debug, Default)]
 pub struct Form {
     matrix: Option<Vec<u8>>,
@@ -24,7 +25,7 @@ pub struct Form {
     options: Option<Vec<u8>>,
 }
 
-/// The texts of a form's parts.
+/// The parts of a form after gzip decompression.
 #[derive(Debug)]
 pub struct InflatedForm {
     pub matrix: Vec<u8>,
@@ -36,7 +37,7 @@ impl Form {
     /// Reads all parts into memory.
     ///
     /// # Errors
-    /// As [`BodyMeter::next_chunk`], and 422 for a part that is not known or given twice.
+    /// Those of [`BodyMeter::next_chunk`], and 422 for an unknown or duplicate part.
     pub async fn read(
         request: &HttpRequest,
         payload: Payload,
@@ -52,14 +53,17 @@ impl Form {
             let part = part.map_err(|error| {
                 Problem::new(
                     ProblemKind::MalformedBody,
-                    format!("the form cannot be read: {error}"),
+                    format!(
+                        "malformed multipart form: {error}; check the `boundary` in \
+                         `Content-Type`, or build the form with `curl -F`"
+                    ),
                 )
             })?;
             form.read_part(part, meter).await?;
         }
         Err(Problem::new(
             ProblemKind::InvalidRequest,
-            "the form has more parts than there are names",
+            "the form has too many parts; send only `matrix`, `vector` and `options`",
         ))
     }
 
@@ -74,7 +78,7 @@ impl Form {
             }
         };
         if slot.is_some() {
-            return Err(invalid_part(&name, "each part once", "a second one"));
+            return Err(invalid_part(&name, "each part at most once", "a duplicate"));
         }
         let content = slot.insert(Vec::new());
         while let Some(chunk) = meter.next_chunk(&mut part).await? {
@@ -83,11 +87,12 @@ impl Form {
         Ok(())
     }
 
-    /// The texts that the parts are. Parts that are gzip files are inflated, each to at most
-    /// `max_bytes` bytes. Options that came `beside` the form count where it has none. Linear in the parts.
+    /// Converts the form to a raw request, decompressing each gzip file to at most `max_bytes`
+    /// bytes. The `options` part overrides `query_options`. Takes time linear in the size of the
+    /// parts.
     ///
     /// # Errors
-    /// A problem that names the part.
+    /// Fails if `matrix` is missing, a file cannot be decompressed, or `options` is invalid.
     pub fn into_raw_request(
         self,
         query_options: RequestOptions,
@@ -101,13 +106,13 @@ impl Form {
         Ok(RawRequest::Files { matrix, vector, options })
     }
 
-    /// The parts, inflated where they are gzip files.
+    /// Decompresses the parts that are gzip files.
     ///
     /// # Errors
-    /// As [`into_raw_request`](Self::into_raw_request); the options are not looked into.
+    /// As for [`into_raw_request`](Self::into_raw_request), except that the options are not parsed.
     pub fn inflate(self, max_bytes: usize) -> Result<InflatedForm, Problem> {
         let matrix = self.matrix.ok_or_else(|| {
-            invalid_part("matrix", "a file: Matrix Market, Harwell-Boeing or NumPy's", "nothing")
+            invalid_part("matrix", "a Matrix Market, Harwell-Boeing or NumPy file", "nothing")
         })?;
         let matrix = inflate_if_gzip(matrix, max_bytes)?;
         let vector = self.vector.map(|vector| inflate_if_gzip(vector, max_bytes)).transpose()?;
@@ -115,11 +120,11 @@ impl Form {
     }
 }
 
-/// The text of a file, which may be a gzip file whatever it was announced as. What else inflates when it is read
-/// may not become larger, either.
+/// Decompresses `part` if it starts with the gzip magic number, whatever its declared type.
+/// `max_bytes` also limits the decompressed size of a NumPy archive.
 ///
 /// # Errors
-/// As [`body::inflate`].
+/// See [`body::inflate`].
 pub fn inflate_if_gzip(part: Vec<u8>, max_bytes: usize) -> Result<Vec<u8>, Problem> {
     let file = match part.starts_with(&GZIP_MAGIC) {
         true => body::inflate(&part, max_bytes)?,
@@ -129,10 +134,10 @@ pub fn inflate_if_gzip(part: Vec<u8>, max_bytes: usize) -> Result<Vec<u8>, Probl
     Ok(file)
 }
 
-/// Checks what a file inflates to while it is read, if it is one that does.
+/// Checks the decompressed size of a NumPy archive. Other files always pass.
 ///
 /// # Errors
-/// 413 beyond the limit.
+/// 413 if the size exceeds `max_bytes`.
 pub fn check_inflated_size(file: &[u8], max_bytes: usize) -> Result<(), Problem> {
     match inflated_bytes(file).is_some_and(|bytes| bytes > max_bytes as u64) {
         true => Err(body::too_large(max_bytes)),

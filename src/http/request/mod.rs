@@ -1,4 +1,4 @@
-//! Reading a request: its URL, content negotiation, and its body up to a decoded system.
+//! Request parsing: URL parameters, content negotiation, and reading and decoding of bodies.
 
 pub(super) mod body;
 pub(super) mod decoder;

@@ -1,4 +1,4 @@
-//! Which representation a client prefers (RFC 9110 §12.5.1), and what a body is said to be.
+//! Content negotiation (RFC 9110 §12.5.1).
 
 use actix_web::HttpRequest;
 use actix_web::http::header::{ACCEPT, HeaderMap, HeaderName};
@@ -7,10 +7,11 @@ use crate::http::error::HttpProblem;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::stream_format::StreamFormat;
 
-/// The offer that the client likes best; earlier offers win ties. No `Accept` takes the first.
+/// Returns the media type in `offers` that the client prefers. Earlier offers win ties, and the
+/// first is the default without `Accept`.
 ///
 /// # Errors
-/// 406, with the offers, when the client takes none of them.
+/// 406 if the client accepts none of the offers.
 pub fn negotiate(
     request: &HttpRequest,
     offers: &[&'static str],
@@ -19,13 +20,13 @@ pub fn negotiate(
     preferred(accepted.as_deref(), offers).ok_or_else(|| {
         let accept = accepted.unwrap_or_default();
         let accept: String = accept.chars().take(100).collect();
-        Problem::new(ProblemKind::NotAcceptable, format!("nothing here is `{accept}`"))
-            .with_hint(format!("accept one of {}", offers.join(", ")))
+        Problem::new(ProblemKind::NotAcceptable, format!("this endpoint cannot produce `{accept}`"))
+            .with_hint(format!("set `Accept` to one of: {}", offers.join(", ")))
             .into()
     })
 }
 
-/// NDJSON unless the client prefers server-sent events.
+/// Negotiates the stream format: NDJSON, unless the client prefers server-sent events.
 pub fn stream_format(request: &HttpRequest) -> Result<StreamFormat, HttpProblem> {
     match negotiate(request, &["application/x-ndjson", "text/event-stream"])? {
         "text/event-stream" => Ok(StreamFormat::Sse),
@@ -33,13 +34,14 @@ pub fn stream_format(request: &HttpRequest) -> Result<StreamFormat, HttpProblem>
     }
 }
 
-/// All lines of a header that is a list, as one.
+/// Joins all values of a list-valued header with commas.
 pub fn header_list(headers: &HeaderMap, name: HeaderName) -> Option<String> {
     let lines: Vec<&str> = headers.get_all(name).filter_map(|line| line.to_str().ok()).collect();
     (!lines.is_empty()).then(|| lines.join(","))
 }
 
-/// The offer that a list of ranges with qualities likes best; the first where there is no list.
+/// Returns the offer with the highest quality value in `accept`, or the first offer if `accept` is
+/// missing or empty.
 pub fn preferred(accept: Option<&str>, offers: &[&'static str]) -> Option<&'static str> {
     let Some(accept) = accept.filter(|accept| !accept.trim().is_empty()) else {
         return offers.first().copied();
@@ -54,7 +56,8 @@ pub fn preferred(accept: Option<&str>, offers: &[&'static str]) -> Option<&'stat
     best.map(|(offer, _)| offer)
 }
 
-/// The quality that the most specific range of `accept` gives to `offer`; 0 where none matches.
+/// Returns the quality value of the most specific range in `accept` that matches `offer`, or 0 if
+/// none matches.
 fn quality_value(accept: &str, offer: &str) -> f64 {
     let kind = offer.split('/').next().unwrap_or(offer);
     let mut found = (0, 0.0);

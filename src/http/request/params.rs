@@ -1,4 +1,4 @@
-//! What the address of a request says: its server, its session, its parameters, and how long its answer may wait.
+//! Parsing of the path and query parameters that several endpoints share.
 
 use std::time::Duration;
 
@@ -11,16 +11,16 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// Used where a request waits for a solution without `wait_ms`.
+/// Timeout for a request that waits for a solution and does not set `wait_ms`.
 pub const DEFAULT_WAIT: Duration = Duration::from_secs(10);
-/// Longest `wait_ms`.
+/// Maximum value of `wait_ms`.
 pub const MAX_WAIT: Duration = Duration::from_secs(300);
 
-/// Reads the value of `wait_ms`; none, and a fault, where it is something else.
+/// Parses the value of `wait_ms`, or records why it is invalid.
 pub fn parse_wait(value: &str, errors: &mut FieldErrors) -> Option<Duration> {
     let wait = value.parse().ok().map(Duration::from_millis).filter(|wait| *wait <= MAX_WAIT);
     if wait.is_none() {
-        let expected = format!("a whole number of milliseconds up to {}", MAX_WAIT.as_millis());
+        let expected = format!("an integer from 0 to {} (milliseconds)", MAX_WAIT.as_millis());
         errors.push(FieldError::invalid_parameter("wait_ms", &expected, value));
     }
     wait
@@ -45,12 +45,16 @@ pub fn at_least_param(request: &HttpRequest) -> Result<Option<SystemVersion>, Pr
 pub fn parse_at_least(value: &str, errors: &mut FieldErrors) -> Option<SystemVersion> {
     let version = value.parse().ok().map(SystemVersion);
     if version.is_none() {
-        errors.push(FieldError::invalid_parameter("at_least", "a version of the system", value));
+        errors.push(FieldError::invalid_parameter(
+            "at_least",
+            "a system version (a non-negative integer)",
+            value,
+        ));
     }
     version
 }
 
-/// This server as the client of a request names it, such as `https://weir.example`.
+/// Returns the server's base URL as the client sees it, such as `https://weir.example`.
 pub fn base_url(request: &HttpRequest) -> String {
     let info = request.connection_info();
     let is_encrypted = request.conn_data::<Connection>().is_some_and(Connection::is_encrypted);
@@ -58,19 +62,19 @@ pub fn base_url(request: &HttpRequest) -> String {
     format!("{scheme}://{}", info.host())
 }
 
-/// The session that a path names.
+/// Parses the session ID in a URL path.
 ///
 /// # Errors
-/// 404: a text that is no session id names no session.
+/// 404 if `path` is not a session ID.
 pub fn parse_session_id(path: &str) -> Result<SessionId, HttpProblem> {
     path.parse().map_err(|_| {
         let truncated: String = path.chars().take(60).collect();
-        Problem::new(ProblemKind::UnknownSession, format!("there is no session `{truncated}`"))
+        Problem::new(ProblemKind::UnknownSession, format!("`{truncated}` is not a session ID; use the UUID returned when the session was created"))
             .into()
     })
 }
 
-/// The parameters of a request's address, decoded, but for the link that lets it in.
+/// Returns the decoded query parameters, except the `link` credential.
 pub fn query_pairs(request: &HttpRequest) -> Vec<(String, String)> {
     let pairs = Query::<Vec<(String, String)>>::from_query(request.query_string());
     let mut pairs = pairs.map(Query::into_inner).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A body in plain text, before it is decoded: what it is, and how much its decoding may take.
+//! Decompressed request bodies before parsing, and upper bounds on the memory that parsing needs.
 
 use weir_formats::matrix_file::declared_entries;
 use weir_formats::numpy;
@@ -7,22 +7,23 @@ use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::Problem;
 use crate::protocol::solve::SolveRequest;
 
-/// A JSON item takes at least two bytes of text, and becomes a value and its place in compressed rows
-/// (8 and 4 bytes; the other forms have two or three items for an entry and need less for each). The
-/// analysis may turn the places around (4 bytes). A row of a matrix brings an item of the vector, too,
-/// whose reserve is what the analysis keeps of a row.
+/// Memory per JSON array item. An item takes at least two bytes of text and becomes a value and a
+/// CSR index (8 + 4 bytes). Other formats have two or three items per entry and need less per item.
+/// The analysis may transpose the pattern (4 bytes). Each matrix row also has a vector item, whose
+/// unused share covers the per-row data of the analysis.
 const BYTES_PER_ITEM: u64 = 16;
-/// A line of a matrix file becomes two coordinate entries if the matrix is symmetric (16 bytes each),
-/// and those become compressed rows (12 bytes each); the analysis comes when the entries are gone.
-/// Lines of a Harwell-Boeing file hold many entries, but it says how many there are.
+/// Memory per line of a matrix file. In a symmetric matrix, a line becomes two COO entries (16
+/// bytes each) and then two CSR entries (12 bytes each). The analysis runs after the COO entries
+/// are freed. Harwell-Boeing files have many entries per line, so their declared entry count is
+/// used instead.
 const BYTES_PER_MATRIX_LINE: u64 = 56;
-/// A line of a vector file.
+/// Memory per line of a vector file.
 const BYTES_PER_VECTOR_LINE: u64 = 8;
 
-/// The texts of a request.
+/// The unparsed contents of a solve request.
 #[derive(Debug)]
 pub enum RawRequest {
-    /// With options that came beside the text.
+    /// A JSON body, with the options from the query string.
     Json(Vec<u8>, RequestOptions),
     Files {
         matrix: Vec<u8>,
@@ -32,8 +33,9 @@ pub enum RawRequest {
 }
 
 impl RawRequest {
-    /// Most bytes that the arrays of this request take, whatever they are: from the number of items,
-    /// not from the size, since the shortest tokens grow most. Linear in the texts.
+    /// Returns an upper bound on the memory for the decoded arrays, in bytes. It counts items
+    /// rather than input bytes, because the shortest tokens expand the most. Takes time linear in
+    /// the input size.
     pub fn max_decoded_bytes(&self) -> u64 {
         match self {
             Self::Json(text, _) => estimate_json_bytes(text),
@@ -41,10 +43,10 @@ impl RawRequest {
         }
     }
 
-    /// Decodes the request; its text is gone when that is done.
+    /// Parses the request and frees its text.
     ///
     /// # Errors
-    /// A problem that names every fault found.
+    /// Returns a problem that lists every error found.
     pub fn decode(self) -> Result<SolveRequest, Problem> {
         match self {
             Self::Json(text, options) => SolveRequest::from_json_with_options(options, &text),
@@ -55,17 +57,17 @@ impl RawRequest {
     }
 }
 
-/// Most bytes that the arrays of a JSON text take.
+/// Returns an upper bound on the memory for the decoded arrays of a JSON text, in bytes.
 pub(super) fn estimate_json_bytes(text: &[u8]) -> u64 {
     BYTES_PER_ITEM * max_json_items(text)
 }
 
-/// Most items of the arrays of a JSON text.
+/// Returns an upper bound on the number of array items in a JSON text.
 pub(crate) fn max_json_items(text: &[u8]) -> u64 {
     1 + count(text, b',')
 }
 
-/// Most bytes that the arrays of a matrix file and a vector file take.
+/// Returns an upper bound on the memory for a decoded matrix file and vector file, in bytes.
 pub(super) fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
     let vector_lines = vector.map_or(0, |vector| {
         numpy::declared_entries(vector).unwrap_or_else(|| 1 + count(vector, b'\n'))
@@ -78,7 +80,7 @@ pub(super) fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
 }
 
 fn count(text: &[u8], separator: u8) -> u64 {
-    // Chunks whose count fits a byte are counted many bytes at a time.
+    // The count of a 255-byte chunk fits in a `u8`, which lets the compiler vectorize the loop.
     let chunks = text.chunks(255);
     chunks.map(|chunk| u64::from(chunk.iter().map(|&b| u8::from(b == separator)).sum::<u8>())).sum()
 }
@@ -89,13 +91,13 @@ mod tests {
 
     use super::*;
 
-    /// What the arrays of a request take, and the compressed rows that they become.
+    /// Returns the memory used by the arrays of `request` and the CSR matrix built from them.
     fn actual_bytes(request: &SolveRequest) -> usize {
         let vectors =
             8 * (request.vector.len() + request.initial_guess.as_ref().map_or(0, Vec::len));
         vectors
             + match &request.arrays {
-                // Become compressed rows where they stand.
+                // Converted to CSR in place.
                 MatrixArrays::Dense { values } => 12 * values.len(),
                 MatrixArrays::CompressedRows { row_pointers, col_indices, values } => {
                     4 * (row_pointers.len() + col_indices.len()) + 8 * values.len()
@@ -110,8 +112,8 @@ mod tests {
     fn check(raw: RawRequest) {
         let expected = raw.max_decoded_bytes();
         let actual = actual_bytes(&raw.decode().unwrap()) as u64;
-        assert!(actual <= expected, "{actual} bytes taken, {expected} expected");
-        assert!(expected <= 4 * actual, "{actual} bytes taken, {expected} expected");
+        assert!(actual <= expected, "used {actual} bytes, estimated {expected}");
+        assert!(expected <= 4 * actual, "used {actual} bytes, estimated {expected}");
     }
 
     #[test]
@@ -143,7 +145,7 @@ mod tests {
             vector: Some(b"1\n".repeat(300)),
             options: RequestOptions::default(),
         });
-        // All that stands below the diagonal of 9 by 9, an entry a byte.
+        // The strict lower triangle of a 9 × 9 matrix, at one byte per entry.
         let indices: String =
             (2..=9).flat_map(|from| from..=9).map(|row: u8| row.to_string()).collect();
         let header = "Title\n2 1 1 0\nPSA 9 9 36 0\n(10I3) (40I1)\n1 9 16 22 27 31 34 36 37 37\n";

@@ -1,12 +1,13 @@
-//! A response body whose client may stop taking data. Such a body is polled only while its socket takes
-//! something, so what it holds is shared with the task that gives a stalled client up.
+//! A response body that can be aborted when its client stalls. actix polls a body only while the
+//! socket is writable, so the body shares its state with a watchdog task.
 //!
-//! Over HTTP/1.1 it writes to its socket itself (`socket_writer`). The dispatcher does so over HTTP/2, where several
-//! streams go over one socket, and under TLS, where all bytes go through one cipher.
+//! Over plain HTTP/1.1, the body writes directly to the socket (`socket_writer`). It goes through
+//! actix's dispatcher over HTTP/2, which multiplexes streams on one socket, and over TLS, where all
+//! bytes pass through one cipher.
 //!
-//! When a client is given up, what its stream holds is freed at once. If no other stream uses the connection, the
-//! connection is shut down, too. Otherwise the stream is reset when the client takes data again, because actix
-//! polls a body only then.
+//! Aborting frees the stream's resources immediately, and shuts down the connection unless other
+//! streams use it. In that case the stream is reset when the client resumes reading, because actix
+//! does not poll the body until then.
 
 use std::cell::RefCell;
 use std::io;
@@ -26,30 +27,31 @@ use crate::http::transport::connection::Connection;
 use crate::http::transport::socket_writer::{Framing, SocketWriter};
 use crate::stream::frame_channel::ClientSocket;
 
-/// A pump, until the client is given up.
+/// A shared [`ChunkSource`] that is dropped when its client is aborted.
 #[derive(Debug)]
 pub struct Abortable<P>(Rc<RefCell<Option<P>>>);
 
-/// A body that lets go of what it holds when its client is given up.
+/// A response body that frees its resources when its client stalls.
 pub struct AbortableBody<P> {
     source: Abortable<P>,
     mode: WriteMode,
     _watchdog: Option<AbortOnDrop<()>>,
 }
 
-/// How the chunks reach the socket.
+/// How chunks reach the socket.
 enum WriteMode {
-    /// Through the dispatcher, which asks for a chunk when the client has taken those before.
+    /// Through the dispatcher, which polls for a chunk only when the client has consumed the
+    /// previous ones (HTTP/2).
     Dispatcher(ClientSocket),
-    /// Through the dispatcher, which would ask for chunks while earlier ones wait: each is given when the system has
-    /// taken the one before, as by a task of its own.
+    /// Through the dispatcher, which would otherwise buffer chunks ahead: each chunk is withheld
+    /// until the kernel has accepted the previous one, as with direct writes.
     Lockstep(Connection, ClientSocket, Option<oneshot::Receiver<()>>),
-    /// By a task of their own, from when the dispatcher first asks for the body.
+    /// Directly from a separate task, which starts when the dispatcher first polls the body.
     DirectPending(Connection, ClientSocket, Framing),
     Direct(AbortOnDrop<io::Result<()>>),
 }
 
-/// A task that ends with its holder.
+/// A task handle that aborts the task when dropped.
 pub struct AbortOnDrop<T>(pub JoinHandle<T>);
 
 impl<T> Drop for AbortOnDrop<T> {
@@ -58,15 +60,16 @@ impl<T> Drop for AbortOnDrop<T> {
     }
 }
 
-/// The client was given up, because it took nothing for too long.
+/// The error that ends a body whose client has stopped reading for too long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the client took nothing for too long")]
+#[error("the client stopped reading for too long")]
 pub struct ClientStalled;
 
 impl<P: ChunkSource + 'static> AbortableBody<P> {
-    /// A body for the client of `socket`, which made `request`. When a session gives that up, what the pump
-    /// holds is dropped and the connection is shut down. HTTP/2 carries several streams: there the others go
-    /// on, and this one is reset as soon as its client takes data again.
+    /// Creates a body that streams `source` in response to `request`. When a session aborts
+    /// `socket`, the source is dropped and the connection is shut down. If other HTTP/2 streams
+    /// share the connection, they continue, and this stream is reset once the client resumes
+    /// reading.
     pub fn new(source: P, socket: ClientSocket, request: &HttpRequest, framing: Framing) -> Self {
         let source = Abortable(Rc::new(RefCell::new(Some(source))));
         let connection = request.conn_data::<Connection>();
@@ -91,7 +94,8 @@ impl<P: ChunkSource + 'static> AbortableBody<P> {
 
 impl<P> Drop for AbortableBody<P> {
     fn drop(&mut self) {
-        // The tasks hold it for a moment longer, and the session is to know at once.
+        // Drop the source now, so that the session notices at once. The aborted tasks hold their
+        // references a little longer.
         drop(self.source.0.take());
     }
 }
@@ -122,7 +126,7 @@ impl<P: ChunkSource + 'static> Stream for AbortableBody<P> {
             *mode = WriteMode::Direct(AbortOnDrop(actix_web::rt::spawn(async move {
                 match head_flushed.await {
                     Ok(()) => writer.await,
-                    // The connection has ended, and this task is about to.
+                    // The connection has closed, so this task is about to be aborted.
                     Err(_) => Ok(()),
                 }
             })));
@@ -139,7 +143,8 @@ impl<P: ChunkSource + 'static> Stream for AbortableBody<P> {
             }
             WriteMode::Lockstep(connection, socket, pending_flush) => {
                 if let Some(flushed) = pending_flush {
-                    // It fails when the connection has ended, and this body is about to.
+                    // Fails only if the connection has closed, in which case this body is about to
+                    // be dropped.
                     let _ = ready!(flushed.poll_unpin(context));
                     *pending_flush = None;
                     socket.record_write();
@@ -148,7 +153,9 @@ impl<P: ChunkSource + 'static> Stream for AbortableBody<P> {
                 *pending_flush = Some(connection.flushed());
                 Poll::Ready(chunk)
             }
-            WriteMode::DirectPending(..) => unreachable!("it writes from the first poll on"),
+            WriteMode::DirectPending(..) => {
+                unreachable!("`DirectPending` was replaced by `Direct` above")
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Tells apart who comes to the port of a server: clients with or without TLS, and other nodes.
+//! Protocol detection on the server's port, which serves plain HTTP clients, TLS clients and other
+//! nodes.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,15 +17,16 @@ use crate::http::transport::tls::{TLS_HANDSHAKE_BYTE, TlsAcceptor, Transport, re
 use crate::node::Node;
 use crate::runtime::links::tls::TlsLinks;
 
-/// What the system holds for a client before it is sent. By default it takes megabytes and asks for more only when a
-/// third of them is gone: slow readers then see old states, and look as if they took nothing.
+/// Limit on unsent data in the kernel's socket buffer (`TCP_NOTSENT_LOWAT`). By default the kernel
+/// buffers megabytes and reports the socket as writable only after a third has drained, so slow
+/// readers would receive stale states and appear stalled.
 #[cfg(target_os = "linux")]
 const MAX_UNSENT_BYTES: u32 = 128 << 10;
 
-/// What was sent to a client may be without an answer for so long.
+/// TCP keepalive time, and the timeout for unacknowledged data (`TCP_USER_TIMEOUT`).
 const TCP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is spoken at a port.
+/// Detects the protocol of incoming connections and performs TLS handshakes.
 pub struct PortAcceptor {
     pub tls: Option<Arc<TlsAcceptor>>,
     pub links: Option<Arc<TlsLinks>>,
@@ -32,20 +34,22 @@ pub struct PortAcceptor {
 }
 
 impl PortAcceptor {
-    /// Takes a connection as soon as its client says something, with the version of HTTP that it is going to speak.
+    /// Waits for the client's first bytes, and returns the transport, HTTP version and peer
+    /// address.
     ///
     /// # Errors
-    /// It is not to be served as HTTP.
+    /// Fails if the connection is not to be served as HTTP: it is broken, uses the wrong protocol,
+    /// or is a link from another node.
     pub async fn accept(
         &self,
         socket: TcpStream,
     ) -> io::Result<(Transport, Protocol, Option<SocketAddr>)> {
-        /// RFC 9113 §3.4, as much of it as tells.
+        /// The start of the HTTP/2 connection preface (RFC 9113 §3.4), enough to identify it.
         const PREFACE: &[u8; 12] = b"PRI * HTTP/2";
         let mut first = [0; PREFACE.len()];
         socket.peek(&mut first).await?;
         socket.set_nodelay(true)?;
-        // Whoever has vanished, or takes nothing for so long, makes room for others.
+        // Drop dead and stalled peers to free their connection slots.
         let options = socket2::SockRef::from(&socket);
         options.set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_TIMEOUT))?;
         #[cfg(target_os = "linux")]
@@ -61,7 +65,7 @@ impl PortAcceptor {
             }
             Some(_) => {
                 reject_plaintext(socket).await?;
-                return Err(io::Error::other("the client does not speak TLS"));
+                return Err(io::Error::other("the client sent plain HTTP to a TLS port"));
             }
             None if first == *PREFACE => {
                 (Transport::Left(ConnectionIo::new(socket)), Protocol::Http2)
@@ -78,10 +82,10 @@ impl PortAcceptor {
             (Some(links), _) if TlsLinks::is_peer_hello(&handshake.client_hello()) => {
                 let ((stream, key), node) = (links.accept(handshake).await?, self.node.clone());
                 actix_web::rt::spawn(async move { node.serve_link(stream, key).await });
-                Err(io::Error::other("the connection is one between nodes"))
+                Err(io::Error::other("the connection was handed over as a link between nodes"))
             }
             (_, Some(tls)) => tls.accept(handshake).await,
-            (_, None) => Err(io::Error::other("clients speak plain HTTP here")),
+            (_, None) => Err(io::Error::other("the client sent TLS to a plain HTTP port")),
         }
     }
 }

@@ -1,25 +1,27 @@
-//! Where the chunks of a stream come from, and how large they are.
+//! The [`ChunkSource`] trait and the chunk sizes of streamed responses.
 
 use std::io;
 use std::task::{Context, Poll};
 
 use actix_web::web::Bytes;
 
-/// Frames are gathered into chunks of about this size where they come faster than they are written.
+/// Target chunk size when frames arrive faster than they can be written.
 pub const CHUNK_BYTES: usize = 16 << 10;
-/// A shared text of at least this size is a chunk by itself: copying it would cost more than its head.
+/// Minimum size at which an encoding shared between subscribers is sent as its own chunk. From this
+/// size on, copying costs more than the chunk header.
 pub const MIN_SHARED_CHUNK_BYTES: usize = 256;
-/// After so many bytes without a pause the other connections of the thread get their turn. A short request takes several
-/// turns, and waits for all others in each.
+/// Number of bytes after which a stream yields to the thread's other connections. Small, because a
+/// short request needs several polls and waits for every other connection before each.
 pub const YIELD_AFTER_BYTES: usize = CHUNK_BYTES;
-/// A shared text counts this much less among them, because nothing is made for it.
+/// Divisor for shared chunks when they are counted toward `YIELD_AFTER_BYTES`, because they need no
+/// encoding.
 pub const SHARED_CHUNK_DISCOUNT: usize = 4;
 
-/// Where a body's chunks come from.
+/// A producer of response body chunks.
 pub trait ChunkSource {
-    /// The next chunk; `None` at the end.
+    /// Polls for the next chunk. Returns `None` at the end of the body.
     ///
     /// # Errors
-    /// The chunk cannot be made, and nothing comes after it.
+    /// An error ends the body: no chunks follow it.
     fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>>;
 }

@@ -1,6 +1,6 @@
-//! The connection under its requests. The HTTP dispatcher reads from it and writes to it; a stream may write
-//! to it, too, and whoever gives a client up can end it, which a response body cannot: it is polled only while
-//! its socket takes data.
+//! A TCP connection shared between the HTTP dispatcher and response streams. Sharing lets a stream
+//! write directly to the socket, and lets a watchdog close the connection of a stalled client. A
+//! response body cannot do that, because it is polled only while the socket is writable.
 
 use std::cell::Cell;
 use std::io;
@@ -15,13 +15,14 @@ use rustix::net::{RecvFlags, Shutdown, recv, shutdown};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
-/// Requests that may be open over one connection.
+/// Maximum number of open requests per connection.
 const MAX_OPEN_REQUESTS: usize = 1_000;
 
-/// Times 16 kB that are taken off a connection when it is ended: more than its buffers hold.
+/// Maximum number of 16 KiB reads to drain a connection on shutdown. The total exceeds the socket
+/// buffers.
 const MAX_DRAIN_READS: usize = 1_024;
 
-/// A connection, and how many streams go over it: several in HTTP/2.
+/// A shared handle to a client connection, which counts its open requests and streams.
 #[derive(Clone)]
 pub struct Connection(Rc<ConnectionInner>);
 
@@ -30,22 +31,22 @@ struct ConnectionInner {
     is_encrypted: bool,
     streams: Cell<usize>,
     requests: Cell<usize>,
-    /// Told when the dispatcher has nothing left to write.
+    /// Notified when the dispatcher has flushed its write buffer.
     flushed: Cell<Option<oneshot::Sender<()>>>,
 }
 
-/// The dispatcher's end of a connection.
+/// The dispatcher's I/O handle to a connection.
 pub struct ConnectionIo(Rc<ConnectionInner>);
 
-/// A request that has not all of its answer yet.
+/// Counts a request as open until it is dropped.
 pub struct RequestGuard(Connection);
 
-/// One stream's share in a connection, for as long as it is served.
+/// Counts a stream as using its connection until it is dropped.
 pub struct StreamGuard(Connection);
 
 impl Connection {
-    /// The socket. Only one may write to it at a time: see [`flushed`](Self::flushed). Nobody but the dispatcher may
-    /// where the connection is encrypted.
+    /// Returns the socket. Only one writer may use it at a time (see [`flushed`](Self::flushed)),
+    /// and only the dispatcher may write to an encrypted connection.
     pub fn socket(&self) -> &TcpStream {
         &self.0.socket
     }
@@ -54,16 +55,16 @@ impl Connection {
         self.0.is_encrypted
     }
 
-    /// Resolves when the system has taken all that the dispatcher had to write. It writes nothing more until
-    /// the body that it polls has given it something.
+    /// Returns a receiver that resolves when the dispatcher has flushed its output to the kernel.
+    /// The dispatcher then writes nothing until the response body yields a chunk.
     pub fn flushed(&self) -> oneshot::Receiver<()> {
         let (sender, flushed) = oneshot::channel();
         self.0.flushed.set(Some(sender));
         flushed
     }
 
-    /// Counts one more request until it is dropped. A client that has too many open is cut off: HTTP/2 would let it have
-    /// any number.
+    /// Counts an open request until the guard is dropped. Shuts down the connection if too many are
+    /// open, since HTTP/2 sets no limit of its own.
     pub fn track_request(&self) -> RequestGuard {
         self.0.requests.set(self.0.requests.get() + 1);
         if self.0.requests.get() > MAX_OPEN_REQUESTS {
@@ -72,24 +73,25 @@ impl Connection {
         RequestGuard(self.clone())
     }
 
-    /// Counts one more stream until its share is dropped.
+    /// Counts an open stream until the guard is dropped.
     pub fn track_stream(&self) -> StreamGuard {
         self.0.streams.set(self.0.streams.get() + 1);
         StreamGuard(self.clone())
     }
 
-    /// Ends the connection in both directions; what is still queued is lost.
+    /// Shuts down the connection in both directions. Queued data is lost.
     pub fn shut_down(&self) {
-        // A peer that waits for room goes on, and learns that nobody reads any more.
+        // Drain the receive buffer, so that a peer blocked in a write resumes and sees the
+        // shutdown.
         let mut unread = [0; 1 << 14];
         let mut read = || recv(&self.0.socket, &mut unread[..], RecvFlags::DONTWAIT);
         let _ = (0..MAX_DRAIN_READS).find(|_| !read().is_ok_and(|(len, _)| len > 0));
-        // It fails only when the peer has ended the connection first, which is what we want.
+        // Fails only if the peer has already closed the connection.
         let _ = shutdown(&self.0.socket, Shutdown::Both);
     }
 
-    /// Ends the connection in both directions, unless other streams are served over it; what is still
-    /// queued is lost.
+    /// Shuts down the connection in both directions, unless a stream still uses it. Queued data is
+    /// lost.
     pub fn shut_down_if_unused(&self) {
         if self.0.streams.get() == 0 {
             self.shut_down();
@@ -98,14 +100,14 @@ impl Connection {
 }
 
 impl StreamGuard {
-    /// Takes nothing more from the client, which ends the connection as soon as what is queued is out.
+    /// Shuts down the read side, which closes the connection once the queued output is sent.
     pub fn stop_reading(&self) {
-        // It fails only when the peer has ended the connection first.
+        // Fails only if the peer has already closed the connection.
         let _ = shutdown(self.0.socket(), Shutdown::Read);
     }
 }
 
-/// An answer whose request is open until all of it is out.
+/// A response body that counts its request as open until the body is dropped.
 pub struct CountedBody {
     pub body: BoxBody,
     pub _request: Option<RequestGuard>,
@@ -145,7 +147,7 @@ impl ConnectionIo {
         Self::with_encryption(socket, false)
     }
 
-    /// One that carries TLS.
+    /// Wraps a socket that carries TLS.
     pub fn encrypted(socket: TcpStream) -> Self {
         Self::with_encryption(socket, true)
     }
@@ -159,7 +161,7 @@ impl ConnectionIo {
         Connection(Rc::clone(&self.0))
     }
 
-    /// Calls `write` as soon as the socket takes something.
+    /// Calls `write` when the socket is writable, and retries on `WouldBlock`.
     fn poll_write_with(
         &self,
         context: &mut Context<'_>,
@@ -214,7 +216,7 @@ impl AsyncWrite for ConnectionIo {
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(flushed) = self.0.flushed.take() {
-            // The stream may have ended meanwhile.
+            // The stream may already have ended.
             let _ = flushed.send(());
         }
         Poll::Ready(Ok(()))
@@ -241,7 +243,7 @@ mod tests {
         client.set_nonblocking(true).unwrap();
         let io = ConnectionIo::new(listener.accept().await.unwrap().0);
         let mut send = || client.write(&[0; 1 << 16]).map_err(|error| error.kind());
-        // Until the buffers of both ends are full.
+        // Write until the send and receive buffers are full.
         let mut failures = 0;
         while failures < 10_000 {
             failures = if send().is_ok() { 0 } else { failures + 1 };

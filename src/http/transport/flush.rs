@@ -1,4 +1,4 @@
-//! Holding frames back for a while, so that fewer and larger chunks are written.
+//! The flush interval of a stream, which delays frames so that fewer, larger chunks are written.
 
 use std::pin::Pin;
 use std::task::Context;
@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use crate::runtime::clock::{Clock, Sleep};
 
-/// Holds gathered frames back until an interval has passed since the last chunk.
+/// A timer that enforces a minimum interval between chunks.
 pub struct FlushTimer {
     clock: Clock,
     interval: Duration,
-    /// `None` before the first chunk, which is never held back.
+    /// `None` before the first chunk, which is never delayed.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -19,12 +19,12 @@ impl FlushTimer {
         Self { clock: clock.clone(), interval, timer: None }
     }
 
-    /// A chunk is written: the next waits.
+    /// Starts a new interval. Call this whenever a chunk is written.
     pub fn restart(&mut self) {
         self.timer = Some(Box::pin(self.clock.sleep(self.interval)));
     }
 
-    /// Whether what is gathered must wait for the interval to pass.
+    /// Returns whether the interval is still running. If so, the task is woken when it ends.
     pub fn is_pending(&mut self, context: &mut Context<'_>) -> bool {
         self.timer.as_mut().is_some_and(|timer| timer.as_mut().poll(context).is_pending())
     }

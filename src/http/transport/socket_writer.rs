@@ -1,5 +1,5 @@
-//! Writes the chunks of a stream to its socket. Through the HTTP dispatcher each of them would be copied into
-//! the buffer of its connection, and all that a connection is made of would be woken for each.
+//! Writes a stream's chunks directly to its socket. The HTTP dispatcher would copy each chunk into
+//! the connection's buffer and wake the whole connection task for it.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
@@ -12,44 +12,47 @@ use crate::http::transport::chunk_source::{ChunkSource, SHARED_CHUNK_DISCOUNT, Y
 use crate::http::transport::connection::Connection;
 use crate::stream::frame_channel::ClientSocket;
 
-/// Up to this size chunks are copied together, which costs less than to have the system gather them.
+/// Maximum total size of chunks that are copied into one buffer, which is cheaper than a vectored
+/// write.
 const MAX_COALESCED_BYTES: usize = 4 << 10;
-/// What a pump has ready is written in one go up to here.
+/// Number of bytes after which no more ready chunks are added to one write.
 const MAX_WRITE_BYTES: usize = SHARED_CHUNK_DISCOUNT * YIELD_AFTER_BYTES;
-/// Pieces that the system gathers at a time.
+/// Maximum number of buffers per vectored write.
 const MAX_IO_SLICES: usize = 64;
 
-/// How a response body stands in its connection.
+/// How a response body is framed on the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Framing {
-    /// RFC 9112 §7.1; the last chunk is left to the dispatcher.
+    /// Chunked transfer coding (RFC 9112 §7.1). The dispatcher writes the terminating chunk.
     Chunked,
-    /// As it is, after an upgrade.
+    /// No framing, as after a WebSocket upgrade.
     Raw,
 }
 
-/// Resolves when the pump has ended and the system has taken everything, or when the client has gone.
+/// A future that writes a [`ChunkSource`] to a socket. It resolves when the source has ended and
+/// all data is written, or when the client has disconnected.
 ///
 /// # Errors
-/// The pump has failed.
+/// Fails if the source fails.
 pub struct SocketWriter<P> {
     source: P,
     connection: Connection,
-    /// Is told of all that the client takes: a slow one is not a stalled one.
+    /// Records write progress, so that a slow client is not mistaken for a stalled one.
     client: ClientSocket,
     framing: Framing,
-    /// What the socket had no room for yet.
+    /// Data that the socket has not accepted yet.
     unsent: VecDeque<Bytes>,
     has_ended: bool,
 }
 
 impl<P: ChunkSource> SocketWriter<P> {
-    /// The dispatcher must have written all that comes before.
+    /// Creates a writer. The dispatcher must have flushed all earlier output.
     pub fn new(source: P, connection: Connection, client: ClientSocket, framing: Framing) -> Self {
         Self { source, connection, client, framing, unsent: VecDeque::new(), has_ended: false }
     }
 
-    /// Takes what the pump has ready; tells whether it will wake this task when there is more.
+    /// Collects the chunks that are ready. The flag is true if the source returned `Pending` and
+    /// will wake this task.
     fn collect_chunks(&mut self, context: &mut Context<'_>) -> io::Result<(Vec<Bytes>, bool)> {
         let (mut chunks, mut bytes) = (vec![], 0);
         while bytes < MAX_WRITE_BYTES {
@@ -66,10 +69,10 @@ impl<P: ChunkSource> SocketWriter<P> {
         Ok((chunks, false))
     }
 
-    /// Writes chunks as one; what the socket does not take is kept.
+    /// Writes `chunks` as one HTTP chunk, and queues whatever is not written immediately.
     fn write(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
         let bytes: usize = chunks.iter().map(Bytes::len).sum();
-        // A chunk of no bytes would end the body.
+        // An empty chunk would terminate the body.
         if bytes == 0 {
             return Ok(());
         }
@@ -117,7 +120,7 @@ impl<P: ChunkSource> SocketWriter<P> {
     }
 }
 
-/// Lets go of the first `bytes` of these pieces.
+/// Removes the first `bytes` bytes from `buffers`.
 fn advance(buffers: &mut VecDeque<Bytes>, mut bytes: usize) {
     while let Some(first) = buffers.front_mut() {
         if bytes < first.len() {
@@ -142,7 +145,7 @@ impl<P: ChunkSource + Unpin> Future for SocketWriter<P> {
                 return Poll::Ready(Ok(()));
             }
             if will_wake {
-                // There is nothing more, or it is the turn of others.
+                // The source has no more data, or is yielding to other tasks.
                 return Poll::Pending;
             }
             let (chunks, wakes) = self.collect_chunks(context)?;
@@ -151,7 +154,7 @@ impl<P: ChunkSource + Unpin> Future for SocketWriter<P> {
             }
             will_wake = wakes;
         }
-        // Nobody is to take what has arrived for the whole.
+        // Close the connection, so that a truncated body cannot be mistaken for a complete one.
         self.connection.shut_down();
         Poll::Ready(Ok(()))
     }
@@ -169,7 +172,8 @@ mod tests {
     use crate::http::transport::connection::ConnectionIo;
     use crate::stream::frame_channel::frame_channel;
 
-    /// Gives chunks of these sizes, each filled with its number, and pauses after each.
+    /// Yields chunks of the given sizes, each filled with its index, and returns `Pending` between
+    /// them.
     struct TestChunks {
         sizes: Vec<usize>,
         next_index: usize,
@@ -190,14 +194,14 @@ mod tests {
         }
     }
 
-    /// What a chunked body carries, without its last chunk.
+    /// Decodes a chunked body that has no terminating chunk.
     fn decode_chunked(mut body: &[u8]) -> Vec<u8> {
         let mut payload = vec![];
         while !body.is_empty() {
             let line = body.windows(2).position(|end| end == b"\r\n").unwrap();
             let size = std::str::from_utf8(&body[..line]).unwrap();
             let size = usize::from_str_radix(size, 16).unwrap();
-            assert!(size > 0, "the body ends early");
+            assert!(size > 0, "unexpected terminating chunk");
             let (chunk, rest) = body[line + 2..].split_at(size);
             payload.extend_from_slice(chunk);
             body = rest.strip_prefix(b"\r\n").unwrap();
@@ -205,11 +209,12 @@ mod tests {
         payload
     }
 
-    /// A client and the server's end of its connection, with hardly any room between them.
+    /// Returns the client and server ends of a connection with very small socket buffers.
     async fn socket_pair() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpSocket::new_v4().unwrap();
-        // Shrinking the buffer after the handshake would make the kernel drop and retransmit segments.
+        // Shrinking the buffer after the handshake would make the kernel drop and retransmit
+        // segments.
         client.set_recv_buffer_size(4 << 10).unwrap();
         let client = client.connect(listener.local_addr().unwrap());
         let (client, accepted) = join(client, listener.accept()).await;

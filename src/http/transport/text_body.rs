@@ -1,4 +1,4 @@
-//! Long texts that are the same for everybody, as bodies.
+//! Response bodies for large static texts.
 
 use std::convert::Infallible;
 
@@ -8,8 +8,8 @@ use futures_util::{Stream, stream};
 
 const CHUNK_BYTES: usize = 16 << 10;
 
-/// A body of which no more is copied for a client than it takes. Thousands of clients that take nothing then cost little
-/// memory.
+/// Returns a body that streams `text` in small chunks, so that only what the client reads is
+/// copied. Thousands of stalled clients then use little memory.
 pub fn static_text_body(
     text: &'static str,
 ) -> SizedStream<impl Stream<Item = Result<Bytes, Infallible>>> {

@@ -1,7 +1,8 @@
-//! TLS between a socket and HTTP. The certificate may be replaced while the server runs.
+//! TLS termination with certificate reloading.
 //!
-//! Its files are looked at with each handshake, and read again when they have changed. So every new connection sees
-//! the new certificate, and old connections go on as they are. Files that cannot be used change nothing.
+//! The certificate and key files are checked at every handshake and reloaded if they have changed.
+//! New connections use the new certificate, and existing ones are unaffected. If the files are
+//! invalid, the previous certificate stays active.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,13 +24,13 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
 use crate::runtime::file_version::FileVersion;
 
-/// What HTTP is spoken over: plain on the left, encrypted on the right.
+/// The byte stream under HTTP: `Left` is plain TCP, `Right` is TLS.
 pub type Transport = Either<ConnectionIo, Box<TlsStream<ConnectionIo>>>;
 
-/// The first byte of every client that speaks TLS (RFC 8446 §5.1).
+/// The first byte of a TLS connection: the `handshake` record type (RFC 8446 §5.1).
 pub const TLS_HANDSHAKE_BYTE: u8 = 22;
 
-/// A certificate and its key, as their files stand.
+/// Accepts TLS connections, and reloads the certificate and key when their files change.
 #[derive(Debug)]
 pub struct TlsAcceptor {
     certificate: PathBuf,
@@ -40,30 +41,31 @@ pub struct TlsAcceptor {
 
 #[derive(Debug)]
 struct ReloadState {
-    /// With the last certificate that could be used.
+    /// The configuration with the last valid certificate.
     config: Arc<ServerConfig>,
-    /// That certificate itself.
+    /// The leaf certificate of `config`.
     leaf: CertificateDer<'static>,
-    /// The files as they were read last; `None` where they have to be read again.
+    /// Versions of the certificate and key files at the last read, or `None` to force a reload.
     file_versions: Option<[FileVersion; 2]>,
-    /// Why what was read last is not used.
+    /// Why the last reload failed.
     last_error: Option<TlsError>,
 }
 
-/// Why a certificate cannot be used.
+/// An error in loading a TLS certificate or private key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TlsError {
-    #[error("expected {expected} at {}: {found}", file.display())]
+    #[error("expected {expected} in {}: {found}", file.display())]
     Unreadable { file: PathBuf, found: String, expected: &'static str },
-    #[error("the key in {} does not fit the first certificate in {}: {found}", key.display(), certificate.display())]
+    #[error("the private key in {} does not match the first certificate in {}: {found}; check \
+         `--tls-key`, and put the server's certificate first in the chain", key.display(), certificate.display())]
     KeyMismatch { certificate: PathBuf, key: PathBuf, found: String },
 }
 
 impl TlsAcceptor {
-    /// Reads both files, which are PEM: the certificate with those that vouch for it behind it, and its private key.
+    /// Loads a certificate chain (leaf first) and its private key from PEM files.
     ///
     /// # Errors
-    /// One of them cannot be read, or they do not fit together.
+    /// Fails if a file is unreadable or invalid, or if the key does not match the certificate.
     pub fn from_pem_files(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let (config, leaf) = load(certificate, key)?;
         let state = ReloadState { config, leaf, file_versions: None, last_error: None };
@@ -75,10 +77,10 @@ impl TlsAcceptor {
         })
     }
 
-    /// Finishes the handshake that a client has begun.
+    /// Completes a TLS handshake, and returns the stream with the HTTP version negotiated by ALPN.
     ///
     /// # Errors
-    /// The two do not agree, or the client has gone.
+    /// Fails if negotiation fails or the client disconnects.
     pub async fn accept(
         &self,
         handshake: StartHandshake<ConnectionIo>,
@@ -91,9 +93,9 @@ impl TlsAcceptor {
         Ok((Transport::Right(Box::new(encrypted)), protocol))
     }
 
-    /// What a handshake that begins now goes by.
+    /// Returns the current TLS configuration, reloading the files if they have changed.
     fn config(&self) -> Arc<ServerConfig> {
-        // Nothing that could panic leaves it half changed.
+        // Ignoring poison is safe: no panic can leave the state partially updated.
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let version = |file: &Path| FileVersion::read(file, &self.clock);
         let versions = version(&self.certificate).zip(version(&self.key));
@@ -104,7 +106,7 @@ impl TlsAcceptor {
                 Ok((config, leaf)) => {
                     if leaf != state.leaf {
                         tracing::info!(
-                            "{} has changed, and is used from now on",
+                            "reloaded the TLS certificate from {}",
                             self.certificate.display()
                         );
                     }
@@ -112,7 +114,9 @@ impl TlsAcceptor {
                 }
                 Err(error) if state.last_error.as_ref() == Some(&error) => {}
                 Err(error) => {
-                    tracing::warn!("the certificate from before stays in use: {error}");
+                    tracing::warn!(
+                        "cannot reload the TLS certificate, so the previous one stays active: {error}"
+                    );
                     state.last_error = Some(error);
                 }
             }
@@ -121,21 +125,21 @@ impl TlsAcceptor {
     }
 }
 
-/// What a handshake goes by, and the certificate that it shows.
+/// Reads both files, and returns the TLS configuration and its leaf certificate.
 fn load(
     certificate: &Path,
     key: &Path,
 ) -> Result<(Arc<ServerConfig>, CertificateDer<'static>), TlsError> {
-    let chain = read_pem(certificate, "a certificate in PEM", |text| {
+    let chain = read_pem(certificate, "a PEM certificate", |text| {
         let chain: Vec<_> = CertificateDer::pem_slice_iter(text).collect::<Result<_, _>>()?;
         if chain.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(chain) }
     })?;
     let leaf = chain[0].clone();
     let private_key =
-        read_pem(key, "a private key in PEM that is not encrypted", PrivateKeyDer::from_pem_slice)?;
+        read_pem(key, "an unencrypted PEM private key", PrivateKeyDer::from_pem_slice)?;
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
-        .expect("ring has what TLS 1.2 and 1.3 need")
+        .expect("ring supports TLS 1.2 and 1.3")
         .with_no_client_auth()
         .with_single_cert(chain, private_key)
         .map_err(|error| TlsError::KeyMismatch {
@@ -154,22 +158,22 @@ fn read_pem<T>(
 ) -> Result<T, TlsError> {
     let unreadable =
         |found: String| TlsError::Unreadable { file: file.to_owned(), found, expected };
-    // A pipe could not be read a second time, and would hold all connections up.
+    // A pipe cannot be reread, and reading it would block all connections.
     if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
-        return Err(unreadable("it is no regular file".to_owned()));
+        return Err(unreadable("not a regular file".to_owned()));
     }
     let text = fs::read(file).map_err(|error| unreadable(error.to_string()))?;
     parse(&text).map_err(|error| match error {
-        pem::Error::NoItemsFound => unreadable("there is none in it".to_owned()),
+        pem::Error::NoItemsFound => unreadable("none found".to_owned()),
         error => unreadable(error.to_string()),
     })
 }
 
-/// Tells a client that speaks plain HTTP to use TLS.
+/// Responds to a plain HTTP request with a 400 error that tells the client to use HTTPS.
 pub async fn reject_plaintext(mut socket: TcpStream) -> io::Result<()> {
     let mut problem =
-        Problem::new(ProblemKind::HttpsRequired, "the request came without encryption")
-            .with_hint("begin the address with https:// instead of http://")
+        Problem::new(ProblemKind::HttpsRequired, "this server does not accept plain HTTP")
+            .with_hint("use `https://` instead of `http://` in the URL")
             .to_json();
     problem.push(b'\n');
     let head = format!(
@@ -179,6 +183,7 @@ pub async fn reject_plaintext(mut socket: TcpStream) -> io::Result<()> {
     );
     socket.write_all(&[head.as_bytes(), &problem].concat()).await?;
     socket.shutdown().await?;
-    // The answer is lost to a client whose data meets a closed connection.
+    // Drain the request: data arriving at a closed socket causes a reset, and the client would lose
+    // the response.
     copy(&mut socket, &mut sink()).await.map(drop)
 }

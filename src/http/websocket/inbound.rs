@@ -1,5 +1,5 @@
-//! What a client sends over a WebSocket: from bytes to whole messages, within a limit that is checked
-//! before anything is kept (RFC 6455 §5).
+//! Decodes incoming WebSocket frames into complete messages (RFC 6455 §5). The size limit is
+//! checked before a payload is buffered.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use tokio_util::codec::Decoder;
 use crate::http::request::body::{BodyMeter, UNMETERED_BYTES};
 use crate::http::request::decoder::RequestDecoder;
 
-/// Longest payload of a control frame (RFC 6455 §5.5).
+/// Maximum payload size of a control frame (RFC 6455 §5.5).
 const MAX_CONTROL_FRAME_BYTES: u64 = 125;
 
-/// Something that arrived in full.
+/// A complete text message or control frame from the client.
 #[derive(Debug)]
 pub enum Incoming {
     Text(TextMessage),
@@ -23,24 +23,25 @@ pub enum Incoming {
     Close(Option<CloseReason>),
 }
 
-/// A text, and the room that it takes among all bodies being read.
+/// A text message, with its reservation in the memory budget for request bodies.
 #[derive(Debug)]
 pub struct TextMessage {
     pub text: String,
     pub memory_permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Bytes and fragments of messages that have not arrived in full.
+/// An incremental decoder that buffers incomplete frames and reassembles fragmented messages.
 #[derive(Debug)]
 pub struct MessageDecoder {
     decoder: RequestDecoder,
     codec: Codec,
     bytes: BytesMut,
-    /// Of a message that comes in fragments.
+    /// The payload so far of a fragmented message.
     fragments: Option<Vec<u8>>,
-    /// Of a message that is longer than what needs no room.
+    /// Meters the current message once it exceeds `UNMETERED_BYTES`.
     meter: Option<BodyMeter>,
-    /// For how long more was waited for since that was last looked at, and how much has come.
+    /// Time spent waiting for input since the last data rate check. `bytes_received` covers the
+    /// same period.
     waited: Duration,
     bytes_received: usize,
 }
@@ -64,15 +65,16 @@ impl MessageDecoder {
         self.bytes_received += chunk.len();
     }
 
-    /// More was waited for.
+    /// Records time spent waiting for input, for the minimum data rate check.
     pub fn record_wait(&mut self, waited: Duration) {
         self.waited += waited;
     }
 
-    /// The next that is there in full.
+    /// Returns the next complete message, or `None` if more input is needed.
     ///
     /// # Errors
-    /// Why the connection must be closed: a breach of the protocol, a message that is too large, too slow or no text.
+    /// Returns the close reason if the client violates the protocol, or if a message is too large,
+    /// too slow or not text.
     pub fn next_message(&mut self) -> Result<Option<Incoming>, CloseReason> {
         let (waited, bytes_received) =
             (std::mem::take(&mut self.waited), std::mem::take(&mut self.bytes_received));
@@ -84,7 +86,8 @@ impl MessageDecoder {
             if let Some(header) = FrameHeader::parse(&self.bytes) {
                 self.check_frame_size(header)?;
                 if (self.bytes.len() as u64) < header.payload_bytes {
-                    // The codec would take all the room at once.
+                    // Wait for the payload, because the codec would allocate the whole announced
+                    // length at once.
                     return Ok(None);
                 }
             }
@@ -101,7 +104,7 @@ impl MessageDecoder {
                     return self.finish_text(text).map(Some);
                 }
                 Frame::Binary(_) | Frame::Continuation(Item::FirstBinary(_)) => {
-                    let detail = "messages are JSON texts; send them as text";
+                    let detail = "binary messages are not supported; send JSON as a text message";
                     return Err((CloseCode::Unsupported, detail).into());
                 }
                 Frame::Ping(payload) => return Ok(Some(Incoming::Ping(payload))),
@@ -115,11 +118,16 @@ impl MessageDecoder {
         self.fragments.get_or_insert_default().extend_from_slice(chunk);
     }
 
-    /// Checks what a frame announces before any of it is kept.
+    /// Checks the payload length that a frame announces, and reserves memory for the part that has
+    /// arrived.
     fn check_frame_size(&mut self, header: FrameHeader) -> Result<(), CloseReason> {
         if header.is_control {
             return match header.payload_bytes > MAX_CONTROL_FRAME_BYTES {
-                true => Err((CloseCode::Protocol, "a control frame is too long").into()),
+                true => Err((
+                    CloseCode::Protocol,
+                    "control frame too long; expected a payload of at most 125 bytes",
+                )
+                    .into()),
                 false => Ok(()),
             };
         }
@@ -128,7 +136,10 @@ impl MessageDecoder {
         let total =
             usize::try_from(header.payload_bytes).unwrap_or(usize::MAX).saturating_add(buffered);
         if total > max_bytes {
-            let detail = format!("this server takes messages of at most {max_bytes} bytes");
+            let detail = format!(
+                "the message exceeds the limit of {max_bytes} bytes; send less data, or increase \
+                 `--max-body`"
+            );
             return Err((CloseCode::Size, detail).into());
         }
         let bytes_received = total.min(buffered + self.bytes.len());
@@ -145,7 +156,7 @@ impl MessageDecoder {
             Ok(text) => Ok(Incoming::Text(TextMessage { text, memory_permit })),
             Err(error) => {
                 let offset = error.utf8_error().valid_up_to();
-                let detail = format!("the message is not UTF-8 from byte {offset} on");
+                let detail = format!("invalid UTF-8 at byte {offset}; encode messages as UTF-8");
                 Err((CloseCode::Invalid, detail).into())
             }
         }
@@ -156,7 +167,7 @@ fn protocol_error(error: ProtocolError) -> CloseReason {
     (CloseCode::Protocol, error.to_string()).into()
 }
 
-/// What the first bytes of a frame say of it (RFC 6455 §5.2).
+/// The fields of a WebSocket frame header that the size check needs (RFC 6455 §5.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct FrameHeader {
     is_control: bool,
@@ -164,7 +175,7 @@ struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// `None` while the length has not arrived.
+    /// Parses the header at the start of `bytes`. Returns `None` if the length field is incomplete.
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (first, second) = (*bytes.first()?, *bytes.get(1)?);
         let payload_bytes = match second & 0x7F {

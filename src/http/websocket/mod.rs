@@ -1,5 +1,6 @@
-//! `GET /ws/solver`, and an upgrade of `/api/v1/solve-stream`: one socket for any number of sessions and
-//! requests. Owns how a socket is opened; reading is `conversation`'s, writing `outbound`'s.
+//! `GET /ws/solver` and the WebSocket upgrade of `/api/v1/solve-stream`: one socket for many
+//! sessions and requests. This module performs the handshake; `reader` handles input and `outbound`
+//! handles output.
 
 mod inbound;
 mod outbound;
@@ -37,7 +38,7 @@ use crate::protocol::request::{Options, SocketRequest};
 use crate::protocol::socket::SocketResponse;
 use crate::stream::frame_channel::ClientSocket;
 
-/// Answers that wait to be taken by a socket.
+/// Capacity of a socket's queue of outgoing replies.
 const MAX_QUEUED_REPLIES: usize = 16;
 
 pub const OPEN_SOCKET: Endpoint = Endpoint {
@@ -69,11 +70,12 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
     });
     operation
         .description(
-            "One socket subscribes to any number of sessions and also takes requests, each as one JSON text \
-             message (`SocketRequest`). The server sends frames (`Frame`) and responses (`SocketAnswer`).",
+            "One socket can subscribe to many sessions and send requests, each as a JSON text \
+             message (`SocketRequest`). The server sends frames (`Frame`) and responses \
+             (`SocketResponse`).",
         )
         .query_fields::<Options>(|name| name == "flush_interval_ms")
-        .response(101, "The socket is open")
+        .response(101, "The WebSocket is open")
         .problems(&[InvalidQuery, OriginNotAllowed, UpgradeRequired])
         .extension("x-websocket-messages", messages)
 }
@@ -85,15 +87,14 @@ async fn open(
 ) -> Result<HttpResponse, HttpProblem> {
     let flush_interval = flush_interval_param(&request)?;
     let mut response = handshake(&request).map_err(|error| {
-        let detail = format!("this address speaks the WebSocket protocol: {error}");
-        Problem::new(ProblemKind::UpgradeRequired, detail)
-            .with_hint(
-                "connect with a WebSocket client (RFC 6455) over HTTP/1.1, or send a system with POST to \
-                 /api/v1/solve-stream",
-            )
+        let detail = format!("this endpoint requires a WebSocket handshake: {error}");
+        Problem::new(ProblemKind::UpgradeRequired, detail).with_hint(
+            "connect with a WebSocket client (RFC 6455) over HTTP/1.1, or send the system to \
+                 `POST /api/v1/solve-stream`",
+        )
     })?;
     if *access.draining.borrow() {
-        let detail = "the node is shutting down";
+        let detail = "the server is shutting down; reconnect later or to another node";
         return Err(Problem::new(ProblemKind::Draining, detail).into());
     }
     let connection = request.conn_data::<Connection>();
@@ -115,12 +116,15 @@ async fn open(
     let source = MessageEncoder::new(receiver, reader, control_frames, flush, stream_guard);
     let body = BodyStream::new(AbortableBody::new(source, socket, &request, Framing::Raw));
     let response = response.message_body(body).map_err(|error| {
-        Problem::new(ProblemKind::Internal, format!("the socket could not be opened: {error}"))
+        Problem::new(
+            ProblemKind::Internal,
+            format!("cannot open the WebSocket: {error}; try connecting again"),
+        )
     })?;
     Ok(response.map_into_boxed_body())
 }
 
-/// The one parameter that the address may have.
+/// Parses `flush_interval_ms`, and rejects any other query parameter.
 fn flush_interval_param(request: &HttpRequest) -> Result<Option<std::time::Duration>, Problem> {
     let pairs = query_pairs(request);
     let mut errors = FieldErrors::default();

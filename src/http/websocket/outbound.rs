@@ -1,5 +1,6 @@
-//! What a client is sent over a WebSocket: answers to its requests, and the frames of the sessions that it
-//! follows, each as one text message, a long one in fragments as fast as the socket takes them.
+//! Encodes outgoing WebSocket messages: replies to requests, and the frames of subscribed sessions.
+//! Each is one text message. Large frames are fragmented and encoded as fast as the socket accepts
+//! them.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -27,23 +28,24 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::socket::{Reply, RequestEnvelope};
 use crate::protocol::stream_format::StreamFormat;
 
-/// Batches that are still sent of each session when the socket is to be closed: as many as hold a full queue and
-/// what a history of the usual length had for who came back.
+/// Number of batches per subscription that are still sent before a socket closes. Enough for a full
+/// queue plus the replay of a typical history to a resuming subscriber.
 const MAX_BATCHES_ON_CLOSE: usize = 8;
 
-/// Longest reason in a close frame (RFC 6455 §5.5).
+/// Maximum length of the reason in a close frame (RFC 6455 §5.5).
 const MAX_CLOSE_REASON_BYTES: usize = 123;
 
-/// Something to be sent, in its turn.
+/// An item in a socket's output queue.
 #[derive(Debug)]
 pub enum Outgoing {
     Message(Vec<u8>),
     Subscription(SubscriptionStream),
-    /// The last thing that is sent.
+    /// Closes the socket. The close frame is the last thing sent.
     Close(Option<CloseReason>),
 }
 
-/// What goes out between the fragments of a long message: control frames that do not wait.
+/// Pending ping and pong frames. They bypass the output queue and can be sent between the fragments
+/// of a large message.
 #[derive(Debug, Default)]
 pub struct ControlFrames {
     pong: RefCell<Option<Bytes>>,
@@ -52,25 +54,25 @@ pub struct ControlFrames {
 }
 
 impl ControlFrames {
-    /// Answers a ping; of several only the last is answered (RFC 6455 §5.5.3).
+    /// Schedules a pong. Only the most recent ping is answered (RFC 6455 §5.5.3).
     pub fn pong(&self, payload: Bytes) {
         *self.pong.borrow_mut() = Some(payload);
         self.waker.wake();
     }
 
-    /// Asks the client for a sign of life.
+    /// Schedules a keepalive ping.
     pub fn ping(&self) {
         self.ping.set(true);
         self.waker.wake();
     }
 }
 
-/// Frames and answers on their way into a socket.
+/// A [`ChunkSource`] that encodes replies and session frames as WebSocket messages.
 pub struct MessageEncoder {
     control_frames: Rc<ControlFrames>,
     flush: Option<FlushTimer>,
     stream_guard: Option<StreamGuard>,
-    /// Ends with the body.
+    /// The reader task, which is aborted when the response body is dropped.
     _reader: AbortOnDrop<()>,
     outgoing: mpsc::Receiver<Outgoing>,
     streams: SubscriptionStreams,
@@ -79,21 +81,21 @@ pub struct MessageEncoder {
     is_fragmented: bool,
     text: Vec<u8>,
     buffer: BytesMut,
-    /// A chunk that is shared with other listeners; nothing is gathered then.
+    /// An encoded chunk that is shared with other subscribers. Set only while `buffer` is empty.
     shared_chunk: Option<Bytes>,
     bytes_since_yield: usize,
     close_state: CloseState,
 }
 
-/// How far the end of a socket has come.
+/// The progress of closing a socket.
 enum CloseState {
     Open,
-    /// What is on its way goes out, in at most so many batches; then the close frame.
+    /// Sending at most `batches_left` more batches, followed by the close frame.
     Draining {
         batches_left: usize,
         reason: Option<CloseReason>,
     },
-    /// Nothing follows.
+    /// The close frame has been written.
     Closed,
 }
 
@@ -123,7 +125,8 @@ impl MessageEncoder {
         }
     }
 
-    /// Writes what is there until there is enough for a chunk; tells whether anything more will come.
+    /// Encodes the available output until there is enough for a chunk. Returns `Ready` once the
+    /// socket is closed and the reader has exited.
     fn fill_buffer(&mut self, context: &mut Context<'_>) -> Poll<()> {
         self.control_frames.waker.register(context.waker());
         while self.buffer.len() < CHUNK_BYTES && self.shared_chunk.is_none() {
@@ -137,12 +140,14 @@ impl MessageEncoder {
                     self.handle_outgoing(outgoing);
                     continue;
                 }
-                // The reader has let go; it does when the client has closed, too.
+                // The reader has exited, which is normal only after it has requested a close.
                 Poll::Ready(None) => match self.close_state {
                     CloseState::Closed => return Poll::Ready(()),
                     CloseState::Draining { .. } => {}
                     CloseState::Open => {
-                        self.close(Some((CloseCode::Error, "the server failed").into()));
+                        self.close(Some(
+                            (CloseCode::Error, "internal server error; reconnect").into(),
+                        ));
                     }
                 },
                 Poll::Pending => {
@@ -173,7 +178,7 @@ impl MessageEncoder {
 
     fn handle_outgoing(&mut self, outgoing: Outgoing) {
         match outgoing {
-            // Nothing follows a close frame.
+            // No message may follow a close frame.
             _ if matches!(self.close_state, CloseState::Closed) => {}
             Outgoing::Message(text) => {
                 Parser::write_message(&mut self.buffer, text, OpCode::Text, true, false);
@@ -190,7 +195,7 @@ impl MessageEncoder {
         }
     }
 
-    /// Writes the close frame, if it is due.
+    /// Writes the close frame if the socket is draining, and returns whether it did.
     fn write_close(&mut self) -> bool {
         let CloseState::Draining { reason, .. } = &mut self.close_state else { return false };
         let reason = reason.take().map(|CloseReason { code, description }| CloseReason {
@@ -215,12 +220,13 @@ impl MessageEncoder {
         }
     }
 
-    /// Writes the next announcement of the batch, or the next fragment of a long frame; tells whether there was
-    /// one.
+    /// Encodes the next group of published frames in the batch, or the next fragment of a large
+    /// frame. Returns `false` if the batch is finished.
     fn write_frame(&mut self) -> bool {
         if self.frame_encoder.is_none() {
             let Some(batch) = &mut self.batch else { return false };
-            // What was unsubscribed does not go on, and answers go between frames.
+            // Drop the batch if the client has unsubscribed. Checked only between frames, so no
+            // message is cut short.
             if batch.receiver.borrow().is_none() {
                 self.batch = None;
                 return false;
@@ -259,7 +265,9 @@ impl MessageEncoder {
         true
     }
 
-    /// A frame that makes weir panic costs its session's place here, and no other's. Whoever panics has written nothing.
+    /// Ends the current batch's subscription after a panic in encoding, and reports it to the
+    /// client. Other subscriptions continue. The call that panicked has written nothing to
+    /// `buffer`.
     fn drop_subscription(&mut self) -> bool {
         self.frame_encoder = None;
         if std::mem::take(&mut self.is_fragmented) {
@@ -267,9 +275,10 @@ impl MessageEncoder {
         }
         let Some(batch) = self.batch.take() else { return false };
         drop(batch.receiver.take());
-        let detail = format!("a frame of session {} made weir panic", batch.session);
+        let detail =
+            format!("the server panicked while encoding a frame of session {}", batch.session);
         let problem = Problem::new(ProblemKind::Internal, detail)
-            .with_hint("subscribe to the session again, or read its solution");
+            .with_hint("subscribe to the session again, or fetch its solution over HTTP");
         let text =
             Reply::Error { problem: Box::new(problem) }.to_json(&RequestEnvelope::default(), &[]);
         Parser::write_message(&mut self.buffer, text, OpCode::Text, true, false);
@@ -284,7 +293,7 @@ impl MessageEncoder {
     }
 }
 
-/// A text message each.
+/// Encodes each frame as one WebSocket text message.
 fn encode_messages(frames: &[Arc<Frame>]) -> Bytes {
     let (mut messages, mut text) = (BytesMut::new(), vec![]);
     for frame in frames {
@@ -296,7 +305,7 @@ fn encode_messages(frames: &[Arc<Frame>]) -> Bytes {
     messages.freeze()
 }
 
-/// What fits a close frame.
+/// Truncates `text` at a character boundary to fit in a close frame.
 fn truncate_reason(mut text: String) -> String {
     let mut end = text.len().min(MAX_CLOSE_REASON_BYTES);
     while !text.is_char_boundary(end) {
@@ -327,7 +336,7 @@ impl ChunkSource for MessageEncoder {
             if filled.is_ready()
                 && let Some(stream_guard) = &self.stream_guard
             {
-                // Both have closed. The server would wait for what the client still sends.
+                // Both sides have closed. Otherwise actix would keep waiting for more input.
                 stream_guard.stop_reading();
             }
             return filled.map(|()| None);
@@ -356,12 +365,13 @@ mod tests {
     use crate::stream::frame_channel::{ClientSocket, frame_channel};
 
     thread_local! {
-        /// Whose frames cannot be written. None is known to be so.
+        /// The session whose frames panic during encoding. Injected, because no real frame is known
+        /// to do so.
         static BROKEN: Cell<Option<SessionId>> = const { Cell::new(None) };
     }
 
     pub fn panic_if_broken(session: SessionId) {
-        assert!(BROKEN.get() != Some(session), "a frame that cannot be written");
+        assert!(BROKEN.get() != Some(session), "injected encoding panic");
     }
 
     #[actix_web::test]

@@ -1,12 +1,12 @@
-//! The reading side of a WebSocket: takes a client's messages one after the other, has them done, and sees
-//! that they are answered. While a request is being done nothing more is read than the socket's buffers
-//! hold, which the sender feels; solves and checks are done beside each other, a few at a time.
+//! The reader task of a WebSocket, which dispatches the client's messages in order and replies to
+//! them. Reading pauses while a request is handled, which applies backpressure. Solves and
+//! verifications run concurrently, up to a limit.
 //!
-//! Reading is a task of its own, apart from the response body. actix-web-actors' `WebsocketContext` is both in one,
-//! so a client that takes no data would freeze its timers and all its sessions.
+//! The reader is a separate task from the response body. `WebsocketContext` in actix-web-actors
+//! combines the two, so a client that stops reading would freeze its timers and all its sessions.
 //!
-//! Solves and checks are tasks, too. As futures that the reader polled, they held permits that the reader itself
-//! waited for.
+//! Solves and verifications are separate tasks too. As futures polled by the reader, they could
+//! deadlock it by holding permits that it was waiting for.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -50,30 +50,30 @@ use crate::runtime::clock::Sleep;
 use crate::runtime::moment::Moment;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 
-/// Solves and checks that one socket may have under way.
+/// Maximum number of concurrent solves and verifications per socket.
 const MAX_CONCURRENT_TASKS: usize = 8;
-/// What has arrived is read up to about this much before others get their turn.
+/// Approximate number of bytes to read before the buffered messages are handled.
 const READ_BATCH_BYTES: usize = 32 << 10;
-/// A client that takes no answer for this long is cut off.
+/// Time after which a client that reads no replies is disconnected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long changes wait for room in their session.
+/// How long updates wait for capacity in their session's queue.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the first frames of a session are waited for.
+/// How long a new subscription waits for its first frames.
 const FIRST_FRAMES_TIMEOUT: Duration = Duration::from_secs(1);
-/// A text that comes in several messages may take this long between two of them,
+/// Maximum time between the messages of a JSON text that is split over several messages.
 const PARTIAL_JSON_TIMEOUT: Duration = Duration::from_secs(1);
-/// and may have this many bytes.
+/// Maximum size of a JSON text that is split over several messages.
 const MAX_PARTIAL_JSON_BYTES: usize = MAX_INLINE_DECODE_BYTES;
-/// How long a client that is told to close may take to do so.
+/// How long to wait for the client's close frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The client may not go on (IANA, WebSocket Close Code Numbers).
+/// The close code for a client that has lost access (IANA WebSocket Close Code Number Registry).
 const UNAUTHORIZED: u16 = 3000;
 
-/// What the requests of one socket share.
+/// State shared by all requests on one socket.
 pub struct SocketContext {
     pub state: Data<AppState>,
-    /// What the client may do, by the key or token that it has shown last.
+    /// The client's access under its most recent credential.
     pub access: RefCell<Access>,
     pub socket: ClientSocket,
     pub control_frames: Rc<ControlFrames>,
@@ -82,14 +82,14 @@ pub struct SocketContext {
     pub connection: Option<Connection>,
 }
 
-/// The client is gone, or takes nothing.
+/// The client has disconnected or stalled.
 struct Disconnected;
 
-/// Why a conversation ends.
+/// Why the read loop ended.
 enum Exit {
-    /// The client closed, with this reason.
+    /// The client sent a close frame with this reason.
     ClientClosed(Option<CloseReason>),
-    /// We close, and say why.
+    /// The server closes the socket with this reason.
     ServerClosed(CloseReason),
     Disconnected,
 }
@@ -100,30 +100,31 @@ impl From<Disconnected> for Exit {
     }
 }
 
-/// What a conversation waits for.
+/// An event that wakes the read loop.
 enum Event {
     Chunk(Option<Result<Bytes, PayloadError>>),
-    /// A solve or a check was answered.
+    /// A solve or verification task has finished.
     TaskDone(Result<(), Disconnected>),
     PingDue,
     Draining,
-    /// The client may no longer do what it could do.
+    /// The client has lost access.
     AccessRevoked(Box<Problem>),
-    /// No more came of a text that had begun.
+    /// The rest of a partial JSON text did not arrive in time.
     PartialJsonTimeout,
 }
 
-/// One socket's requests, in order.
+/// Reads and dispatches the requests of one socket, in order.
 pub struct SocketReader {
     ctx: Rc<SocketContext>,
     payload: Payload,
     inbound: MessageDecoder,
     costs: PendingUpdates,
-    /// Of each update in `costs`, in order.
+    /// The envelope of each update in `costs`, in the same order.
     cost_envelopes: Vec<RequestEnvelope>,
     partial_json: PartialJson,
     partial_json_timer: Option<Pin<Box<Sleep>>>,
-    /// Tasks of their own: one that holds what the next message needs goes on while that is waited for.
+    /// Running solves and verifications. As tasks, they make progress while the reader waits for a
+    /// permit that they hold.
     tasks: JoinSet<Result<(), Disconnected>>,
     draining: watch::Receiver<bool>,
     ping: Pin<Box<Sleep>>,
@@ -152,14 +153,15 @@ impl SocketReader {
         }
     }
 
-    /// Converses until one side closes; the socket is closed when the last handle to its line is gone.
+    /// Handles messages until either side closes. The socket closes when the last sender of its
+    /// output queue is dropped.
     pub async fn run(mut self) {
         match self.read_loop().await {
             Exit::Disconnected => {}
             Exit::ClientClosed(reason) => {
-                // Whatever was asked before is answered.
+                // Finish replying to earlier requests first.
                 while let Some(Ok(Ok(()))) = self.tasks.join_next().await {}
-                // A code that must not be sent is not sent back (RFC 6455 §7.4.1).
+                // Do not echo a close code that must never be sent (RFC 6455 §7.4.1).
                 let reason = reason.filter(|reason| reason.code != CloseCode::Abnormal);
                 let _ = self.ctx.send(Outgoing::Close(reason)).await;
             }
@@ -172,7 +174,8 @@ impl SocketReader {
         }
     }
 
-    /// Waits for the client's close frame, so that it can read ours, and drops what comes before it.
+    /// Discards input until the client's close frame or a timeout, so that the client can read the
+    /// server's close frame.
     async fn await_close(&mut self) {
         let timeout = self.ctx.state.clock.sleep(CLOSE_TIMEOUT);
         let mut inbound = MessageDecoder::new(self.ctx.state.decoder.clone());
@@ -184,7 +187,7 @@ impl SocketReader {
                     match inbound.next_message() {
                         Ok(None) => break,
                         Ok(Some(Incoming::Close(_))) => return,
-                        // After a breach nothing can be told from anything else.
+                        // Frame boundaries are lost after a protocol error.
                         Err(_) => return,
                         Ok(Some(_)) => {}
                     }
@@ -206,9 +209,13 @@ impl SocketReader {
                 Event::Chunk(chunk) => self.read_chunks(chunk),
                 Event::TaskDone(result) => result.map_err(Exit::from),
                 Event::PingDue => self.check_keepalive(),
-                Event::Draining => {
-                    Err(Exit::ServerClosed((CloseCode::Away, "the server is shutting down").into()))
-                }
+                Event::Draining => Err(Exit::ServerClosed(
+                    (
+                        CloseCode::Away,
+                        "the server is shutting down; reconnect later or to another node",
+                    )
+                        .into(),
+                )),
                 Event::AccessRevoked(problem) => Err(Exit::ServerClosed(CloseReason {
                     code: CloseCode::Other(UNAUTHORIZED),
                     description: Some(problem.detail),
@@ -225,7 +232,7 @@ impl SocketReader {
         let Self { payload, tasks, draining, ping, partial_json_timer, access_revoked, .. } = self;
         let mut drained = pin!(draining.wait_for(|draining| *draining));
         poll_fn(|context| {
-            // Before all else: a client that never pauses would not be ended otherwise.
+            // Check revocation first, or a client that never pauses would starve it.
             if let Poll::Ready(problem) = access_revoked.poll_unpin(context) {
                 return Poll::Ready(Event::AccessRevoked(Box::new(problem)));
             }
@@ -233,7 +240,7 @@ impl SocketReader {
                 return Poll::Ready(Event::Chunk(chunk));
             }
             if let Poll::Ready(Some(result)) = tasks.poll_join_next(context) {
-                // What panics or is aborted has not been answered.
+                // A task that panicked or was aborted has sent no reply, so disconnect.
                 return Poll::Ready(Event::TaskDone(result.unwrap_or(Err(Disconnected))));
             }
             if drained.as_mut().poll(context).is_ready() {
@@ -248,7 +255,7 @@ impl SocketReader {
         .await
     }
 
-    /// Takes a piece of what is sent, and what has arrived behind it.
+    /// Buffers `chunk` and any chunks that have already arrived, up to about `READ_BATCH_BYTES`.
     fn read_chunks(&mut self, chunk: Option<Result<Bytes, PayloadError>>) -> Result<(), Exit> {
         let (mut next, mut bytes_read) = (Some(chunk), 0);
         while let Some(chunk) = next {
@@ -264,7 +271,7 @@ impl SocketReader {
         Ok(())
     }
 
-    /// Asks a silent client for a sign of life, and gives one up that has sent none for too long.
+    /// Pings the client, or disconnects it if it has been silent for the idle timeout.
     fn check_keepalive(&mut self) -> Result<(), Exit> {
         let AppState { clock, ping_interval, idle_timeout, .. } = &**self.ctx.state;
         if clock.now().since(self.last_received) >= *idle_timeout {
@@ -278,7 +285,7 @@ impl SocketReader {
         Ok(())
     }
 
-    /// Has everything done that has arrived in full.
+    /// Handles all complete messages in the input buffer.
     async fn handle_messages(&mut self) -> Result<(), Exit> {
         loop {
             match self.inbound.next_message().map_err(Exit::ServerClosed)? {
@@ -331,7 +338,7 @@ impl SocketReader {
         }
     }
 
-    /// Says what is wrong with a text whose end has not come.
+    /// Rejects the buffered, incomplete JSON text with its parse error.
     async fn reject_partial_json<E: From<Disconnected>>(&mut self) -> Result<(), E> {
         self.partial_json_timer = None;
         let text = self.partial_json.take();
@@ -341,7 +348,7 @@ impl SocketReader {
         Ok(())
     }
 
-    /// Does what is asked, or begins to.
+    /// Handles a request, or starts a task for it.
     async fn dispatch(
         &mut self,
         kind: MessageKind,
@@ -352,7 +359,7 @@ impl SocketReader {
         if matches!(kind, MessageKind::CostUpdate | MessageKind::CostReport) {
             return self.queue_update(envelope, text, memory_permit).await;
         }
-        // What was sent before it counts before it.
+        // Apply queued updates first, to preserve the order of requests.
         self.apply_costs().await?;
         let ctx = Rc::clone(&self.ctx);
         match kind {
@@ -371,7 +378,7 @@ impl SocketReader {
             MessageKind::Subscribe => ctx.subscribe(envelope, &text).await?,
             MessageKind::Unsubscribe => ctx.unsubscribe(envelope, &text).await?,
             MessageKind::Cancel => {
-                // What was asked of the session before is answered before it ends.
+                // Reply to earlier requests before the session ends.
                 while let Some(result) = self.tasks.join_next().await {
                     result.unwrap_or(Err(Disconnected))?;
                 }
@@ -384,7 +391,7 @@ impl SocketReader {
         Ok(())
     }
 
-    /// Goes on with the next token of the client.
+    /// Replaces the socket's credential with the token in an `authorize` message.
     async fn authorize(
         &mut self,
         envelope: RequestEnvelope,
@@ -401,7 +408,8 @@ impl SocketReader {
         }
     }
 
-    /// Begins an input, as soon as there are not too many of them. One that panics costs its own answer alone.
+    /// Spawns `task` once fewer than `MAX_CONCURRENT_TASKS` are running. A panic fails only that
+    /// request.
     async fn spawn_task(
         &mut self,
         envelope: RequestEnvelope,
@@ -415,7 +423,10 @@ impl SocketReader {
         let ctx = Rc::clone(&self.ctx);
         self.tasks.spawn_local(async move {
             let Ok(result) = AssertUnwindSafe(task).catch_unwind().await else {
-                let problem = Problem::new(ProblemKind::Internal, "this request made weir panic");
+                let problem = Problem::new(
+                    ProblemKind::Internal,
+                    "the server panicked while handling this request; please report this bug",
+                );
                 return ctx.reject(&envelope, problem).await;
             };
             result
@@ -442,7 +453,7 @@ impl SocketReader {
                 }
             }
         };
-        // A batch has one precondition.
+        // All updates in a batch share one `at_least` precondition.
         if self.cost_envelopes.last().is_some_and(|last| last.at_least != envelope.at_least) {
             self.apply_costs().await?;
         }
@@ -454,7 +465,7 @@ impl SocketReader {
         }
     }
 
-    /// Has the changes worked in that were gathered, and acknowledges them.
+    /// Applies the queued updates and acknowledges them.
     async fn apply_costs(&mut self) -> Result<(), Disconnected> {
         if self.costs.is_empty() {
             return Ok(());
@@ -481,7 +492,7 @@ impl SocketContext {
         self.access.borrow().clone()
     }
 
-    /// Reads what a text asks for; a large one where nobody waits for it.
+    /// Parses the type and envelope of a message. Large messages are parsed on the blocking pool.
     async fn parse_envelope(&self, text: String) -> Result<(ParsedEnvelope, String), Problem> {
         if text.len() <= MAX_INLINE_DECODE_BYTES {
             return Ok((RequestEnvelope::read(&text), text));
@@ -512,7 +523,10 @@ impl SocketContext {
         if prepared.stream.flush_interval.is_some() {
             warnings.push(Warning {
                 pointer: "/options/flush_interval_ms".to_owned(),
-                detail: "ignored: a socket's sessions share one, in its address".to_owned(),
+                detail:
+                    "ignored on a WebSocket, whose sessions share one flush interval; set it in \
+                     the socket's URL"
+                        .to_owned(),
             });
         }
         prepared.warnings = drop_envelope_warnings(prepared.warnings);
@@ -548,10 +562,10 @@ impl SocketContext {
             let request = SessionRequest::read(MessageKind::Subscribe, text)?;
             match self.subscriptions.contains(request.session) {
                 true => Err(subscription_problem(
-                    "a session that this socket does not follow",
+                    "a session that this socket is not subscribed to",
                     request.session,
                 )
-                .with_hint("unsubscribe first, to begin anew")),
+                .with_hint("to restart the subscription, unsubscribe first")),
                 false => Ok(request),
             }
         });
@@ -566,8 +580,8 @@ impl SocketContext {
         }
     }
 
-    /// Sends a session's frames from now on. The first of them are waited for, so that they precede
-    /// whatever is asked next.
+    /// Starts forwarding a session's frames. Waits for the first frames, so that they precede the
+    /// replies to later requests.
     async fn start_subscription(
         &self,
         envelope: &RequestEnvelope,
@@ -580,7 +594,7 @@ impl SocketContext {
             Either::Left((first, _)) => first,
             Either::Right(_) => None,
         };
-        // The first session has the place of the socket.
+        // The first subscription uses the socket's own stream permit.
         let permit = match self.subscriptions.len() {
             0 => None,
             _ => match self.access().acquire_stream_permit() {
@@ -598,7 +612,10 @@ impl SocketContext {
         if self.subscriptions.len() < max_subscriptions {
             return Ok(());
         }
-        let detail = format!("a socket follows at most {max_subscriptions} sessions");
+        let detail = format!(
+            "this socket has reached its subscription limit ({max_subscriptions}); unsubscribe \
+             from a session, or open another socket"
+        );
         Err(Problem::new(ProblemKind::TooManySubscriptions, detail))
     }
 
@@ -613,7 +630,8 @@ impl SocketContext {
                 self.reply(&envelope, &Reply::Unsubscribed { session_id: session }, &warnings).await
             }
             false => {
-                let problem = subscription_problem("a session that this socket follows", session);
+                let problem =
+                    subscription_problem("a session that this socket is subscribed to", session);
                 self.reject(&envelope, problem).await
             }
         }
@@ -650,7 +668,7 @@ impl SocketContext {
         self.send(Outgoing::Message(reply.to_json(envelope, warnings))).await
     }
 
-    /// Waits until the client takes what came before, but not for longer than it may stall.
+    /// Queues `outgoing`, and disconnects the client if the queue stays full for `STALL_TIMEOUT`.
     async fn send(&self, outgoing: Outgoing) -> Result<(), Disconnected> {
         let stalled = pin!(self.state.clock.sleep(STALL_TIMEOUT));
         let sending = pin!(self.outgoing.send(outgoing));

@@ -1,4 +1,4 @@
-//! The sessions that a WebSocket follows, and their frames.
+//! The subscriptions of a WebSocket and their frame streams.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +17,7 @@ use crate::protocol::published_frames::PublishedFrames;
 use crate::stream::frame_channel::FrameReceiver;
 use crate::stream::outbound_queue::FrameBatch;
 
-/// The sessions that a socket follows.
+/// The active subscriptions of one socket, by session.
 #[derive(Debug, Clone, Default)]
 pub struct Subscriptions(Rc<RefCell<BTreeMap<SessionId, SubscriptionHandle>>>);
 
@@ -36,7 +36,8 @@ impl Subscriptions {
         self.0.borrow().contains_key(&session)
     }
 
-    /// Notes that a session is followed until its frames end; `first` are those that have come already.
+    /// Registers a subscription and returns its frame stream. `first` holds any frames that were
+    /// already received. The subscription is removed when the stream is dropped.
     pub fn add(
         &self,
         session: SessionId,
@@ -55,7 +56,7 @@ impl Subscriptions {
         Abortable::new(BatchStream { frames, first, guard }, registration)
     }
 
-    /// Stops to follow a session; `false` where it was not followed.
+    /// Ends the subscription to `session`. Returns `false` if there was none.
     pub fn remove(&self, session: SessionId) -> bool {
         let Some(SubscriptionHandle { frames, abort }) = self.0.borrow_mut().remove(&session)
         else {
@@ -67,7 +68,7 @@ impl Subscriptions {
     }
 }
 
-/// Forgets a subscription when its frames have ended.
+/// Removes a subscription when its stream is dropped.
 #[derive(Debug)]
 struct SubscriptionGuard {
     session: SessionId,
@@ -79,7 +80,7 @@ struct SubscriptionGuard {
 impl Drop for SubscriptionGuard {
     fn drop(&mut self) {
         let mut subscriptions = self.subscriptions.0.borrow_mut();
-        // The session may have been subscribed anew meanwhile.
+        // The client may have resubscribed in the meantime.
         let is_own = |handle: &SubscriptionHandle| Rc::ptr_eq(&handle.frames, &self.frames);
         if subscriptions.get(&self.session).is_some_and(is_own) {
             subscriptions.remove(&self.session);
@@ -87,23 +88,23 @@ impl Drop for SubscriptionGuard {
     }
 }
 
-/// The frames of one session, for as long as it is subscribed.
+/// The frame stream of one subscription, which ends when the client unsubscribes.
 pub type SubscriptionStream = Abortable<BatchStream>;
 
-/// The frames of one session.
+/// A stream of frame batches from one session.
 #[derive(Debug)]
 pub struct BatchStream {
-    /// Taken out when the client unsubscribes.
+    /// Set to `None` when the client unsubscribes.
     frames: Rc<RefCell<Option<FrameReceiver>>>,
     first: Option<FrameBatch>,
     guard: SubscriptionGuard,
 }
 
-/// Some frames of one feed.
+/// A batch of frames from one subscription.
 pub struct Batch {
     pub session: SessionId,
     pub published: VecDeque<Arc<PublishedFrames>>,
-    /// What is too long to be shared, frame by frame.
+    /// Frames that are too large for a shared encoding and are encoded incrementally.
     pub large_frames: VecDeque<Arc<Frame>>,
     pub receiver: Rc<RefCell<Option<FrameReceiver>>>,
 }
@@ -126,11 +127,11 @@ impl Stream for BatchStream {
     }
 }
 
-/// The feeds of one socket, each in its turn.
+/// Merges the subscription streams of one socket.
 #[derive(Debug, Default)]
 pub struct SubscriptionStreams {
-    /// A feed without another beside it, as most are: to choose among several takes a tenth of the processor
-    /// time that a brief frame costs.
+    /// Fast path for the common case of one subscription: `SelectAll` accounts for a tenth of the
+    /// CPU time of a small frame.
     single: Option<SubscriptionStream>,
     multiple: SelectAll<SubscriptionStream>,
 }
@@ -153,7 +154,8 @@ impl SubscriptionStreams {
         *self = Self::default();
     }
 
-    /// The next frames of any session; `None` where there are no feeds.
+    /// Polls for the next batch from any subscription. Returns `None` if there are no
+    /// subscriptions.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Batch>> {
         let Some(stream) = &mut self.single else { return self.multiple.poll_next_unpin(context) };
         let polled = stream.poll_next_unpin(context);

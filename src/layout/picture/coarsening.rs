@@ -1,22 +1,25 @@
-//! A smaller graph of the same shape: neighbours are joined two by two.
+//! Graph coarsening: contracts matched pairs of neighbors into a smaller graph of similar shape.
 
 use super::graph::Graph;
 
 const UNMATCHED: u32 = u32::MAX;
 
-/// A graph whose nodes stand for those of a finer one.
+/// A graph in which each node represents a group of nodes of a finer graph.
 pub(super) struct CoarseGraph {
     pub graph: Graph,
-    /// The coarse node of each fine one.
+    /// The coarse node that contains each fine node.
     pub fine_to_coarse: Vec<u32>,
-    /// How many nodes of the finest graph each coarse one stands for.
+    /// Number of original nodes that each coarse node represents.
     pub sizes: Vec<u32>,
 }
 
 impl CoarseGraph {
-    /// Joins each node with the free neighbour to which most edges lead for its size; so shapes stay compact. A node
-    /// without one joins a pair, the smallest beside it, so that at most half of a connected graph is left, even
-    /// of a star. Nodes with few neighbours choose first. `sizes` are those of the nodes of `graph`.
+    /// Coarsens `graph`, whose nodes represent `sizes` original nodes each.
+    ///
+    /// In order of increasing degree, each node is matched with the unmatched neighbor that has the
+    /// highest ratio of edge weight to size, which keeps groups compact. A node that remains
+    /// unmatched joins the smallest adjacent group, so every connected graph, even a star, shrinks
+    /// by at least half.
     pub fn new(graph: &Graph, sizes: &[u32]) -> Self {
         let nodes = graph.node_count();
         let mut fine_to_coarse = vec![UNMATCHED; nodes];
@@ -59,7 +62,7 @@ impl CoarseGraph {
         }
     }
 
-    /// The lowest fine node of each coarse one.
+    /// Returns the lowest-numbered fine node in each coarse node.
     pub fn representatives(&self) -> Vec<usize> {
         let mut first = vec![usize::MAX; self.graph.node_count()];
         for (node, &coarse) in self.fine_to_coarse.iter().enumerate().rev() {
@@ -69,12 +72,13 @@ impl CoarseGraph {
     }
 }
 
-/// The graph of the coarse nodes: edges between the same two are one, of their weight together. O(edges).
+/// Builds the coarse graph, merging parallel edges and summing their weights. O(edges).
 fn contract(graph: &Graph, fine_to_coarse: &[u32], coarse: usize) -> Graph {
     let mut members: Vec<u32> = (0..graph.node_count() as u32).collect();
     members.sort_by_key(|&node| fine_to_coarse[node as usize]);
     let (mut starts, mut neighbors, mut weights) = (vec![0u32], vec![], Vec::<u32>::new());
-    // Where the edge to a coarse node is, if it has one from the present node.
+    // Index of the edge from the current node to each coarse node. Stale entries are detected
+    // below.
     let mut edge_index = vec![0usize; coarse];
     let mut members = members.into_iter().map(|node| node as usize).peekable();
     for node in 0..coarse as u32 {

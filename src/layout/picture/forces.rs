@@ -1,23 +1,27 @@
-//! Nodes that push each other away and edges that pull: where they come to rest, a graph can be read.
+//! Force-directed layout, in which nodes repel each other and edges attract their endpoints.
 //!
-//! Source: Hu, *Efficient, high-quality force-directed graph drawing*, The Mathematica Journal 10 (2006) 37. The push
-//! falls with the square of the distance, which keeps the rim of a graph from being pressed together.
+//! Repulsion falls off with the square of the distance, which prevents the periphery of a graph
+//! from being compressed.
+//!
+//! Source: Hu, *Efficient, high-quality force-directed graph drawing*, The Mathematica Journal 10
+//! (2006) 37.
 
 use super::graph::Graph;
 
-/// A place in the plane.
+/// A point or vector in the plane.
 pub(super) type Point = [f64; 2];
 
-/// The push between two nodes at distance 1; the pull of an edge of length 1 is 1.
+/// Repulsive force between two nodes at distance 1. An edge of length 1 attracts with force 1.
 const REPULSION: f64 = 0.2;
-/// Nodes of a cell push as one where the cell's side is at most this part of its distance.
+/// A cell is treated as a single body if the ratio of its side to its distance is below this value.
 const BARNES_HUT_THETA: f64 = 1.0;
-/// A cell with more nodes than this is divided.
+/// Maximum number of nodes in a quadtree leaf.
 const MAX_CELL_NODES: usize = 8;
-/// Cells are halved so often at most, however close nodes lie.
+/// Maximum depth of the quadtree, which bounds the recursion for coincident nodes.
 const MAX_DEPTH: usize = 40;
 
-/// Moves nodes by what pushes and pulls them, so many rounds, by shorter and shorter steps. O(n log n + edges) a round.
+/// Moves the nodes along their net forces for `rounds` iterations, with a decreasing step limit.
+/// O(n log n + edges) per iteration.
 pub(super) fn apply_forces(graph: &Graph, positions: &mut [Point], rounds: usize) {
     let mut forces = vec![[0.0; 2]; positions.len()];
     for round in 0..rounds {
@@ -32,7 +36,7 @@ pub(super) fn apply_forces(graph: &Graph, positions: &mut [Point], rounds: usize
         }
         let max_step = 1.0 - round as f64 / rounds as f64;
         for (node, (position, force)) in positions.iter_mut().zip(&forces).enumerate() {
-            // A node with many edges is held stiffly, and a long step would throw it to and fro.
+            // High-degree nodes are stiff and would oscillate with a long step.
             let step = 0.5 / (1 + graph.neighbors(node).len()) as f64;
             let step = step.min(max_step / length(*force).max(1e-300));
             *position = [0, 1].map(|axis| position[axis] + step * force[axis]);
@@ -48,7 +52,8 @@ pub(super) fn length([dx, dy]: Point) -> f64 {
     (dx * dx + dy * dy).sqrt()
 }
 
-/// Squares within squares, each before those inside it, and the nodes of each in one stretch of `order`.
+/// A Barnes-Hut quadtree. Cells are stored in preorder, and the nodes of each cell are contiguous
+/// in `order`.
 struct Quadtree {
     cells: Vec<Cell>,
     order: Vec<u32>,
@@ -57,10 +62,10 @@ struct Quadtree {
 struct Cell {
     center: Point,
     side: f64,
-    /// Its nodes in `order`.
+    /// Offset of the cell's first node in `order`.
     first: u32,
     count: u32,
-    /// The next cell that is not inside it.
+    /// Index of the first cell after this cell's subtree.
     next: u32,
 }
 
@@ -115,7 +120,7 @@ impl Quadtree {
         self.cells[index].next = self.cells.len() as u32;
     }
 
-    /// What all others push a node by.
+    /// Returns the total repulsive force that the other nodes exert on `node`.
     fn repulsion(&self, node: usize, positions: &[Point]) -> Point {
         let mut force = [0.0; 2];
         let mut add = |from: Point, count: u32| {

@@ -1,21 +1,21 @@
-//! Which unknowns are joined, whatever by: the graph of a matrix without its directions.
+//! The undirected adjacency graph of a matrix.
 
 use std::ops::Range;
 
 use weir_solver::advanced::Rows;
 
-/// An undirected graph without loops. 4 bytes for each node, 16 for each edge.
+/// An undirected graph without self-loops. Takes 4 bytes per node and 16 per edge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Graph {
-    /// Neighbours of node `i` are `neighbours[starts[i]..starts[i + 1]]`.
+    /// Offsets: node `i` is adjacent to `neighbors[starts[i]..starts[i + 1]]`.
     starts: Vec<u32>,
     neighbors: Vec<u32>,
-    /// How many edges of the matrix each of them stands for.
+    /// Number of original edges that each edge represents.
     weights: Vec<u32>,
 }
 
 impl Graph {
-    /// Joins two unknowns where either has an entry in the other's row. O(nnz log) for long rows.
+    /// Builds the graph of `A + Aᵀ`. O(nnz log d) for maximum degree d.
     pub fn from_matrix(rows: Rows<'_>) -> Self {
         let off_diagonal = |row: usize| {
             let cols = rows.cols(row).iter().map(|&col| col as usize);
@@ -25,7 +25,7 @@ impl Graph {
         Self::from_edges(rows.count(), pairs)
     }
 
-    /// Joins the nodes of each pair, which may come twice and in either direction.
+    /// Builds a graph from node pairs, which may be repeated and in either direction.
     pub fn from_edges(nodes: usize, pairs: impl Iterator<Item = (usize, usize)> + Clone) -> Self {
         let mut ends = vec![0u32; nodes + 1];
         for (one, other) in pairs.clone() {
@@ -43,7 +43,7 @@ impl Graph {
                 ends[node] += 1;
             }
         }
-        // Each node keeps every neighbour once, in ascending order.
+        // Sort and deduplicate each adjacency list in place.
         let (mut starts, mut from, mut len) = (vec![0u32], 0, 0);
         for &end in &ends[..nodes] {
             neighbors[from..end as usize].sort_unstable();
@@ -62,7 +62,8 @@ impl Graph {
         Self { starts, weights: vec![1; len], neighbors }
     }
 
-    /// A graph of which all is known: `starts` of n + 1 nodes, neighbours in any order.
+    /// Builds a graph from CSR arrays. `starts` has length n + 1, and the adjacency lists need not
+    /// be sorted.
     pub fn from_parts(starts: Vec<u32>, neighbors: Vec<u32>, weights: Vec<u32>) -> Self {
         Self { starts, neighbors, weights }
     }
@@ -83,14 +84,14 @@ impl Graph {
         &self.neighbors[self.range(node)]
     }
 
-    /// Neighbours, each with the weight of its edge.
+    /// Iterates over the neighbors of `node` with their edge weights.
     pub fn weighted_neighbors(&self, node: usize) -> impl Iterator<Item = (usize, u32)> {
         let range = self.range(node);
         let neighbors = self.neighbors[range.clone()].iter().map(|&other| other as usize);
         neighbors.zip(self.weights[range].iter().copied())
     }
 
-    /// Every edge once, its lower node first.
+    /// Iterates over each edge once, with the lower-numbered node first.
     pub fn edges(&self) -> impl Iterator<Item = (usize, usize)> + Clone {
         (0..self.node_count()).flat_map(|node| {
             let later = self.neighbors(node).iter().map(|&other| other as usize);
@@ -98,7 +99,8 @@ impl Graph {
         })
     }
 
-    /// The nodes that can be reached from one, nearest first, and how many edges the last is away.
+    /// Returns the nodes reachable from `node` in breadth-first order, and the distance to the last
+    /// of them.
     pub fn bfs(&self, node: usize) -> (Vec<u32>, usize) {
         let mut distance = vec![u32::MAX; self.node_count()];
         distance[node] = 0;
@@ -117,7 +119,7 @@ impl Graph {
         (visited, distance[last] as usize)
     }
 
-    /// How many edges lie between nodes that are about as far from each other as any, in a connected graph.
+    /// Estimates the diameter of a connected graph with two breadth-first searches.
     pub fn diameter(&self) -> usize {
         let (visited, _) = self.bfs(0);
         self.bfs(visited[visited.len() - 1] as usize).1

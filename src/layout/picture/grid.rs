@@ -1,4 +1,4 @@
-//! Grids whose points are numbered line by line, as most programs number them.
+//! Detection and sampling of regular grids whose points are numbered in row-major order.
 
 use weir_solver::advanced::Rows;
 
@@ -6,13 +6,13 @@ use super::Picture;
 
 /// A grid of one, two or three dimensions.
 pub(super) struct Grid {
-    /// Columns, lines and layers.
+    /// Width, height and depth.
     shape: [usize; 3],
 }
 
 impl Grid {
-    /// The grid whose neighbours, diagonal ones included, are all that the rows join. O(nnz), and much less where there
-    /// is none.
+    /// Returns the grid, if any, in which every matrix entry connects neighboring points, including
+    /// diagonal neighbors. O(nnz), and usually much less if there is no grid.
     pub fn detect(rows: Rows<'_>) -> Option<Self> {
         let points = rows.count();
         let is_connected = |one: usize, other: usize| {
@@ -20,7 +20,7 @@ impl Grid {
                 |row: usize, col: usize| rows.cols(row).binary_search(&(col as u32)).is_ok();
             has_entry(one, other) || has_entry(other, one)
         };
-        // How many points follow each other from the first one on, so many numbers apart.
+        // Length of the connected chain 0, `step`, 2 · `step`, and so on.
         let run_length = |step: usize| {
             let next = (step..points).step_by(step);
             1 + next.take_while(|&point| is_connected(point - step, point)).count()
@@ -48,7 +48,8 @@ impl Grid {
         [index % width, index / width % height, index / (width * height)]
     }
 
-    /// Its middle layer, at most so many points of it at even distances, joined along columns and lines.
+    /// Draws the middle layer, sampled evenly down to at most `max_nodes` points, with horizontal
+    /// and vertical edges.
     pub fn to_picture(&self, rows: Rows<'_>, max_nodes: usize) -> Picture {
         let [width, height, depth] = self.shape;
         let sampled_shape = |step: usize| (width.div_ceil(step), height.div_ceil(step));

@@ -1,33 +1,38 @@
-//! Places for the nodes of a graph, so that its shape can be seen: a ring comes out round, a grid flat. The same graph
-//! gets the same places everywhere.
+//! Deterministic multilevel graph layout, which reveals the shape of a graph: a ring is drawn round
+//! and a grid flat.
 //!
-//! A coarser graph is laid out first, and each node begins where its coarse one came to rest.
+//! A coarsened graph is laid out first, and each node starts at the final position of its coarse
+//! node.
 //!
-//! Source: Walshaw, *A multilevel algorithm for force-directed graph drawing*, J. Graph Algorithms Appl. 7 (2003) 253.
+//! Source: Walshaw, *A multilevel algorithm for force-directed graph drawing*, J. Graph Algorithms
+//! Appl. 7 (2003) 253.
 
 use super::coarsening::CoarseGraph;
 use super::forces::{Point, apply_forces, displacement, length};
 use super::graph::Graph;
 
-/// Rounds for small graphs, which decide over the whole shape, and for large ones, where only details are left.
+/// Iteration counts, as (maximum nodes, iterations). Small graphs determine the overall shape and
+/// get the most; large ones only refine details.
 const ROUNDS: [(usize, usize); 3] = [(500, 300), (5_000, 80), (usize::MAX, 40)];
 
-/// Free room around an island, in lengths of an edge.
+/// Gap between connected components, in edge lengths.
 const MARGIN: f64 = 1.5;
 
-/// Wider than high, as screens are.
+/// Target ratio of width to height, chosen to suit a screen.
 const ASPECT_RATIO: f64 = 1.6;
 
-/// Where the nodes of a graph are.
+/// The positions of the nodes of a graph.
 pub(super) struct Layout {
-    /// To the right and down from 0; an edge is about 1 long.
+    /// Position of each node, measured rightward and downward from the origin. Edges have a length
+    /// of about 1.
     pub positions: Vec<Point>,
-    /// Mean length of an edge, as a part of the mean distance between nodes of the same island.
+    /// Mean edge length, relative to the mean distance between nodes of the same component.
     pub edge_length: f64,
 }
 
 impl Layout {
-    /// Islands lie beside each other, the largest first. 10,000 nodes take about a second.
+    /// Lays out each connected component and packs them side by side, largest first. Takes about a
+    /// second for 10,000 nodes.
     pub fn new(graph: &Graph) -> Self {
         let mut positions = vec![[0.0; 2]; graph.node_count()];
         let mut components = connected_components(graph);
@@ -58,7 +63,7 @@ impl Layout {
     }
 }
 
-/// From each node to one whose number has nothing to do with its own.
+/// Estimates the mean distance between nodes by pairing each node with a pseudorandom other node.
 fn mean_distance(positions: &[Point]) -> f64 {
     let nodes = positions.len();
     let other = |node: usize| (node * 7_919 + nodes / 2 + 1) % nodes;
@@ -67,7 +72,7 @@ fn mean_distance(positions: &[Point]) -> f64 {
     distances.sum::<f64>() / nodes as f64
 }
 
-/// The nodes of each connected part.
+/// Returns the nodes of each connected component.
 fn connected_components(graph: &Graph) -> Vec<Vec<u32>> {
     let (mut visited, mut components) = (vec![false; graph.node_count()], vec![]);
     let mut stack = vec![];
@@ -88,7 +93,7 @@ fn connected_components(graph: &Graph) -> Vec<Vec<u32>> {
     components
 }
 
-/// The graph of these nodes, numbered in their order.
+/// Returns the subgraph of the component `nodes`, renumbered in the given order.
 fn subgraph(graph: &Graph, nodes: &[u32]) -> Graph {
     if nodes.len() == graph.node_count() && nodes.is_sorted() {
         return graph.clone();
@@ -102,7 +107,7 @@ fn subgraph(graph: &Graph, nodes: &[u32]) -> Graph {
     Graph::from_edges(nodes.len(), pairs.filter(|(one, other)| one < other))
 }
 
-/// Lays out a connected graph whose nodes stand for `sizes` others.
+/// Lays out a connected graph whose nodes represent `sizes` original nodes each.
 fn multilevel_layout(graph: &Graph, sizes: &[u32]) -> Vec<Point> {
     let nodes = graph.node_count();
     if nodes <= 2 {
@@ -124,7 +129,8 @@ fn multilevel_layout(graph: &Graph, sizes: &[u32]) -> Vec<Point> {
     positions
 }
 
-/// Points that fill the square around 0 evenly: no two of them together, and none of them by chance.
+/// Returns point `index` of a low-discrepancy sequence in the unit square centered on the origin.
+/// The points are deterministic and distinct.
 ///
 /// Source: Roberts, *The unreasonable effectiveness of quasirandom sequences* (2018).
 fn jitter(index: usize) -> Point {
@@ -132,7 +138,7 @@ fn jitter(index: usize) -> Point {
         .map(|step| (index as f64 * step).fract() - 0.5)
 }
 
-/// Turns places so that they reach farthest across.
+/// Rotates the points so that their principal axis is horizontal.
 fn align_principal_axis(positions: &mut [Point]) {
     let sum = positions
         .iter()
@@ -143,7 +149,7 @@ fn align_principal_axis(positions: &mut [Point]) {
         let [x, y] = displacement(*position, center);
         (xx, yy, xy) = (xx + x * x, yy + y * y, xy + x * y);
     }
-    // The eigenvector of the larger eigenvalue of [wide both; both high].
+    // The eigenvector for the larger eigenvalue of `[xx xy; xy yy]`.
     let half = (xx - yy) / 2.0;
     let root = length([half, xy]);
     let axis = if half > 0.0 { [half + root, xy] } else { [xy, root - half] };
@@ -157,7 +163,8 @@ fn align_principal_axis(positions: &mut [Point]) {
     }
 }
 
-/// Moves places to where coordinates begin at 0; answers with how far they reach.
+/// Translates the points so that their minimum coordinates are 0, and returns the size of their
+/// bounding box.
 fn move_to_origin(positions: &mut [Point]) -> Point {
     let min =
         |axis: usize| positions.iter().fold(f64::MAX, |min, position| min.min(position[axis]));
@@ -170,7 +177,8 @@ fn move_to_origin(positions: &mut [Point]) -> Point {
     size
 }
 
-/// Corners for boxes of these sizes: in lines, each as high as its first box.
+/// Packs boxes of the given sizes into rows, each as tall as its tallest box, and returns their
+/// top-left corners.
 fn pack_shelves(sizes: &[Point]) -> Vec<Point> {
     let sizes: Vec<Point> = sizes.iter().map(|size| size.map(|side| side + MARGIN)).collect();
     let area: f64 = sizes.iter().map(|size| size[0] * size[1]).sum();

@@ -1,4 +1,4 @@
-//! Brings a session the updates of its feeds, one batch at a time.
+//! Delivery of feed updates to a session, one batch at a time.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// A follower and its progress; none for a session without feeds.
+    /// Returns a follower and a receiver for its progress, or `None` if the session follows no
+    /// feed.
     pub fn new(
         seed: &SessionSeed,
         hub: &Arc<FeedHub>,
@@ -34,7 +35,7 @@ impl Follower {
         Some((Self { hub: Arc::clone(hub), progress }, receiver))
     }
 
-    /// Runs until the session takes no more changes, or nobody holds its progress.
+    /// Runs until the session stops accepting updates or all progress receivers are dropped.
     pub async fn run(self, session: Recipient<ApplyFeed>) {
         let following = async {
             let stopped = self.follow(&session).await;
@@ -67,7 +68,8 @@ impl Follower {
         }
     }
 
-    /// Has the session decide on the next steps of one feed. Tells whether there were none.
+    /// Sends the next steps of one feed to the session and waits for its verdicts. Returns `true`
+    /// if there were no new steps.
     async fn advance(
         &self,
         cursor: usize,
@@ -86,7 +88,8 @@ impl Follower {
         let (reply, response) = oneshot::channel();
         session.do_send(ApplyFeed { cursor, steps, reply_to: reply });
         match response.await.unwrap_or(Err(SessionError::Stopped)) {
-            // What is not kept counts here all the same. The next owner would read it again.
+            // Updates that were not persisted are still applied here. The next owner would read
+            // them from the feed again.
             Ok(_) | Err(SessionError::InDoubt) => {}
             Err(error) => return Err(error),
         }

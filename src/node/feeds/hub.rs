@@ -1,5 +1,5 @@
-//! A node's way to the feed log. It reads each followed feed once for all its followers, and holds the newest updates.
-//! It does nothing while no session follows a feed.
+//! A node's access to the feed log. The hub polls each followed feed once for all its followers and
+//! caches the most recent updates. It is idle while no session follows a feed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -24,16 +24,16 @@ use crate::runtime::storage::local_feeds::LocalFeeds;
 use crate::session::messages::FeedStep;
 use crate::session::solve::SourcedUpdate;
 
-/// Between two looks at a feed to which other nodes append.
+/// Polling interval for a feed to which other nodes can append.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The same where this node sees every append, and after a failure.
+/// Polling interval when all appends go through this node, and the retry delay after a failure.
 pub const SLOW_INTERVAL: Duration = Duration::from_millis(500);
-/// How much longer than a session an unused feed lasts.
+/// Time by which an unused feed outlives the maximum session duration.
 const TTL_GRACE_PERIOD: Duration = Duration::from_secs(600);
-/// The size of a tail, in edits: about 3 MB.
+/// Maximum size of a feed's cached tail, in edits (about 3 MB).
 const MAX_TAIL_WEIGHT: usize = 1 << 16;
 
-/// The feeds of one node.
+/// A node's handle to the feed log, with a cache for each followed feed.
 pub struct FeedHub {
     pub environment: Environment,
     log: Arc<tokio::sync::Mutex<Log>>,
@@ -44,7 +44,8 @@ pub struct FeedHub {
 
 struct Log {
     entries: Box<dyn FeedLog>,
-    /// For updates without a name. A command that is sent to the store twice then appends them once.
+    /// Generates idempotency keys for unkeyed updates, so that a retried store command appends them
+    /// only once.
     key_rng: ChaCha8Rng,
 }
 
@@ -53,7 +54,7 @@ struct FollowedFeed {
     appended: Notify,
 }
 
-/// All steps of a feed after `start`, as far as they were read.
+/// The cached end of a feed: every step after `start` that has been read so far.
 #[derive(Default)]
 pub struct Tail {
     start: FeedPosition,
@@ -62,7 +63,8 @@ pub struct Tail {
 }
 
 impl FeedHub {
-    /// Feeds are kept in the storage if it has a place for them, else in memory.
+    /// Creates a hub that persists feeds in `storage` if it supports them, and otherwise holds them
+    /// in memory.
     pub fn new(
         environment: Environment,
         storage: Option<&dyn Storage>,
@@ -86,12 +88,12 @@ impl FeedHub {
         }
     }
 
-    /// Whether what was appended outlasts the process; none without a store.
+    /// Returns whether appended updates are durable, or `None` if there is no store.
     pub fn persistence(&self) -> Option<Persistence> {
         self.persistence
     }
 
-    /// See [`FeedLog::append`].
+    /// Appends updates to a feed and wakes its followers. See [`FeedLog::append`].
     pub async fn append(
         &self,
         feed: &FeedId,
@@ -102,7 +104,8 @@ impl FeedHub {
         appended
     }
 
-    /// Where a feed ends now. `known` is a position that it has had.
+    /// Returns the current head of a feed. `known` is any position that the feed has already
+    /// reached.
     pub async fn head(
         &self,
         feed: &FeedId,
@@ -115,7 +118,8 @@ impl FeedHub {
         Ok(head)
     }
 
-    /// The next steps after a position, from the log; none at its head.
+    /// Reads the next steps after position `after` from the log. The result is empty at the head of
+    /// the feed.
     pub async fn read(
         &self,
         feed: &FeedId,
@@ -124,7 +128,8 @@ impl FeedHub {
         self.with_log(feed, move |log, feed| log.read(feed, after)).await
     }
 
-    /// The tail of a feed. It is kept up to date while somebody holds it.
+    /// Subscribes to the cached tail of a feed. The feed is polled for as long as a receiver
+    /// exists.
     pub fn follow(self: &Arc<Self>, feed: &FeedId, start: FeedPosition) -> watch::Receiver<Tail> {
         let mut feeds = self.followed();
         let followed = feeds.entry(feed.clone()).or_insert_with(|| {
@@ -149,7 +154,7 @@ impl FeedHub {
                     continue;
                 }
                 Err(error) if is_first_failure => {
-                    tracing::warn!("the feed `{}` cannot be read: {error}", feed.name);
+                    tracing::warn!("cannot read feed `{}`, retrying: {error}", feed.name);
                     SLOW_INTERVAL
                 }
                 Err(_) => SLOW_INTERVAL,
@@ -159,7 +164,8 @@ impl FeedHub {
     }
 
     fn remove_if_unfollowed(&self, feed: &FeedId, followed: &FollowedFeed) -> bool {
-        // Locked first, so that no follower comes in between.
+        // Lock before checking, so that no follower can subscribe between the check and the
+        // removal.
         let mut feeds = self.followed();
         followed.tail.is_closed() && feeds.remove(feed).is_some()
     }
@@ -174,7 +180,8 @@ impl FeedHub {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The log blocks. So callers take turns, on a thread that serves nobody.
+    /// Runs `call` with exclusive access to the log. Log I/O blocks, so it runs on the blocking
+    /// pool.
     async fn with_log<T: Send + 'static>(
         &self,
         feed: &FeedId,
@@ -218,8 +225,9 @@ impl Log {
             return Ok(vec![FeedStep { previous: after, position: head, update: None }]);
         }
         let steps = entries.into_iter().map(|Entry { previous, position, record }| {
-            // Sessions remember names, too, and for longer than a feed that is trimmed or lost. There the names of
-            // one feed must not meet those of another, or those of direct updates, which are shorter.
+            // Sessions also remember idempotency keys, even after a feed is trimmed or lost. The
+            // padded feed name prevents collisions with the keys of other feeds and with those of
+            // direct updates, whose source names are shorter.
             let scoped = |it: UpdateSource| UpdateSource {
                 node: format!("{:MAX_NAME_BYTES$} {}", feed.name.to_string(), it.node),
                 ..it
@@ -234,7 +242,8 @@ impl Log {
 }
 
 impl Tail {
-    /// Copies of the steps after a position; none if the tail does not reach back to it.
+    /// Returns copies of the steps after `position`, or `None` if the tail does not reach back that
+    /// far.
     pub fn after(&self, position: FeedPosition) -> Option<Vec<FeedStep>> {
         let first = self.steps.partition_point(|step| step.position <= position);
         (self.start <= position).then(|| self.steps.range(first..).cloned().collect())

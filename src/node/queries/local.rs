@@ -1,4 +1,4 @@
-//! Answers from the sessions of this node. A session that is in the store alone comes back for them.
+//! Execution of queries on this node's own sessions. Evicted sessions are restored on demand.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,8 @@ use crate::session::query::{MatrixSnapshot, SessionPicture};
 use crate::swarm::message::{Query, Reply, Response};
 use crate::swarm::node_error::NodeError;
 
-/// How long a session may keep others waiting that want a picture.
+/// Timeout for obtaining a session's matrix for a picture. It limits how long one session can block
+/// other picture requests.
 const MATRIX_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
@@ -82,7 +83,7 @@ impl Node {
         })
     }
 
-    /// Asks a session, and again if it was on its way to the store.
+    /// Sends a read request to a session, retrying if the session is evicted in the meantime.
     async fn call_session<T, F>(
         &self,
         session: SessionId,
@@ -100,7 +101,7 @@ impl Node {
         }
     }
 
-    /// A status with what only the node knows.
+    /// Adds the fields that only the node knows, `owner` and `outdated_ms`, to a session's status.
     fn with_node_status(&self, status: SessionStatus) -> SessionStatus {
         let owner = self.inner.store.as_ref().and_then(|store| store.health.own_address());
         SessionStatus {
@@ -124,7 +125,8 @@ impl Node {
         Ok(SessionStatus { residual_trend: trend.map(Into::into), ..self.with_node_status(status) })
     }
 
-    /// All sessions, oldest first, then those that are in the store alone; at most `limit`.
+    /// Returns the statuses of up to `limit` sessions visible to the caller: resident ones, oldest
+    /// first, then evicted ones.
     pub(in crate::node) async fn list_local(
         &self,
         limit: usize,
@@ -135,7 +137,7 @@ impl Node {
         let evicted =
             evicted.into_iter().filter(|it| self.caller.can_access(it.session_id, &it.tenant));
         let requests = handles.take(limit).map(|handle| handle.status.send(GetSessionStatus));
-        // A session that stopped while it was asked is no longer one.
+        // Omit sessions that stopped before replying.
         let mut statuses: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
         statuses.extend(evicted.take(limit.saturating_sub(statuses.len())));
         Ok(statuses.into_iter().map(|status| self.with_node_status(status)).collect())
@@ -168,7 +170,7 @@ impl Node {
     ) -> Result<Certification, NodeError> {
         let clock = &self.inner.environment.clock;
         let deadline = clock.now().after(request.timeout);
-        // The present version has all that feeds have acknowledged.
+        // The current version must include every update that the session's feeds have acknowledged.
         if !matches!(request.freshness, Freshness::AtLeast(Some(_)))
             && self.find(Permission::Read, session).await?.feeds.is_some()
         {
@@ -179,7 +181,7 @@ impl Node {
         }
         let send = |handle: &SessionHandle| {
             let (reply, response) = oneshot::channel();
-            // The session may be asked in several lives.
+            // The request is resent if the session is evicted, so pass only the remaining time.
             let timeout = deadline.since(clock.now());
             let request = CertificateRequest { timeout, ..request.clone() };
             let (cancel_guard, cancelled) = oneshot::channel();
@@ -222,15 +224,17 @@ impl Node {
                         self.inner.store.as_ref().filter(|store| store.flushes_deletes())
                         && !self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords)
                     {
-                        // The session may take a while until it says so itself.
+                        // Delete the records now, because the session may take a while to do so
+                        // itself.
                         store.address.do_send(DeleteStored(session));
                     }
-                    // Another node may have taken it up meanwhile, and is to be asked.
+                    // If another node has taken over the session in the meantime, loop to find the
+                    // new owner.
                     if self.flush_deletion(session).await? {
                         return Ok(());
                     }
                 }
-                // Another node may have it, or have had it.
+                // With a shared store, the session may be owned by another node or orphaned.
                 DeleteOutcome::NotFound
                     if self.inner.store.as_ref().is_some_and(|store| store.is_shared) =>
                 {
@@ -241,13 +245,14 @@ impl Node {
                     self.flush_deletion(session).await?;
                     return Err(NodeError::UnknownSession(session));
                 }
-                // Whatever came of it.
+                // Retry regardless of how the eviction or restore ends.
                 DeleteOutcome::InTransit(done) => drop(done.await),
             }
         }
     }
 
-    /// Makes sure that a session is the caller's and this node's. It needs no room here.
+    /// Checks that the caller can access the session and that this node owns it. Succeeds even if
+    /// there is no capacity to restore it.
     async fn find_to_delete(&self, session: SessionId) -> Result<(), NodeError> {
         match self.find(Permission::Solve, session).await {
             Ok(_) | Err(NodeError::Rejected(OpenError::Overloaded(_))) => Ok(()),
@@ -255,7 +260,8 @@ impl Node {
         }
     }
 
-    /// Waits until the store has forgotten what has ended. False where another node has the session.
+    /// Commits a pending deletion if the store requires it. Returns `false` if another node owns
+    /// the session.
     async fn flush_deletion(&self, session: SessionId) -> Result<bool, NodeError> {
         let Some(store) = self.inner.store.as_ref().filter(|store| store.flushes_deletes()) else {
             return Ok(true);

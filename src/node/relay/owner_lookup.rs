@@ -1,7 +1,7 @@
-//! Finds the owner of a session for one request, again and again until it answers.
+//! Owner discovery and the retry policy for a single request.
 //!
-//! The store knows the owners of the sessions that it keeps. The other nodes are asked for the rest: sessions that are
-//! not live, have ended, or have just been opened.
+//! The store knows the owner of each persisted session. Other sessions (those that are not live,
+//! have ended or were just opened) are found by broadcasting to the peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -23,11 +23,11 @@ use crate::swarm::connection::LinkError;
 use crate::swarm::message::Operation;
 use crate::swarm::node_error::NodeError;
 
-/// Sessions whose owners are remembered, about 100 bytes each.
+/// Capacity of the route cache. Each entry takes about 100 bytes.
 const MAX_ROUTES: usize = 1 << 16;
-/// The other nodes are asked, too, if the store has not named an owner after this time.
+/// Time to wait for the store to name an owner before also asking the peers.
 const BROADCAST_DELAY: Duration = Duration::from_millis(20);
-/// Before the third try. Pauses double, up to a tenth of a lease.
+/// Delay before the third attempt. The delay then doubles, up to a tenth of the lease duration.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy)]
@@ -36,16 +36,17 @@ pub(super) enum Owner {
     Peer(Contact),
 }
 
-/// The tries of one request.
+/// The retry state of one request.
 pub(super) struct OwnerLookup<'a> {
     node: &'a Node,
     relay: &'a Relay,
     session: SessionId,
     failing_since: Option<Moment>,
-    /// The owners that have had the request. Each new one is given the whole patience.
+    /// Owners that the request has reached. Each new owner resets the retry deadline and the
+    /// backoff.
     reached: BTreeSet<PublicKey>,
     backoff: Duration,
-    /// A node that was taken for the owner has not known the session.
+    /// Whether the presumed owner has already replied `UnknownSession`, which is retried only once.
     retried_unknown_session: bool,
     has_lost_response: bool,
 }
@@ -58,9 +59,9 @@ impl Relay {
     pub(super) fn cache_route(&self, session: SessionId, owner: Contact) {
         let mut routes = self.routes();
         if routes.len() >= MAX_ROUTES {
-            // Ids are drawn at random, so the next one is any.
+            // Session IDs are random, so evicting the next entry amounts to random eviction.
             let next = routes.range(session..).chain(&*routes).map(|(next, _)| *next).next();
-            routes.remove(&next.expect("the map is full"));
+            routes.remove(&next.expect("a full route cache is not empty"));
         }
         routes.insert(session, owner);
     }
@@ -86,15 +87,16 @@ impl<'a> OwnerLookup<'a> {
         }
     }
 
-    /// Whether an earlier try may have been carried out.
+    /// Returns whether an earlier attempt got no response and may therefore have been carried out.
     pub fn has_lost_response(&self) -> bool {
         self.has_lost_response
     }
 
-    /// Whom to ask. A session whose owner is gone is taken up here.
+    /// Returns the node to send the request to. If the session's owner has failed, this node takes
+    /// the session over.
     pub async fn owner(&self) -> Result<Owner, RelayError> {
         let Self { node, relay, session, .. } = *self;
-        // What a draining node still has of its sessions is outdated: they go on elsewhere.
+        // A draining node's session state is stale, because its sessions move to other nodes.
         if relay.is_draining() {
             return Err(RelayError::Local(OpenError::Draining.into()));
         }
@@ -127,7 +129,8 @@ impl<'a> OwnerLookup<'a> {
                 Err(error @ NodeError::UnknownSession(_)) => error,
                 Err(error) => return Err(RelayError::Local(error)),
             };
-            // The store has the last word: while the others were asked, one more node may have come back.
+            // Check the store again after each broadcast, because another node may have rejoined in
+            // the meantime.
             let queried_before = queried.len();
             queried.extend(self.relay.other_nodes().iter().map(|peer| peer.key));
             if queried.len() == queried_before {
@@ -141,7 +144,7 @@ impl<'a> OwnerLookup<'a> {
 
     async fn peer_at(&self, owner: NodeAddress) -> Result<Owner, RelayError> {
         let find = || self.relay.store.health.find_peer(|peer| peer.address == owner);
-        // After a failure, the key that is known may be that of an earlier run.
+        // After a failure, the cached key may predate a restart of the peer.
         if find().is_none() || self.failing_since.is_some() {
             self.relay.refresh_peers().await;
         }
@@ -150,7 +153,7 @@ impl<'a> OwnerLookup<'a> {
             .ok_or(RelayError::Local(NodeError::OwnedElsewhere { session: self.session, owner }))
     }
 
-    /// Resolves only if another node has the session.
+    /// Broadcasts a lookup after `BROADCAST_DELAY`. Never resolves unless a peer has the session.
     async fn delayed_broadcast_find(&self) -> Result<Owner, RelayError> {
         self.relay.clock().sleep(BROADCAST_DELAY).await;
         match self.broadcast_find().await {
@@ -159,7 +162,8 @@ impl<'a> OwnerLookup<'a> {
         }
     }
 
-    /// The first node that says that it has the session; none if all say that they have not.
+    /// Asks all peers for the session. Returns the first one that has it, or `None` if all deny
+    /// having it.
     async fn broadcast_find(&self) -> Result<Option<Owner>, RelayError> {
         let Self { node, relay, session, .. } = *self;
         let find = async |peer| {
@@ -172,7 +176,7 @@ impl<'a> OwnerLookup<'a> {
             match response {
                 Ok(owner) => return Ok(Some(Owner::Peer(owner))),
                 Err(RelayError::Local(_) | RelayError::Remote(..)) => {}
-                // The request itself has not gone anywhere.
+                // Only the lookup was lost. The client's request has not been sent.
                 Err(RelayError::NoResponse(peer)) => {
                     found = Err(RelayError::NotSent(peer, LinkError::Closed))
                 }
@@ -182,10 +186,11 @@ impl<'a> OwnerLookup<'a> {
         found
     }
 
-    /// Resolves when it is time for the next try. Tries go on for a lease, by when a dead owner has lost its own.
+    /// Handles a failed attempt and waits until the next one is due. Retries continue for slightly
+    /// more than one lease period, by which time a dead owner's lease has expired.
     ///
     /// # Errors
-    /// There is no next try, and this is what the client is told.
+    /// Returns the error to report to the client if the request should not be retried.
     pub async fn retry_after(&mut self, failure: RelayError) -> Result<(), NodeError> {
         let Self { relay, session, .. } = *self;
         self.has_lost_response |= matches!(failure, RelayError::NoResponse(_));
@@ -202,7 +207,7 @@ impl<'a> OwnerLookup<'a> {
                 error
             }
             RelayError::Local(error) => return Err(error),
-            // Its successor may be this node.
+            // Retry, because this or another node may take over the session.
             RelayError::Remote(_, error) if error.is_lease_expired() => error,
             RelayError::Remote(_, NodeError::UnknownSession(_))
                 if !self.retried_unknown_session =>
@@ -234,13 +239,15 @@ impl<'a> OwnerLookup<'a> {
         Ok(())
     }
 
-    /// Whether this node's lease expired only recently, as after a pause. During a longer outage requests fail at once.
+    /// Returns whether this node's lease expired only recently, as after a pause. During a longer
+    /// outage, requests fail immediately.
     fn may_recover_soon(&self) -> bool {
         let outdated = self.node.outdated_ms().unwrap_or_default();
         Duration::from_millis(outdated.into()) < self.relay.link_context.lease
     }
 
-    /// Whether the owner is of the version before links. Its clients have to go there themselves.
+    /// Returns whether the owner runs an older release without peer links. Clients must contact
+    /// such a node directly.
     fn owner_lacks_links(&self, error: &NodeError) -> bool {
         let NodeError::OwnedElsewhere { owner, .. } = error else { return false };
         self.relay.other_nodes().iter().any(|peer| peer.address == *owner && peer.key.is_none())

@@ -1,4 +1,5 @@
-//! Answers other nodes, from the sessions of this one alone.
+//! Handling of requests from other nodes. They are served from local sessions only and never
+//! relayed again.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -22,12 +23,12 @@ use crate::swarm::message::{Operation, Query, Reply, Request, Response};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::responder::{CloseReason, Responder, serve_calls};
 
-/// A peer whose key is not known waits so long before the leases are read for it. One reading then serves all who have
-/// come meanwhile, so strangers cannot keep the store busy.
+/// Delay before the leases are reread for an unknown peer. One read serves all peers that connect
+/// in this window, so unauthenticated connections cannot overload the store.
 const UNKNOWN_PEER_DELAY: Duration = Duration::from_millis(10);
 
 impl Relay {
-    /// Has the leases read again, for a node that is not among them.
+    /// Rereads the leases to look for a peer that is not known yet.
     pub(super) async fn refresh_for_unknown_peer(&self) {
         let since = self.clock().now();
         self.clock().sleep(UNKNOWN_PEER_DELAY).await;
@@ -36,7 +37,7 @@ impl Relay {
             .await;
     }
 
-    /// The node whose lease shows this key.
+    /// Returns the peer whose lease lists `key`, rereading the leases if necessary.
     async fn peer_with_key(&self, key: PublicKey) -> Option<Contact> {
         let find = || self.store.health.find_peer(|peer| peer.key == Some(key));
         if find().is_none() {
@@ -47,8 +48,8 @@ impl Relay {
 }
 
 impl Node {
-    /// Answers what comes over a connection from whoever has proven to hold `key`, until the connection ends. It ends
-    /// before anything is read if no lease shows that key.
+    /// Serves requests from a peer that has proven possession of `key`, until the connection
+    /// closes. If no lease lists `key`, the connection is closed before anything is read.
     pub async fn serve_link(&self, stream: Box<dyn ByteStream>, key: PublicKey) {
         let Some(relay) = self.inner.relay.as_ref().filter(|it| !it.closing.has_started()) else {
             return;
@@ -80,7 +81,8 @@ impl Node {
         }
     }
 
-    /// Gives the first reply to a task, and puts into `followed` the frames that are to come after it.
+    /// Executes an operation and returns its first reply. If frames follow, stores their receiver
+    /// in `stream`.
     async fn execute(
         &self,
         relay: &Relay,
@@ -139,12 +141,13 @@ impl Node {
         }
         let is_read_only = query.required_permission() == Permission::Read;
         let reply = self.query_local(session, query).await;
-        // The session may have said that it has ended, but it goes on elsewhere.
+        // During a drain the session may report that it has ended, although it continues on another
+        // node.
         if is_read_only && relay.is_draining() { Err(OpenError::Draining.into()) } else { reply }
     }
 }
 
-/// Sends a batch whenever the asker has room for one.
+/// Streams frames to the requester, one batch per credit.
 async fn send_frames(frames: &mut FrameReceiver, responder: &Responder) {
     let mut next = frames.initial_batch().await;
     while let Some(batch) = next {

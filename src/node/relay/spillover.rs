@@ -1,4 +1,5 @@
-//! Has a session for which this node has no room opened, or taken up, by the node that has most.
+//! Spillover: when this node is full, a new or restored session is placed on the peer with the most
+//! free capacity.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -29,10 +30,12 @@ use crate::stream::frame_channel::ClientSocket;
 use crate::swarm::message::{Operation, Response, Subscription};
 use crate::swarm::node_error::NodeError;
 
-/// Of the new sessions that are on their way to other nodes: 256 MiB. Each is held twice while it is written.
+/// Memory limit for new sessions in transit to other nodes (256 MiB). Each one is held twice while
+/// it is encoded.
 const MAX_TRANSIT_KIB: u32 = 256 << 10;
 
-/// Memory for new sessions that wait for another node. They count neither as bodies nor as sessions here.
+/// The memory budget for new sessions in transit to another node, which count as neither request
+/// bodies nor local sessions.
 pub(super) struct TransitBudget(Semaphore);
 
 impl Default for TransitBudget {
@@ -42,7 +45,8 @@ impl Default for TransitBudget {
 }
 
 impl TransitBudget {
-    /// None if too much is under way. A session that is larger than the limit goes alone.
+    /// Reserves `bytes`, or returns `None` if the budget is exhausted. A session larger than the
+    /// limit takes the whole budget.
     fn reserve(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
         let kib = bytes.div_ceil(1_024).min(MAX_TRANSIT_KIB.into());
         self.0.try_acquire_many(kib as u32).ok()
@@ -50,10 +54,12 @@ impl TransitBudget {
 }
 
 impl Node {
-    /// Has another node open what this one has refused. What was relayed is not relayed again.
+    /// Opens a session on a peer after this node has rejected it as overloaded. A request that was
+    /// already relayed is not relayed again.
     ///
     /// # Errors
-    /// The refusal of this node, if no other one has room or too much is in [`TransitBudget`].
+    /// Returns the original rejection if no peer has capacity or the [`TransitBudget`] is
+    /// exhausted.
     pub(in crate::node) async fn open_on_peer(
         &self,
         failure: OpenFailure,
@@ -65,7 +71,7 @@ impl Node {
             return Err(error.into());
         };
         let OpenSession { tenant, solver, stream, warnings, subscriber, checkpoint, .. } = *request;
-        // That copy was for the store of this node.
+        // The checkpoint was only needed for this node's store.
         drop(checkpoint);
         let _reserved = relay.transit_budget.reserve(solver.memory_bytes()).ok_or(error)?;
         let peers = self.peers_with_capacity(relay, overload, solver.memory_bytes()).await;
@@ -104,7 +110,8 @@ impl Node {
                     }
                     return Ok(session);
                 }
-                // It may be open there, and is not to be opened twice without its client knowing.
+                // The session may have been opened there. Trying another peer could create a
+                // duplicate without the client's knowledge.
                 Ok(_) | Err(RelayError::NoResponse(_)) => {
                     return Err(NodeError::Unreachable { owner: peer.address });
                 }
@@ -114,7 +121,7 @@ impl Node {
         Err(error.into())
     }
 
-    /// Opens what another node has no room for.
+    /// Opens a session that a peer had no capacity for.
     pub(super) async fn open_for_peer(
         &self,
         record: Arc<ByteBuf>,
@@ -125,7 +132,8 @@ impl Node {
         self.admit(prepared.ok().flatten().ok_or(NodeError::RelayFailed)?).await
     }
 
-    /// Lets go of a session that was taken up and has no room here, if another node has. Tells where it is then.
+    /// Hands an acquired session that does not fit here to a peer with capacity. Returns
+    /// `OwnedElsewhere` with the new owner, or `NoCapacity` if there is no such peer.
     pub(in crate::node) async fn hand_off(
         &self,
         session: SessionId,
@@ -140,7 +148,7 @@ impl Node {
         session: SessionId,
         shortfall: &CapacityShortfall,
     ) -> Option<NodeAddress> {
-        // Full nodes do not pass a session round.
+        // The hop limit keeps full nodes from passing a session around indefinitely.
         let relay = self.inner.relay.as_ref().filter(|_| self.hops <= 1)?;
         let peers =
             self.peers_with_capacity(relay, shortfall.overload, shortfall.needed_bytes).await;
@@ -148,18 +156,20 @@ impl Node {
         relay.store.address.send(ReleaseSession(session)).await.ok()?;
         for peer in peers {
             let request = self.request_peer(relay, peer, Operation::TakeOver(session));
-            // One that cannot reach the store has room all the same.
+            // Try the next peer if this one is unreachable, or has capacity but cannot reach the
+            // store.
             match relay.clock().timeout(relay.link_context.lease, request).await {
                 Some(Err(RelayError::Remote(_, NodeError::Store(_)) | RelayError::NotSent(..))) => {
                 }
                 _ => return Some(peer.address),
             }
         }
-        // Whoever is asked for the session next takes it up.
+        // The session is released, so the next node that receives a request for it takes it over.
         Some(best)
     }
 
-    /// The nodes that have room for a session. The first has most of what this node lacks.
+    /// Returns the peers with capacity for a session, sorted by how much they have of the resource
+    /// that this node lacks, most first.
     async fn peers_with_capacity(
         &self,
         relay: &Relay,
@@ -178,7 +188,7 @@ impl Node {
             relay.other_nodes().iter().filter_map(Peer::contact).map(get_capacity).collect();
         let mut candidates = requests.filter_map(std::future::ready);
         let Some(first) = candidates.next().await else { return vec![] };
-        // Once there is an offer, a silent node is not waited for.
+        // Once one peer has capacity, wait only briefly for the others.
         let mut candidates: Vec<_> = candidates
             .take_until(relay.clock().sleep(relay.link_context.lease / 10))
             .collect()
@@ -191,16 +201,18 @@ impl Node {
     }
 }
 
-/// The system and the guess as the client gave them. The matrix is not copied.
+/// Returns the system and initial guess as the client submitted them, without copying the matrix.
 fn original_checkpoint(mut solver: Solver) -> Checkpoint {
-    // The owner has to tell the client that its guess was replaced, and to count changes of `x` from it.
+    // Send the original guess: the owner must tell the client that it was replaced, and report
+    // changes in `x` relative to it.
     let x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
     let (matrix, rhs) = solver.into_parts();
     let (version, accepted, reports) = Default::default();
     Checkpoint { matrix, rhs, x, version, accepted, reports }
 }
 
-/// None only if the two nodes do not agree on what can be solved: the asker has prepared the same session.
+/// Decodes and prepares a session sent by a peer. The peer has already prepared the same session,
+/// so this returns `None` only if the two nodes disagree about what is valid.
 fn prepare(record: &[u8], warnings: Vec<Warning>) -> Option<NewSession> {
     let record = SessionRecord::from_bytes(SessionId::from_bits(0), record).ok()?;
     let SessionRecord { is_attached, options, stream, checkpoint, .. } = record;

@@ -1,10 +1,13 @@
-//! Brings the frames of a session to a listener of this node, wherever the session is and wherever it goes.
+//! Delivery of a session's frames to this node's subscribers, across link failures and changes of
+//! owner.
 //!
-//! A stream is made of stretches, each from one owner over one connection. When a stretch breaks off, the listener takes
-//! what is left of it. Then the next one is asked for, from the first frame that the listener has not had.
+//! A stream consists of segments, each from one owner over one connection. When a segment is
+//! interrupted, the subscriber first consumes its buffered frames. The next segment is then
+//! requested, starting at the first frame that the subscriber has not received.
 //!
-//! The next batch is asked for when the listener has taken the last one. So this node holds two batches of a stream at
-//! most, and the owner conflates for a slow reader as for its own.
+//! A new batch is requested only after the subscriber has consumed the previous one. This node
+//! therefore buffers at most two batches per stream, and the owner conflates frames for a slow
+//! remote subscriber just as for a local one.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -29,15 +32,16 @@ use crate::swarm::message::{Operation, Response, Subscription};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::peers::Call;
 
-/// Where the frames of a stretch come from.
+/// The source of one stream segment.
 pub(super) enum FrameSource {
     Local(Arc<SessionHandle>),
     Peer(Call),
 }
 
 impl Node {
-    /// One more listener for a session, over `socket`: the facts so far or, where it has had frames before
-    /// `from`, those that it has missed; then what follows.
+    /// Subscribes to a session on behalf of the client at `socket`. The stream starts with the
+    /// retained frames, or with the missed frames if `from` is given, and continues with live
+    /// frames.
     ///
     /// # Errors
     /// [`NodeError::UnknownSession`], [`NodeError::Unreachable`].
@@ -56,7 +60,7 @@ impl Node {
         Ok(self.with_resumption(frames, subscription))
     }
 
-    /// Has a stream go on when its session moves, or a link breaks.
+    /// Makes a stream resume automatically when its session moves or a link fails.
     pub(in crate::node) fn with_resumption(
         &self,
         frames: FrameReceiver,
@@ -96,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Begins a stretch.
+    /// Starts a stream segment by connecting `subscriber` to `source`.
     pub(super) async fn attach(
         &self,
         source: FrameSource,
@@ -109,7 +113,7 @@ impl Node {
                 handle.subscribe.send(Subscribe { subscriber, include_solution, from }).await?
             }
             FrameSource::Peer(call) => {
-                let relay = self.inner.relay.as_ref().expect("only a relay makes calls");
+                let relay = self.inner.relay.as_ref().expect("a call to a peer implies a relay");
                 let task_relay = Arc::clone(relay);
                 relay.spawner.spawn(move || async move {
                     task_relay.serve_segment(session, call, subscriber).await
@@ -119,7 +123,8 @@ impl Node {
         Ok(())
     }
 
-    /// Begins the next stretch as soon as there is an owner, or ends the stream if there will be none.
+    /// Starts the next segment as soon as the session has an owner, or ends the stream if it cannot
+    /// be resumed.
     async fn resume(
         &self,
         relay: &Relay,
@@ -134,7 +139,7 @@ impl Node {
         let resumed = async {
             let reason = loop {
                 match self.find_source(subscription).await {
-                    // If that fails, the listener is dropped, and asks again.
+                    // If attaching fails, the sender is dropped, which triggers another resume.
                     Ok(source) => return drop(self.attach(source, subscription, subscriber).await),
                     Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) => {
                         break EndReason::Lost;
@@ -155,7 +160,8 @@ impl Node {
 }
 
 impl Relay {
-    /// Passes frames on, and gives up a listener that takes nothing for too long. The owner cannot see its socket.
+    /// Forwards one segment and disconnects the subscriber if it stalls. The owner cannot detect a
+    /// stall because it does not see the socket.
     async fn serve_segment(&self, session: SessionId, mut call: Call, subscriber: FrameSender) {
         let (environment, watch) = (&self.link_context.environment, subscriber.monitor());
         let forwarding = async {
@@ -163,7 +169,7 @@ impl Relay {
                 self.forward_frames(session, &mut call, subscriber).await;
                 Ok(())
             };
-            // The listener asks for the next stretch, and learns then that this node drains.
+            // On a drain, the subscriber learns of the shutdown when it requests the next segment.
             let _ = self.unless_draining(forwarding).await;
             call.detach();
             pending().await
@@ -184,7 +190,7 @@ impl Relay {
                 Ok(Ok(Response::Frames(frames))) => {
                     FrameBatch(PublishedFrames::batches(&frames).collect())
                 }
-                // The next stretch would break off at the same frame, so there is no hurry.
+                // Back off, because the next segment would fail at the same frame.
                 Ok(_) | Err(LinkError::Malformed(_)) => {
                     return self.clock().sleep(self.link_context.lease).await;
                 }

@@ -1,7 +1,7 @@
-//! Brings a batch of updates to the owner of their session, so that none counts twice.
+//! Relaying of update batches to a session's owner, such that no update is applied twice.
 //!
-//! When an answer is lost, the batch may have counted. Updates with a name are sent again, because the session knows
-//! them again. The senders of the others are told that their outcome is unknown.
+//! If a response is lost, the batch may have been applied. Keyed updates are resent, because the
+//! session deduplicates them. Unkeyed updates are reported as having an unknown outcome.
 
 use crate::ids::SessionId;
 use crate::node::Node;
@@ -14,7 +14,7 @@ use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 use crate::swarm::message::{Query, Response};
 use crate::swarm::node_error::NodeError;
 
-/// Updates, and the verdicts of those that are not sent any more.
+/// A batch of updates, each with a verdict if the relay has decided not to send or resend it.
 struct Batch(Vec<(SourcedUpdate, Option<UpdateVerdict>)>);
 
 impl Batch {
@@ -26,7 +26,8 @@ impl Batch {
             .collect()
     }
 
-    /// Gives this verdict to the undecided updates that `predicate` picks. Tells whether that was the last of them.
+    /// Assigns `verdict` to the undecided updates that match `predicate`. Returns whether the batch
+    /// is nonempty and fully decided.
     fn decide(&mut self, verdict: &UpdateVerdict, predicate: fn(&SourcedUpdate) -> bool) -> bool {
         for (_, slot) in self.0.iter_mut().filter(|(update, _)| predicate(update)) {
             slot.get_or_insert_with(|| verdict.clone());
@@ -34,21 +35,23 @@ impl Batch {
         !self.0.is_empty() && self.0.iter().all(|(_, verdict)| verdict.is_some())
     }
 
-    /// The node that was taken for the owner has not answered as one.
+    /// Clears the `OwnedElsewhere` verdicts before a retry, because the presumed owner may have
+    /// been wrong.
     fn clear_redirects(&mut self) {
         for (_, verdict) in &mut self.0 {
             verdict.take_if(|it| matches!(it, UpdateVerdict::OwnedElsewhere(..)));
         }
     }
 
-    /// One verdict for each update. The outcome is unknown of those for which the owner has given none.
+    /// Merges in the owner's verdicts and returns one per update. Updates without a verdict get
+    /// `OutcomeUnknown`.
     fn into_verdicts(self, from_owner: Option<UpdateVerdicts>) -> UpdateVerdicts {
         let persistence = from_owner.as_ref().and_then(|it| it.persistence);
         let mut owner_verdicts = from_owner.into_iter().flat_map(|it| it.verdicts);
-        let into_verdicts = self.0.into_iter().map(|(_, slot)| {
+        let verdicts = self.0.into_iter().map(|(_, slot)| {
             slot.or_else(|| owner_verdicts.next()).unwrap_or(UpdateVerdict::OutcomeUnknown)
         });
-        UpdateVerdicts { verdicts: into_verdicts.collect(), persistence }
+        UpdateVerdicts { verdicts: verdicts.collect(), persistence }
     }
 }
 
@@ -66,7 +69,8 @@ impl Node {
             let result = match lookup.owner().await {
                 Ok(owner) => {
                     if let Owner::Peer(peer) = owner {
-                        // The owner is asked even if nothing is left: the session may not be there for this caller.
+                        // Query the owner even if no updates remain, because the session may not be
+                        // visible to this caller.
                         batch.decide(&UpdateVerdict::OwnedElsewhere(session, peer.address), |it| {
                             it.propagation == Propagation::LocalOnly
                         });
@@ -78,7 +82,8 @@ impl Node {
             let failure = match result {
                 Ok(Response::Verdicts(verdicts)) => return Ok(batch.into_verdicts(Some(verdicts))),
                 Ok(_) => return Ok(batch.into_verdicts(None)),
-                // The session has gone without a word, or the word did not fit a message.
+                // The session stopped without replying, or its reply exceeded the message size
+                // limit.
                 Err(RelayError::Remote(peer, NodeError::Stopped | NodeError::RelayFailed)) => {
                     RelayError::NoResponse(peer)
                 }
@@ -92,7 +97,7 @@ impl Node {
             }
             match lookup.retry_after(failure).await {
                 Ok(()) => {}
-                // An error would say that nothing was applied.
+                // Returning an error would imply that no update was applied.
                 Err(_) if lookup.has_lost_response() => return Ok(batch.into_verdicts(None)),
                 Err(error) => return Err(error),
             }

@@ -1,7 +1,8 @@
-//! Finds the node of each validator, and takes duties to its witness.
+//! Validator discovery, and the routing of requests to validators.
 //!
-//! The store says which nodes there are, and is not believed about who they are. A node proves that it is a validator by
-//! signing the key of its links, with the digest of its list.
+//! The store is trusted to list the nodes, but not to say which of them are validators. A node
+//! proves that it is a validator by signing its link key together with the digest of its validator
+//! list.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,18 +32,21 @@ use crate::swarm::validator::{Validator, ValidatorCall};
 use crate::swarm::validator_link::CallValidator;
 use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 
-/// What a node knows of the validators.
+/// A node's validator list, the verified identities of its peers, and its evidence of
+/// contradictions.
 pub(super) struct ValidatorRegistry {
     keys: Arc<Keyring>,
     evidence: Evidence,
-    /// Where it is one of them.
+    /// Present if this node is itself a validator.
     local_validator: Option<Recipient<ValidatorCall>>,
-    /// Nodes that have introduced themselves, each with its name if it is a validator.
+    /// Peers that have been identified, by link key. The value is the validator name, or `None` for
+    /// other nodes.
     identities: Mutex<BTreeMap<PublicKey, Option<String>>>,
 }
 
 impl ValidatorRegistry {
-    /// None where the node has no list.
+    /// Creates the registry and starts the local validator, if any. Returns `None` if the node has
+    /// no validator list.
     pub fn start(
         config: &NodeConfig,
         environment: &Environment,
@@ -71,14 +75,15 @@ impl ValidatorRegistry {
         self.keys.signer.as_ref().is_some_and(|signer| signer.name == name)
     }
 
-    /// What a validator signs whose links have this key.
+    /// Returns the bytes that a validator signs to prove that the link key `key` is its own.
     fn identity_message(&self, key: PublicKey) -> Vec<u8> {
         [b"weir introduced 1\n".as_slice(), &self.keys.validators.digest().0, &key.0].concat()
     }
 }
 
 impl Relay {
-    /// What the coordinators of this node need; none where it has no list.
+    /// Returns the context for this node's consensus coordinators, or `None` if it has no validator
+    /// list.
     pub fn coordinator_context(self: &Arc<Self>) -> Option<CoordinatorContext> {
         let (ValidatorRegistry { keys, evidence, .. }, relay) =
             (self.validator_registry.as_ref()?, Arc::clone(self));
@@ -95,14 +100,14 @@ impl Relay {
         })
     }
 
-    /// Proves that this node is a validator, if it is one.
+    /// Signs this node's proof of identity, or returns `None` if it is not a validator.
     pub(super) fn sign_identity(&self) -> Option<ValidatorSignature> {
         let (registry, own) =
             (self.validator_registry.as_ref()?, self.store.health.membership()?.own);
         Some(registry.keys.signer.as_ref()?.sign(&registry.identity_message(own.key?)))
     }
 
-    /// Asks the witness of this node, if it has one.
+    /// Sends a request to this node's own validator. Returns `None` if there is none.
     pub(super) async fn call_local_validator(
         &self,
         session: SessionId,
@@ -117,7 +122,7 @@ impl Relay {
         response.await.ok()
     }
 
-    /// Asks a node whether it is a validator, unless that is known.
+    /// Asks a peer to prove that it is a validator, unless its identity is already cached.
     pub(super) async fn identify_peer(&self, peer: Contact) {
         let is_new = |registry: &&ValidatorRegistry| !registry.identities().contains_key(&peer.key);
         let Some(registry) = self.validator_registry.as_ref().filter(is_new) else { return };
@@ -157,7 +162,8 @@ impl Relay {
         if let Some(peer) = self.validator_contact(name) {
             match self.request(peer, Operation::Validator(session, request.clone())).await {
                 Some(Response::Validator(reply)) => return Some(reply),
-                // It may have been started again. No duty does harm when it comes twice.
+                // The validator may have restarted, so rediscover it. Validator requests are safe
+                // to resend.
                 _ => registry.identities().remove(&peer.key),
             };
         }
@@ -189,7 +195,7 @@ impl Relay {
         })
     }
 
-    /// Asks on behalf of no client.
+    /// Sends an internal request, which is not made on behalf of a client.
     async fn request(&self, peer: Contact, operation: Operation) -> Option<Response> {
         let request = Request { caller: Caller::anonymous(), hops: 1, at_least: None, operation };
         self.peers.call(peer, request).await.ok()?.reply().await.ok()?.ok()
@@ -197,7 +203,8 @@ impl Relay {
 }
 
 impl Node {
-    /// In the order of their list; none without one.
+    /// Returns the status of each validator in list order. The result is empty if the node has no
+    /// validator list.
     pub fn validators(&self) -> Vec<ValidatorStatus> {
         let Some((relay, registry)) = self.validator_registry() else { return vec![] };
         let describe = |ValidatorInfo { name, public_key }: &ValidatorInfo| {
@@ -212,7 +219,8 @@ impl Node {
         registry.keys.validators.all().iter().map(describe).collect()
     }
 
-    /// Validators that this node has caught. Their votes are for callers who may read the sessions of all tenants.
+    /// Returns the contradictions that this node has detected. The votes are included only if the
+    /// caller can read all tenants' sessions.
     pub fn contradictions(&self) -> Vec<Contradiction> {
         let mut cases =
             self.validator_registry().map_or_else(Vec::new, |(_, it)| it.evidence.contradictions());

@@ -1,4 +1,5 @@
-//! New sessions: admitted at once, refused at once, or held for a moment while idle ones make room.
+//! Admission control. A new session is admitted, rejected, or queued briefly while idle sessions
+//! are evicted.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,17 +21,18 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::session::messages::{OpenError, SessionSeed};
 use crate::session::timer::run_later;
 
-/// Sessions that may wait for room. Each is in memory already.
+/// Maximum number of sessions waiting for capacity. Each one already occupies memory.
 const MAX_QUEUED: usize = 16;
-/// How long one waits. What is parked writes itself down once, at the speed of the storage.
+/// Maximum time in the queue. An eviction takes one write of the session, limited by the speed of
+/// the storage.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Vectors of length n that a session may keep beside system, `x` and `r`: what its listeners know, what
-/// is announced, the best state, a change of `x` under way.
+/// Number of length-n vectors that a session may hold besides the system, `x` and `r`: the
+/// subscribers' view, the published state, the best state and a pending change in `x`.
 const SESSION_VECTORS: u64 = 4;
 
 type OpenResult = Result<SessionId, OpenFailure>;
 
-/// Those that wait, in the order in which they came.
+/// A FIFO queue of sessions waiting for capacity.
 #[derive(Default)]
 pub struct AdmissionQueue {
     waiting: VecDeque<QueuedOpen>,
@@ -43,10 +45,10 @@ struct QueuedOpen {
     reply: oneshot::Sender<OpenResult>,
 }
 
-/// Whether a newcomer gets in.
+/// The admission decision for a new session.
 enum AdmissionDecision {
     Admit,
-    /// There will be room, unless somebody changes his mind.
+    /// Evictions in progress will free enough capacity, unless a session declines to be evicted.
     Wait,
     Reject(OpenError),
 }
@@ -85,7 +87,8 @@ impl SessionDirectory {
             open;
         let memory_bytes = solver.memory_bytes();
         let vector_bytes = SESSION_VECTORS * 8 * solver.order() as u64;
-        // `hybrid` makes do with what is free. A named method cannot, but a kept session can wait for room.
+        // `hybrid` adapts to the free memory. An explicit method cannot, but a persisted session
+        // can wait for capacity.
         let can_wait = checkpoint.is_some() && solver.options().method != MethodName::Hybrid;
         let other_sessions_bytes = if can_wait { 0 } else { self.unreclaimable_bytes() };
         let used_bytes = other_sessions_bytes.saturating_add(memory_bytes + vector_bytes);
@@ -121,12 +124,12 @@ impl SessionDirectory {
         self.update_index(session);
         self.running += 1;
         self.memory_bytes += memory_bytes;
-        // Who waits for it finds it here now.
+        // Dropping the entry wakes the restore waiters, whose next lookup finds the session.
         self.evicted.remove(&session);
         session
     }
 
-    /// Lets in who waits, as far as there is room by now.
+    /// Admits queued sessions in order, as far as capacity allows.
     pub(super) fn admit_queued(&mut self) {
         for _ in 0..self.admission_queue.waiting.len() {
             let Some(waiting) = self.admission_queue.waiting.pop_front() else { return };
@@ -141,7 +144,8 @@ impl SessionDirectory {
                 }
                 AdmissionDecision::Reject(error) => self.reject(error, waiting.open),
             };
-            // Who has gone by now has a session that ends when nobody listens, or its longest time is over.
+            // If the caller has disconnected, the session ends for lack of subscribers or at its
+            // maximum duration.
             let _ = waiting.reply.send(result);
         }
     }
@@ -162,7 +166,7 @@ impl SessionDirectory {
         response
     }
 
-    /// Refuses who has waited for too long.
+    /// Rejects a queued session whose wait has timed out.
     fn expire_queued(&mut self, ticket: u64) {
         let waiting = &mut self.admission_queue.waiting;
         let Some(index) = waiting.iter().position(|waiting| waiting.ticket == ticket) else {

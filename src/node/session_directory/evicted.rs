@@ -1,6 +1,7 @@
-//! Sessions that are in the store alone, those on their way there, and those on their way back.
+//! The directory's bookkeeping for evicted sessions, and for evictions and restores in progress.
 //!
-//! The first request for a parked session fetches it from the store. All later requests wait for that one fetch.
+//! The first request for an evicted session restores it from the store. Concurrent requests wait
+//! for that same restore.
 
 use actix::{AsyncContext, Context, Handler, MessageResult};
 use tokio::sync::oneshot;
@@ -17,26 +18,27 @@ use crate::runtime::event::{Event, RemovalReason};
 use crate::runtime::moment::Moment;
 use crate::session::messages::{DeleteStored, Evict, EvictedSession, SessionIdleChanged};
 
-/// A session that is in the store alone.
+/// A session that exists only in the store.
 pub struct EvictedEntry {
-    /// When it left; none for one that has not been here since the node started.
+    /// The status at eviction; `None` if the session has not been resident since the node started.
     status: Option<Box<SessionStatus>>,
-    /// None for one that may be another node's, or nobody's.
+    /// Expiry time; `None` for a placeholder, whose session may belong to another node or not
+    /// exist.
     expires: Option<Moment>,
-    /// Somebody fetches it, and these wait for it.
+    /// Present while a restore is in progress: the requests waiting for it.
     restore_waiters: Option<Waiters>,
-    /// Why it has left, or what came of the last try to fetch it.
+    /// The lack of capacity that caused the eviction or the failure of the last restore.
     shortfall: Option<CapacityShortfall>,
 }
 
-/// Who waits until a session has come to where it goes.
+/// The requests waiting for a session's eviction or restore to finish.
 #[derive(Default)]
 pub struct Waiters(Vec<oneshot::Sender<Result<(), RestoreError>>>);
 
 impl Waiters {
-    /// One more.
+    /// Registers a waiter and returns its receiver.
     pub fn add(&mut self) -> TransitReceiver {
-        // Who has gone meanwhile needs no place.
+        // Drop cancelled waiters to keep the list bounded.
         self.0.retain(|waiter| !waiter.is_closed());
         let (waiter, done) = oneshot::channel();
         self.0.push(waiter);
@@ -51,7 +53,7 @@ impl Waiters {
 }
 
 impl SessionDirectory {
-    /// Tells the idle session that holds most to leave for the store.
+    /// Starts evicting the idle session that uses the most memory.
     pub(super) fn evict_largest_idle(&mut self) {
         let idle = self.sessions.values_mut().filter(|entry| entry.is_evictable());
         if let Some(largest) = idle.max_by_key(|entry| (entry.memory_bytes, entry.open_order)) {
@@ -62,7 +64,7 @@ impl SessionDirectory {
         }
     }
 
-    /// A session has left for the store.
+    /// Records that a session has been evicted, and wakes its waiters.
     pub(super) fn on_evicted(&mut self, session: SessionId, evicted: EvictedSession) {
         let Some(entry) = self.sessions.get_mut(&session) else { return };
         let waiters = entry.eviction_waiters.take().unwrap_or_default();
@@ -71,7 +73,8 @@ impl SessionDirectory {
         self.environment.recorder.record(Event::SessionEvicted { session, memory_bytes });
         self.remove_entry(session);
         if is_deleted {
-            // It had left by itself when it was told.
+            // The session was already evicting itself when the deletion arrived, so its records
+            // remain.
             return self
                 .delete_stored
                 .iter()
@@ -79,7 +82,8 @@ impl SessionDirectory {
         }
         let EvictedSession { status, expires_after } = evicted;
         let expires = self.environment.clock.now().after(expires_after);
-        // It is not read again before a node has room for what it had grown to.
+        // Remember the size that the session grew to, so that it is not restored until a node has
+        // that much capacity.
         let shortfall = stopped_at_bytes.map(|needed_bytes| {
             let limit_bytes = self.capacity.max_memory_bytes;
             let free_bytes = limit_bytes.saturating_sub(self.memory_bytes);
@@ -94,7 +98,8 @@ impl SessionDirectory {
         waiters.notify(&Ok(()));
     }
 
-    /// Another node goes on with a session. What a worker still has of it is free within moments.
+    /// Removes a session that another node has taken over. Any memory still held by a worker is
+    /// freed shortly.
     pub(super) fn on_moved(&mut self, session: SessionId) {
         let waiters =
             self.sessions.get_mut(&session).and_then(|entry| entry.eviction_waiters.take());
@@ -102,7 +107,7 @@ impl SessionDirectory {
         waiters.unwrap_or_default().notify(&Ok(()));
     }
 
-    /// A session that was to leave stays, or has ended.
+    /// Wakes the waiters of a session that declined its eviction or ended instead.
     pub(super) fn on_eviction_aborted(&mut self, session: SessionId) {
         if let Some(waiters) =
             self.sessions.get_mut(&session).and_then(|entry| entry.eviction_waiters.take())
@@ -118,7 +123,7 @@ impl SessionDirectory {
         ctx: &mut Context<Self>,
     ) -> SessionLookup {
         if self.release_all.is_some() && !self.is_draining && !self.unreadable.contains(&session) {
-            // It may be there, though it never was here.
+            // A shared store may hold a session that this node has never seen.
             let unknown = || EvictedEntry {
                 status: None,
                 expires: None,
@@ -156,7 +161,7 @@ impl SessionDirectory {
         }
     }
 
-    /// Nothing of it is kept any more.
+    /// Removes an evicted session and deletes its records from the store.
     fn remove_evicted(&mut self, session: SessionId, cause: RemovalReason) {
         self.evicted.remove(&session);
         if let Some(store) = &self.delete_stored {
@@ -183,7 +188,7 @@ impl SessionDirectory {
         }
     }
 
-    /// Sessions that left, by name.
+    /// Returns the last known statuses of the evicted sessions, ordered by session ID.
     pub(super) fn evicted_statuses(&self) -> Vec<SessionStatus> {
         self.evicted.values().filter_map(|evicted| evicted.status.as_deref().cloned()).collect()
     }
@@ -208,7 +213,7 @@ impl Handler<SessionTakenOver> for SessionDirectory {
     type Result = ();
 
     fn handle(&mut self, SessionTakenOver(session): SessionTakenOver, _: &mut Self::Context) {
-        // Who fetches it just now hears where it is.
+        // A restore in progress discovers the new owner by itself.
         if self.evicted.get(&session).is_some_and(|evicted| evicted.restore_waiters.is_none()) {
             self.evicted.remove(&session);
         }
@@ -244,7 +249,7 @@ impl Handler<RestoreAbandoned> for SessionDirectory {
 
     fn handle(&mut self, RestoreAbandoned(session): RestoreAbandoned, _: &mut Self::Context) {
         if let Some(evicted) = self.evicted.get_mut(&session) {
-            // Those who wait hear that nobody answers, and ask again.
+            // Dropping the senders wakes the waiters, which repeat their lookup.
             evicted.restore_waiters = None;
         }
     }
@@ -261,7 +266,7 @@ impl Handler<RestoreFailed> for SessionDirectory {
             RestoreError::NoCapacity(shortfall) => evicted.shortfall = Some(shortfall.clone()),
             RestoreError::Rejected(_) | RestoreError::Store(_) => {}
             RestoreError::Expired => self.remove_evicted(session, RemovalReason::Expired),
-            // What is kept of it is left as it is.
+            // Leave the stored records untouched.
             RestoreError::Unreadable(_) => {
                 self.evicted.remove(&session);
                 self.unreadable.extend(self.release_all.as_ref().map(|_| session));

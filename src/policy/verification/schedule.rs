@@ -1,56 +1,59 @@
-//! When a state is checked that nobody has asked to be (plan 5.5), and how much of a session's time that
-//! may take.
+//! Scheduling of automatic verification, and the share of a session's time that it may use.
 
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::time::Duration;
 
-/// Iterations from one check to the next, unless a session says otherwise; states of a live session count as
-/// such.
+/// Default number of iterations between checks. In a live session, each state counts as one
+/// iteration.
 pub const DEFAULT_INTERVAL: NonZeroU64 = NonZeroU64::new(100).unwrap();
 
-/// What the interval is multiplied with after a check, and the limits of all of it together.
+/// Factor applied to the interval after a successful check. The next three constants are the factor
+/// after a failed check and the bounds on the cumulative multiplier.
 const VERIFIED_FACTOR: f64 = 1.1;
 const UNVERIFIED_FACTOR: f64 = 0.8;
 const MAX_MULTIPLIER: f64 = 2.0;
 const MIN_MULTIPLIER: f64 = 0.5;
 
-/// The part of a session's work that its own checks may take.
+/// Maximum fraction of a session's work time spent on automatic checks.
 const MAX_WORK_FRACTION: f64 = 0.02;
 
-/// A session keeps to a pace of its own in this range. A thousand that were opened together and have changes by turns
-/// were all checked within a tenth of a second, which then held up whatever came for half a second.
+/// Range of the random factor applied to each session's check interval. Without jitter, 1,000
+/// sessions that were opened together and updated in turn were all checked within 0.1 s, which
+/// delayed other requests for 0.5 s.
 pub const JITTER_RANGE: Range<f64> = 0.8..1.2;
 
-/// Iterations until the next check.
+/// The adaptive interval between automatic checks, in iterations.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Schedule {
     interval: f64,
-    /// The iteration of the last check.
+    /// Iteration at which the last check ran.
     last_checked: u64,
     multiplier: f64,
 }
 
-/// What a check is expected to take before there was one: 1,000 rows of a few entries.
+/// Assumed duration of the first check, based on 1,000 rows with a few entries each.
 const INITIAL_CHECK_TIME: Duration = Duration::from_micros(100);
 
-/// What checks have taken beside what they may take.
+/// Time accounting that limits automatic checks to a fraction of a session's work.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CheckBudget {
     work_time: Duration,
     check_time: Duration,
-    /// What the last check took, as the next one may.
+    /// Duration of the last check, used as the estimate for the next one.
     last_check_time: Duration,
 }
 
-/// What a look at all rows takes for each stored entry, which is read for its product and its digest.
+/// Time per stored entry of a full check, which reads each entry for the product and for the
+/// digest.
 const TIME_PER_ENTRY: Duration = Duration::from_nanos(4);
 
-/// The part of a resting session's time that its checks may take: many rest at a time.
+/// Checks may use at most one part in this many of an idle session's time. The share is small
+/// because many sessions are idle at once.
 const IDLE_TIME_DIVISOR: u32 = 1_000;
 
-/// Whether a session that rests has all of its rows looked at, once in each `interval`: unless that takes
-/// more than a thousandth of the time.
+/// Returns whether an idle session can check all of its rows once per `interval` in at most 0.1% of
+/// that time.
 pub fn can_afford_full_check(nonzeros: usize, interval: Duration) -> bool {
     let entries = u32::try_from(nonzeros).unwrap_or(u32::MAX);
     TIME_PER_ENTRY * entries <= interval / IDLE_TIME_DIVISOR
@@ -67,7 +70,8 @@ impl Default for CheckBudget {
 }
 
 impl Schedule {
-    /// With a pace out of [`JITTER_RANGE`].
+    /// Creates a schedule with a period of `interval · jitter` iterations. `jitter` should be drawn
+    /// from [`JITTER_RANGE`].
     pub fn every(interval: NonZeroU64, jitter: f64) -> Self {
         Self { interval: interval.get() as f64 * jitter, last_checked: 0, multiplier: 1.0 }
     }
@@ -77,7 +81,8 @@ impl Schedule {
         since as f64 >= (self.interval * self.multiplier).round().max(1.0)
     }
 
-    /// A check of the state after so many iterations: sooner again where it was not verified.
+    /// Records a check at `iteration`. The interval grows if the state was verified, and shrinks
+    /// otherwise.
     pub fn record_check(&mut self, iteration: u64, verified: bool) {
         self.last_checked = iteration;
         self.multiplier = match verified {
@@ -88,18 +93,18 @@ impl Schedule {
 }
 
 impl CheckBudget {
-    /// The session has worked for so long, at checks or otherwise.
+    /// Adds `elapsed` to the session's total work time, which includes checks.
     pub fn record_work(&mut self, elapsed: Duration) {
         self.work_time += elapsed;
     }
 
-    /// A check of its own accord took so long.
+    /// Records the duration of an automatic check.
     pub fn record_check(&mut self, elapsed: Duration) {
         self.check_time += elapsed;
         self.last_check_time = elapsed;
     }
 
-    /// Whether one more check is within what they may take.
+    /// Returns whether another check fits in the budget.
     pub fn allows_check(&self) -> bool {
         (self.check_time + self.last_check_time).as_secs_f64()
             <= MAX_WORK_FRACTION * self.work_time.as_secs_f64()
@@ -144,7 +149,7 @@ mod tests {
                 checks += 1;
             }
         }
-        // 200 µs of 10,000 µs: 50 checks in half a second of work.
+        // One 200 µs check per 10,000 µs of work gives 50 checks in 0.5 s.
         assert!((49..=50).contains(&checks), "{checks}");
     }
 }

@@ -1,5 +1,5 @@
-//! The edits of one update, from its JSON to the change that they make: additions to `b`, then settings
-//! of `b`, then settings of entries of `A`, wherever they stand in the text.
+//! Parsing of the edits in a cost update. Regardless of the field order in the JSON, additions to
+//! `b` come first, then assignments to `b`, then assignments to entries of `A`.
 
 use weir_solver::{Change, Update};
 
@@ -12,27 +12,27 @@ pub const DELTA_FIELDS: [&str; 2] = ["indices", "values"];
 pub const RHS_FIELDS: [&str; 3] = ["index", "old_value", "new_value"];
 pub const ENTRY_FIELDS: [&str; 4] = ["row", "col", "old_value", "new_value"];
 
-/// Most warnings about one update.
+/// Maximum number of warnings per update.
 pub const MAX_WARNINGS: usize = 16;
-/// Rows and columns are numbered with 32 bits.
+/// Row and column indices are 32-bit.
 const MAX_INDEX: u64 = u32::MAX as u64;
 
 const NUMBER_EXPECTED: &str = "a number";
 
-/// What has been read of an update's edits.
+/// The edits of an update that have been parsed so far.
 #[derive(Default)]
 pub struct Edits {
     present: bool,
-    /// Rows of `b`, and what is added to each.
+    /// Rows of `b` to add to; `values` holds the amounts.
     indices: Vec<u32>,
     values: Vec<f64>,
     assignments: Vec<(usize, f64, Option<f64>)>,
-    /// Settings of entries of `A`; the edits of `b` join them when all are there.
+    /// Assignments to entries of `A`. The edits of `b` are merged in by `into_delta`.
     delta: Update,
 }
 
 impl Edits {
-    /// Whether there was a list of edits at all.
+    /// Returns `true` if the update had at least one edit field, even an empty one.
     pub fn is_present(&self) -> bool {
         self.present
     }
@@ -41,12 +41,12 @@ impl Edits {
         self.indices.len() + self.assignments.len() + self.delta.len()
     }
 
-    /// How many edits are additions to `b`; they come first.
+    /// Returns the number of additions to `b`, which precede all other edits.
     pub fn additions(&self) -> usize {
         self.indices.len()
     }
 
-    /// The indices and values that [`read_additions`](Self::read_additions) has read.
+    /// Returns the index-value pairs parsed by [`read_additions`](Self::read_additions).
     pub fn into_pairs(self) -> Vec<(u32, f64)> {
         self.indices.into_iter().zip(self.values).collect()
     }
@@ -62,7 +62,8 @@ impl Edits {
         delta
     }
 
-    /// Reads `delta_costs`: what is added to which entries of `b`. The `local_costs` of a report have the same form.
+    /// Reads `delta_costs`, the additions to entries of `b`. Also reads a report's `local_costs`,
+    /// which has the same form.
     pub fn read_additions(
         &mut self,
         reader: &mut JsonReader<'_>,
@@ -90,7 +91,7 @@ impl Edits {
             report_missing(
                 reader,
                 &[
-                    ("indices", !indices_seen, "an array of rows"),
+                    ("indices", !indices_seen, "an array of row indices"),
                     ("values", !values_seen, "an array of numbers"),
                 ],
             );
@@ -99,8 +100,8 @@ impl Edits {
             && indices.len() != values.len()
         {
             let pointer = format!("{}/values", reader.pointer());
-            let expected = format!("{} numbers, one for each index", indices.len());
-            let found = format!("{} numbers", values.len());
+            let expected = format!("length {} (one value per index)", indices.len());
+            let found = format!("length {}", values.len());
             reader.errors.push(FieldError { pointer, expected, found });
         }
         self.indices = indices.unwrap_or_default();
@@ -108,7 +109,7 @@ impl Edits {
         Ok(())
     }
 
-    /// Reads `rhs_updates`: what entries of `b` are set to.
+    /// Reads `rhs_updates`, the assignments to entries of `b`.
     pub fn read_rhs_updates(
         &mut self,
         reader: &mut JsonReader<'_>,
@@ -132,7 +133,7 @@ impl Edits {
                 (index, new) => report_missing(
                     reader,
                     &[
-                        ("index", index.is_none(), "a row"),
+                        ("index", index.is_none(), "a row index"),
                         ("new_value", new.is_none(), NUMBER_EXPECTED),
                     ],
                 ),
@@ -141,7 +142,7 @@ impl Edits {
         })
     }
 
-    /// Reads `matrix_updates`: what entries of `A` are set to.
+    /// Reads `matrix_updates`, the assignments to entries of `A`.
     pub fn read_matrix_updates(
         &mut self,
         reader: &mut JsonReader<'_>,
@@ -168,8 +169,8 @@ impl Edits {
                 (row, col, new) => report_missing(
                     reader,
                     &[
-                        ("row", row.is_none(), "a row"),
-                        ("col", col.is_none(), "a column"),
+                        ("row", row.is_none(), "a row index"),
+                        ("col", col.is_none(), "a column index"),
                         ("new_value", new.is_none(), NUMBER_EXPECTED),
                     ],
                 ),
@@ -179,7 +180,7 @@ impl Edits {
     }
 }
 
-/// Skips a member that nobody reads, with a warning for the first ones.
+/// Skips an unknown field and adds a warning, up to `MAX_WARNINGS` in total.
 pub fn skip_unknown_field(
     warnings: &mut Vec<Warning>,
     reader: &mut JsonReader<'_>,
@@ -192,7 +193,7 @@ pub fn skip_unknown_field(
     reader.skip()
 }
 
-/// Reads an array of edits; those beyond the limit are a fault.
+/// Reads an array of edits, and records an error if there are more than `MAX_EDITS`.
 fn read_edits(
     reader: &mut JsonReader<'_>,
     mut read_edit: impl FnMut(&mut JsonReader<'_>) -> Result<(), SyntaxError>,
@@ -211,8 +212,8 @@ fn read_edits(
     Ok(())
 }
 
-/// Notes those members that are missing: name, whether it is, what it should be. A member that was there
-/// and wrong has its fault already.
+/// Records an error for each missing field. `fields` holds `(name, is_missing, expected)`. Fields
+/// that already have an error, because they were present but invalid, are skipped.
 pub fn report_missing(reader: &mut JsonReader<'_>, fields: &[(&str, bool, &str)]) {
     for (name, _, expected) in fields.iter().filter(|(_, is_missing, _)| *is_missing) {
         let pointer = format!("{}/{name}", reader.pointer());

@@ -1,24 +1,24 @@
-//! Lines of a stream that arrives in pieces. Owns how they are counted and cut; what is in them is read
-//! elsewhere.
+//! Splits a chunked byte stream into numbered lines of bounded length.
 
-/// Splits pieces of a stream into lines, which are counted from 1; blank ones are counted and left out.
+/// Reassembles lines from the chunks of a stream. Lines are numbered from 1; blank lines are
+/// counted but not emitted.
 #[derive(Debug)]
 pub struct LineBuffer {
     max_bytes: usize,
-    /// The beginning of a line whose end has not come.
+    /// The incomplete last line.
     partial: Vec<u8>,
-    /// Whether the line that has begun is too long already: its bytes are dropped.
+    /// Whether the current line exceeds the limit, in which case its bytes are discarded.
     overflowed: bool,
-    /// Lines that have ended.
+    /// Number of completed lines.
     line_count: u64,
 }
 
 /// One line of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Line<'a> {
-    /// Counts from 1.
+    /// Line number, starting at 1.
     pub number: u64,
-    /// Without its newline; `None` where it was longer than is taken.
+    /// The line without its terminator, or `None` if it exceeded the length limit.
     pub text: Option<&'a [u8]>,
 }
 
@@ -27,12 +27,13 @@ impl LineBuffer {
         Self { max_bytes, partial: vec![], overflowed: false, line_count: 0 }
     }
 
-    /// Bytes that are kept of a line whose end has not come.
+    /// Returns the number of bytes buffered for the incomplete last line.
     pub fn buffered_bytes(&self) -> usize {
         self.partial.len()
     }
 
-    /// Takes the next piece and hands out the lines that end in it. A line within the piece is not copied.
+    /// Calls `on_line` for each line that ends in `chunk`. Lines that lie entirely within the chunk
+    /// are not copied.
     pub fn feed(&mut self, chunk: &[u8], mut on_line: impl FnMut(Line<'_>)) {
         let mut rest = chunk;
         while let Some(end) = memchr::memchr(b'\n', rest) {
@@ -49,7 +50,7 @@ impl LineBuffer {
         self.append_partial(rest);
     }
 
-    /// Hands out the last line of the stream, if it has no newline.
+    /// Emits the last line of the stream if it has no trailing newline.
     pub fn finish(&mut self, mut on_line: impl FnMut(Line<'_>)) {
         if self.partial.is_empty() && !self.overflowed {
             return;
@@ -61,12 +62,12 @@ impl LineBuffer {
             emit(self.line_count, self.max_bytes, &self.partial, &mut on_line);
         }
         self.overflowed = false;
-        // What a long line took is given back.
+        // Free the buffer instead of clearing it, so that one long line does not pin memory.
         self.partial = vec![];
     }
 
     fn append_partial(&mut self, text: &[u8]) {
-        // One byte more than the limit may be a carriage return.
+        // Allow one extra byte for a trailing carriage return.
         if self.overflowed || self.partial.len() + text.len() > self.max_bytes + 1 {
             self.overflowed |= !text.is_empty();
             self.partial = vec![];

@@ -1,5 +1,5 @@
-//! An update as an archive of NumPy arrays, for many edits at a time: `numpy.savez` writes it in a fraction of the
-//! time that JSON takes.
+//! Cost updates as NumPy `.npz` archives. For large updates, `numpy.savez` is much faster than
+//! encoding JSON.
 
 use weir_formats::numpy::{Archive, NumpyError, to_indices, to_values};
 use weir_solver::{Change, Update};
@@ -21,11 +21,13 @@ const ARRAY_NAMES: [&str; 7] = [
 ];
 
 impl CostUpdate {
-    /// Reads additions to `b` (`delta_indices`, `delta_values`), settings of `b` (`rhs_indices`, `rhs_values`) and
-    /// settings of entries of `A` (`matrix_rows`, `matrix_cols`, `matrix_values`); each of them may be absent.
+    /// Parses an update from an `.npz` archive with additions to `b` (`delta_indices`,
+    /// `delta_values`), assignments to `b` (`rhs_indices`, `rhs_values`) and assignments to entries
+    /// of `A` (`matrix_rows`, `matrix_cols`, `matrix_values`). Each group is optional.
     ///
     /// # Errors
-    /// A problem that names the array.
+    /// Returns a problem if the archive is malformed or has invalid arrays, which are listed by
+    /// name.
     pub fn from_npz(
         archive: &[u8],
         session: SessionId,
@@ -65,7 +67,7 @@ impl CostUpdate {
     }
 }
 
-/// The arrays of an archive, and what is wrong with them.
+/// Reads the arrays of an archive and collects their errors.
 struct NpzReader<'f> {
     archive: Archive<'f>,
     errors: FieldErrors,
@@ -77,37 +79,38 @@ impl NpzReader<'_> {
         let names: Vec<&str> = self.archive.names().collect();
         let is_known = |name: &&str| ARRAY_NAMES.contains(name);
         let unknown: Vec<&str> = names.iter().copied().filter(|name| !is_known(name)).collect();
-        let expected = format!("arrays with the names `{}`", ARRAY_NAMES.join("`, `"));
+        let expected = format!("arrays named `{}`", ARRAY_NAMES.join("`, `"));
         let mut push_error = |pointer: &str, found: &str| {
             let (pointer, found) = (pointer.to_owned(), found.to_owned());
             self.errors.push(FieldError { pointer, expected: expected.clone(), found });
         };
-        unknown.into_iter().for_each(|name| push_error(&format!("/{name}"), "another array"));
+        unknown.into_iter().for_each(|name| push_error(&format!("/{name}"), "an unknown array"));
         if names.is_empty() {
             push_error("", "none");
         }
     }
 
-    /// The arrays that say where edits are made, each as long as the one with their values.
+    /// Reads the index arrays `names`, each of which must have the same length as the array
+    /// `values`.
     fn read_indices<const N: usize>(&mut self, names: [&str; N], values: &str) -> [Vec<u32>; N] {
         let length = self.length(values);
         self.edits = self.edits.saturating_add(length);
         let lengths = names.map(|name| self.length(name));
         if self.edits > MAX_EDITS {
             let found = format!("{} or more", self.edits);
-            self.push_error(values, format!("at most {MAX_EDITS} edits in all"), found);
+            self.push_error(values, format!("at most {MAX_EDITS} edits in total"), found);
             return names.map(|_| vec![]);
         }
         if let Some(index) = lengths.iter().position(|&other| other != length) {
-            let expected = format!("{length} numbers, as `{values}` has");
-            self.push_error(names[index], expected, format!("{} numbers", lengths[index]));
+            let expected = format!("length {length} (the length of `{values}`)");
+            self.push_error(names[index], expected, format!("length {}", lengths[index]));
             return names.map(|_| vec![]);
         }
         names.map(|name| self.read(name, to_indices))
     }
 
     fn read_values(&mut self, name: &str) -> Vec<f64> {
-        // What is wrong with its length was said when its places were read.
+        // `read_indices` has already checked the length.
         if self.errors.is_empty() { self.read(name, to_values) } else { vec![] }
     }
 
@@ -145,5 +148,5 @@ impl NpzReader<'_> {
 
 fn malformed(error: &NumpyError) -> Problem {
     Problem::new(ProblemKind::MalformedBody, error.to_string())
-        .with_hint("`numpy.savez` writes such an archive")
+        .with_hint("create the archive with `numpy.savez`")
 }

@@ -1,5 +1,5 @@
-//! What is kept of an update while it is worked in, to answer it: its name, where its edits stood, what
-//! was ignored.
+//! The request metadata that is retained while an update is applied, and the problems that are
+//! built from it if the update is rejected.
 
 use weir_solver::advanced::{EditError, MAX_VALUE, UpdateError, UpdateField};
 
@@ -9,25 +9,27 @@ use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
-/// What an answer says of the update that it answers.
+/// The data needed to acknowledge an update: its target, idempotency key, warnings and position in
+/// the request.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Receipt {
-    /// `None` where the address names it, or nothing does.
+    /// The session named in the body. `None` if the URL names the session, or if there is none.
     pub session: Option<SessionId>,
     pub feed: Option<FeedName>,
     pub key: Option<UpdateKey>,
     pub warnings: Vec<Warning>,
-    /// Whether the system is solved with it, where that was waited for.
+    /// Whether the system settled after this update. `None` unless the client asked to wait.
     pub settled: Option<bool>,
     /// JSON pointer to the update within the body.
     pub pointer: String,
-    /// The first edits of `b` come from `delta_costs`, the others from `rhs_updates`.
+    /// Number of leading edits of `b` that came from `delta_costs`. The rest came from
+    /// `rhs_updates`.
     pub additions: usize,
 }
 
 impl Receipt {
-    /// The problem of an update whose edits cannot be made: 409 where all that is wrong is that values
-    /// have changed meanwhile, else 422.
+    /// Returns the problem for an update with rejected edits: 409 if all errors are stale
+    /// `old_value`s, otherwise 422.
     pub fn edit_problem(&self, errors: &[UpdateError]) -> Problem {
         let is_stale = |error: &UpdateError| matches!(error.error, EditError::Stale { .. });
         let kind = match errors.iter().all(is_stale) {
@@ -41,45 +43,60 @@ impl Receipt {
             entry.current = current_value(&error.error);
         }
         match kind {
-            ProblemKind::StaleCosts => problem
-                .with_hint("take `current` as `old_value`, or leave `old_value` out to overwrite"),
+            ProblemKind::StaleCosts => problem.with_hint(
+                "retry with `old_value` set to `current`, or omit `old_value` to overwrite \
+                     unconditionally",
+            ),
             _ => problem,
         }
     }
 
-    /// The problem of an update whose name another has had since `version`.
+    /// Returns the problem for an idempotency key that was already used by a different update,
+    /// applied as `version`.
     pub fn key_conflict(&self, version: SystemVersion) -> Problem {
-        let expected = format!("the content of version {}, or another name", version.0);
+        let expected = format!(
+            "an unused idempotency key, or the same content as the update applied as version {}",
+            version.0
+        );
         self.key_problem(ProblemKind::IdempotencyConflict, expected)
     }
 
-    /// The same for an update of a feed.
+    /// Returns the problem for an idempotency key that was already used by a different update, at
+    /// `position` in the feed.
     pub fn feed_key_conflict(&self, position: FeedPosition) -> Problem {
-        let expected = format!("the content of position {}, or another name", position.0);
+        let expected = format!(
+            "an unused idempotency key, or the same content as the update at position {}",
+            position.0
+        );
         self.key_problem(ProblemKind::IdempotencyConflict, expected)
     }
 
-    /// The problem of an update that is not later than `forgotten`, up to which it is not known any more what
-    /// was accepted.
+    /// Returns the problem for an update at or below `watermark`, where duplicates can no longer be
+    /// detected.
     pub fn too_old(&self, watermark: Watermark) -> Problem {
         let expected = match (&self.key, watermark.sequence) {
             _ if watermark == Watermark::MAX => {
-                "a `source_node` that the session has heard of; it cannot remember more".to_owned()
+                "a `source_node` that the session already tracks (it cannot track any more)"
+                    .to_owned()
             }
-            (Some(UpdateKey::Sequence(_)), Some(sequence)) => format!("a number above {sequence}"),
+            (Some(UpdateKey::Sequence(_)), Some(sequence)) => {
+                format!("a sequence number greater than {sequence}")
+            }
             _ => "a later `timestamp`".to_owned(),
         };
         self.key_problem(ProblemKind::UpdateTooOld, expected).with_hint(
-            "if this update is new, send it under another `source_node`: after its clock or its numbers were set back, a sender needs a new name",
+            "if this update is new, send it with a different `source_node`; a sender needs a new \
+             name after its clock or sequence numbers are reset",
         )
     }
 
-    /// The problem of an update whose id cannot be remembered.
+    /// Returns the problem for an update whose `update_id` exceeds the capacity for tracked IDs.
     pub fn too_many_ids(&self) -> Problem {
-        let expected = format!("at most {MIN_IDS} new ids in {} s", MIN_ID_RETENTION.as_secs());
+        let expected =
+            format!("at most {MIN_IDS} new update IDs in {} s", MIN_ID_RETENTION.as_secs());
         self.key_problem(ProblemKind::TooManyUpdates, expected)
             .with_retry_after(MIN_ID_RETENTION)
-            .with_hint("name updates by a `sequence`, of which there may be any number")
+            .with_hint("use `sequence` instead of `update_id`; sequence numbers have no such limit")
     }
 
     fn key_problem(&self, kind: ProblemKind, expected: String) -> Problem {
@@ -111,10 +128,10 @@ impl Receipt {
         };
         let (pointer, expected, found) = match error {
             EditError::RowOutOfRange { row: found, order } => {
-                (pointer_to(row), format!("a row below {order}"), found.to_string())
+                (pointer_to(row), format!("a row index less than {order}"), found.to_string())
             }
             EditError::ColOutOfRange { col, order } => {
-                (pointer_to("col"), format!("a column below {order}"), col.to_string())
+                (pointer_to("col"), format!("a column index less than {order}"), col.to_string())
             }
             EditError::NotFinite { value } => {
                 (pointer_to("new_value"), "a finite number".to_owned(), value.to_string())
@@ -124,12 +141,14 @@ impl Receipt {
             }
             EditError::Stale { current, expected } => (
                 pointer_to("old_value"),
-                format!("{current}, the value held"),
+                format!("{current} (the current value)"),
                 expected.to_string(),
             ),
             EditError::Overflow { current, added } => (
                 pointer_to("new_value"),
-                format!("a number whose sum with {current}, the value held, is finite"),
+                format!(
+                    "a number that does not overflow when added to the current value {current}"
+                ),
                 added.to_string(),
             ),
             EditError::TooLarge { value } => (
@@ -137,9 +156,11 @@ impl Receipt {
                 format!("a magnitude of at most {MAX_VALUE:e}"),
                 format!("{value:e}"),
             ),
-            EditError::TooManyEntries { max_entries } => {
-                (pointer_to(""), format!("at most {max_entries} entries"), "one more".to_owned())
-            }
+            EditError::TooManyEntries { max_entries } => (
+                pointer_to(""),
+                format!("at most {max_entries} stored matrix entries"),
+                "more".to_owned(),
+            ),
         };
         FieldError { pointer: format!("{}{pointer}", self.pointer), expected, found }
     }

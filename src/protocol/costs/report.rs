@@ -1,5 +1,5 @@
-//! A `cost_report` (plan 3.1): how it is read, what its signature covers, and how a refusal is told. Whether it counts is
-//! decided in `policy::reports`.
+//! Parsing of `cost_report` messages, their signed bytes, and the problems for rejected reports.
+//! Whether a report is accepted is decided in `policy::reports`.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use crate::protocol::options::unused_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
-/// Members of a report that are read.
+/// The known fields of a report.
 pub const FIELDS: [&str; 9] = [
     "type",
     "session_id",
@@ -35,25 +35,27 @@ pub const FIELDS: [&str; 9] = [
     "network_latency",
     "signature",
 ];
-/// The year 2255. A float holds every microsecond up to there. A time in a smaller unit is refused, because it would
-/// make all later reports of its agent look old.
+/// Latest accepted timestamp (the year 2255), up to which an `f64` represents every microsecond.
+/// The limit rejects timestamps in smaller units, which would make all later reports of the agent
+/// look outdated.
 pub const MAX_TIMESTAMP_MS: f64 = 9e12;
 const TYPE_EXPECTED: &str = "the string \"cost_report\"";
-const TIME_EXPECTED: &str = "milliseconds since 1970, or a time such as 2026-01-31T12:00:00Z";
+const TIME_EXPECTED: &str =
+    "milliseconds since the Unix epoch, or a timestamp such as 2026-01-31T12:00:00Z";
 
-/// What an agent signs for a report to this session. O(costs).
+/// Returns the message that an agent signs to send `report` to `session`. O(costs).
 pub fn signed_bytes(session: SessionId, report: &CostReport) -> Vec<u8> {
     [b"weir cost report 1", &session.bits().to_be_bytes()[..], &report.signed_bytes()].concat()
 }
 
-/// Reads the object that is next as a report; see [`CostUpdate::read`].
+/// Reads the next object as a report; see [`CostUpdate::read`].
 pub(super) fn read(
     reader: &mut JsonReader<'_>,
     url_session: Option<SessionId>,
 ) -> Result<ParsedUpdate, SyntaxError> {
     let report = CostReport { confidence: 1.0, ..CostReport::default() };
     let mut fields = Fields { url_session, report, ..Fields::default() };
-    reader.object("a report of costs", |reader, name| fields.read(reader, name))?;
+    reader.object("a cost report object", |reader, name| fields.read(reader, name))?;
     fields.check(reader);
     let Fields { body_session, report, costs, warnings, .. } = fields;
     let (pointer, errors) = (reader.pointer().to_owned(), std::mem::take(&mut reader.errors));
@@ -100,7 +102,7 @@ impl Fields {
                     reader.string(TYPE_EXPECTED)?.filter(|text| text != "cost_report")
                 {
                     reader.push_error(
-                        format!("{TYPE_EXPECTED} beside `local_costs`"),
+                        format!("{TYPE_EXPECTED} when `local_costs` is present"),
                         describe_string(&other),
                     );
                 }
@@ -118,16 +120,16 @@ impl Fields {
                 reader.number()?;
             }
             "signature" => {
-                const EXPECTED: &str = "an Ed25519 signature, 128 hexadecimal digits";
+                const EXPECTED: &str = "an Ed25519 signature (128 hexadecimal digits)";
                 let Some(text) = reader.string(EXPECTED)? else { return Ok(()) };
                 match text.parse::<Signature>() {
                     Ok(signature) => self.report.signature = Some(signature.0.into()),
                     Err(_) => reader.push_error(EXPECTED, describe_string(&text)),
                 }
             }
-            "feed" => reader.type_mismatch("nothing: a report goes to one session")?,
+            "feed" => reader.type_mismatch("no `feed` (a report targets a single session)")?,
             "delta_costs" | "rhs_updates" | "matrix_updates" => {
-                reader.type_mismatch("nothing: edits belong in a `cost_update`")?
+                reader.type_mismatch("no edits in a report (send them in a `cost_update`)")?
             }
             _ => skip_unknown_field(&mut self.warnings, reader, name, &FIELDS)?,
         }
@@ -141,10 +143,18 @@ impl Fields {
             reader,
             &[
                 ("type", !self.has_type, TYPE_EXPECTED),
-                ("session_id", !has_session, "the id of a session, here or in the address"),
-                ("node_id", agent.is_empty(), "the name of an agent"),
-                ("local_costs", !self.costs.is_present() && !withdraws, "`indices` and `values`"),
-                ("timestamp", signature.is_some() && sent_at.is_none(), "the time that was signed"),
+                ("session_id", !has_session, "a session ID, in the body or in the URL"),
+                ("node_id", agent.is_empty(), "an agent name"),
+                (
+                    "local_costs",
+                    !self.costs.is_present() && !withdraws,
+                    "an object with `indices` and `values`",
+                ),
+                (
+                    "timestamp",
+                    signature.is_some() && sent_at.is_none(),
+                    "the timestamp covered by `signature`",
+                ),
             ],
         );
         if self.costs.len() > MAX_EDITS {
@@ -153,7 +163,7 @@ impl Fields {
     }
 }
 
-/// In microseconds.
+/// Reads a timestamp and returns it in microseconds since the Unix epoch.
 fn read_timestamp(reader: &mut JsonReader<'_>) -> Result<Option<i64>, SyntaxError> {
     let found = reader.describe()?;
     let parsed = match reader.peek()? == ValueKind::Number {
@@ -170,31 +180,32 @@ fn read_timestamp(reader: &mut JsonReader<'_>) -> Result<Option<i64>, SyntaxErro
 }
 
 impl Receipt {
-    /// The problem of a report that does not count, or of an update that edits reported entries.
+    /// Returns the problem for a rejected report, or for an update that edits entries which agents
+    /// report.
     pub fn report_problem(&self, error: ReportError) -> Problem {
         let field_problem = |kind, field: &str, expected: &str, found: String| {
             self.problem(kind, [(format!("/{field}"), expected.to_owned(), found)])
         };
         match error {
             ReportError::Unchecked => {
-                let detail =
-                    "the store does not answer, so nobody knows whether this agent has joined";
+                let detail = "cannot check whether the agent is registered because the store is \
+                     unavailable; retry later";
                 Problem::new(ProblemKind::StoreUnavailable, detail)
                     .with_retry_after(Duration::from_secs(1))
             }
             ReportError::UnknownAgent { agent } => field_problem(
                 ProblemKind::UnknownAgent,
                 "node_id",
-                "the name of an agent",
+                "a registered agent",
                 format!("`{agent}`"),
             )
             .with_hint(
-                "join by `POST /api/v1/swarm/join`, and send the report again; \
-                 where servers have `--agents`, ask the operator to add the agent to that file",
+                "register with `POST /api/v1/swarm/join` and resend the report; if the server \
+                 runs with `--agents`, ask the operator to add the agent to that file",
             ),
             ReportError::BadSignature { is_signed } => {
-                let expected = "the agent's signature of this report to this session";
-                let found = if is_signed { "another one" } else { "nothing" };
+                let expected = "the agent's signature over this report and session ID";
+                let found = if is_signed { "an invalid signature" } else { "nothing" };
                 field_problem(
                     ProblemKind::InvalidSignature,
                     "signature",
@@ -210,32 +221,34 @@ impl Receipt {
                     ProblemKind::TooManyAgents,
                     "node_id",
                     &expected,
-                    "one more".to_owned(),
+                    "an additional agent".to_owned(),
                 )
-                .with_hint("have one of them send a report with `\"withdraw\": true`")
+                .with_hint("have one of these agents send a report with `\"withdraw\": true`")
             }
             ReportError::KeyInUse { other } => {
-                let found = format!("an agent whose key has reported as `{other}`");
-                field_problem(ProblemKind::AgentConflict, "node_id", "one name for each key", found)
+                let found = format!("an agent whose key has already reported as `{other}`");
+                field_problem(ProblemKind::AgentConflict, "node_id", "one name per key", found)
                     .with_hint("send a report with `\"withdraw\": true` under that name first")
             }
             ReportError::Outdated { latest, found } => {
                 let [latest, found] =
                     [latest, found].map(|time| format!("{} ms", time as f64 / 1e3));
-                let expected = format!("a time after {latest}, that of the agent's latest report");
+                let expected = format!("a time after the agent's latest report ({latest})");
                 field_problem(ProblemKind::UpdateTooOld, "timestamp", &expected, found)
-                    .with_hint("report the present values with a later `timestamp`")
+                    .with_hint("report the current values with a later `timestamp`")
             }
             ReportError::ClockSkew(skew) => {
-                let expected =
-                    format!("a time at most {} s ahead of the server's", MAX_CLOCK_SKEW.as_secs());
+                let expected = format!(
+                    "a time at most {} s ahead of the server's clock",
+                    MAX_CLOCK_SKEW.as_secs()
+                );
                 field_problem(
                     ProblemKind::InvalidRequest,
                     "timestamp",
                     &expected,
-                    format!("one {} s ahead", skew.as_secs()),
+                    format!("a time {} s ahead", skew.as_secs()),
                 )
-                .with_hint("set the clock of the agent")
+                .with_hint("synchronize the agent's clock")
             }
             ReportError::Confidence(found) => field_problem(
                 ProblemKind::InvalidRequest,
@@ -289,16 +302,17 @@ impl Receipt {
     }
 }
 
-/// A pointer within a report or an update, what was expected there, and what was found.
+/// A field error as `(pointer, expected, found)`, with the pointer relative to the report or
+/// update.
 type RelativeFieldError = (String, String, String);
 
 fn cost_error((index, error): (usize, CostError)) -> RelativeFieldError {
     let (list, expected, found) = match error {
         CostError::OutOfRange { row, order } => {
-            ("indices", format!("a row below {order}"), row.to_string())
+            ("indices", format!("a row index less than {order}"), row.to_string())
         }
         CostError::Duplicate { row } => {
-            ("indices", "each row once".to_owned(), format!("{row} again"))
+            ("indices", "a unique row index".to_owned(), format!("a duplicate of {row}"))
         }
         CostError::TooLarge { value } => (
             "values",

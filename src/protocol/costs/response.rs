@@ -1,4 +1,4 @@
-//! What a sender of updates is told about each: when it counts from, or why it does not.
+//! Acknowledgements of cost updates: the version at which each was applied, or why it was rejected.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -10,23 +10,24 @@ use crate::protocol::json::{JsonObject, to_vec};
 use crate::protocol::problem::Problem;
 use crate::protocol::warning::Warning;
 
-/// What became of an update.
+/// The outcome of an update.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CostOutcome {
-    /// It counts from this version on.
+    /// Applied as this version.
     Accepted(SystemVersion, Option<Persistence>),
-    /// It was accepted before, and has counted since this version.
+    /// A duplicate of the update that was applied as this version.
     Duplicate(SystemVersion, Option<Persistence>),
-    /// Its feed has it at this position.
+    /// Appended to the feed at this position.
     Published(FeedPosition, Option<Persistence>),
-    /// Its feed had it already.
+    /// A duplicate of the update at this position in the feed.
     AlreadyPublished(FeedPosition, Option<Persistence>),
-    /// Nothing of it was applied.
+    /// Rejected; none of the edits were applied.
     Rejected(Box<Problem>),
 }
 
 impl CostOutcome {
-    /// From which version on the update counts, if it does.
+    /// Returns the version at which the update was applied, or `None` if it was rejected or sent to
+    /// a feed.
     pub fn version(&self) -> Option<SystemVersion> {
         match self {
             Self::Accepted(version, _) | Self::Duplicate(version, _) => Some(*version),
@@ -35,7 +36,7 @@ impl CostOutcome {
     }
 }
 
-/// How many updates became what.
+/// Number of updates by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct OutcomeCounts {
     pub accepted: u64,
@@ -58,7 +59,7 @@ impl OutcomeCounts {
 pub struct CostAcknowledgement<'a> {
     #[schemars(extend("const" = "cost_acknowledgement"))]
     r#type: &'static str,
-    /// The update's line in a stream, from 1.
+    /// Line number of the update in a stream, starting at 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     line: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,7 +83,7 @@ pub struct CostAcknowledgement<'a> {
     durable_within_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<&'a Problem>,
-    /// Whether the system is solved with this update. Present only if `wait_ms` was given.
+    /// Whether the system is solved, including this update. Present only if `wait_ms` was given.
     #[serde(skip_serializing_if = "Option::is_none")]
     settled: Option<bool>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -130,7 +131,8 @@ impl<'a> CostAcknowledgement<'a> {
         }
     }
 
-    /// Appends the same text as the derived serializer, but faster: there is one for every update.
+    /// Appends the same JSON as the derived serializer. Written by hand for speed, because it runs
+    /// for every update.
     fn write(&self, out: &mut Vec<u8>) {
         let Self {
             r#type,
@@ -169,7 +171,7 @@ impl<'a> CostAcknowledgement<'a> {
     }
 }
 
-/// The outcomes of an array of updates, in its order.
+/// The outcomes of an array of updates, in request order.
 #[derive(Serialize, JsonSchema)]
 pub struct CostAcknowledgements<'a> {
     #[schemars(extend("const" = "cost_acknowledgements"))]
@@ -186,7 +188,7 @@ pub struct CostStreamEnd<'a> {
     r#type: &'static str,
     #[serde(flatten)]
     counts: OutcomeCounts,
-    /// The error that ended the stream, unless the client ended it.
+    /// The error that ended the stream. Absent if the client ended it.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<&'a Problem>,
 }
@@ -207,7 +209,7 @@ pub enum CostStreamLine<'a> {
     End(CostStreamEnd<'a>),
 }
 
-/// Appends a [`CostAcknowledgement`]; `line` is the update's line in a stream, from 1.
+/// Appends a [`CostAcknowledgement`]. `line` is the update's 1-based line number in a stream.
 pub fn write_acknowledgement(
     out: &mut Vec<u8>,
     line: Option<u64>,

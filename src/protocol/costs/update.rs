@@ -1,5 +1,5 @@
-//! One update of costs, from its JSON (plan 2.2) to the change that it asks for. Whether the change can
-//! be made is decided where the system is.
+//! Parsing of a single `cost_update` message. Checks that depend on the system, such as index
+//! ranges, happen when the update is applied.
 
 use weir_solver::Update;
 
@@ -15,7 +15,7 @@ use crate::protocol::options::unused_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
-/// Members of an update that are read.
+/// The known fields of an update.
 pub const FIELDS: [&str; 12] = [
     "type",
     "session_id",
@@ -32,45 +32,47 @@ pub const FIELDS: [&str; 12] = [
 ];
 const TYPE_EXPECTED: &str = "the string \"cost_update\" or \"cost_report\"";
 
-/// A change of costs.
+/// A parsed cost update or cost report.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CostUpdate {
     pub target: Target,
-    /// Additions to `b`, then settings of `b`; settings of entries of `A`.
+    /// The edits: additions to `b`, then assignments to `b`, and assignments to entries of `A`.
     pub delta: Update,
-    /// Where it is a `cost_report`. It has no edits and no source then.
+    /// The report, if the message is a `cost_report`. In that case `delta` is empty and `source` is
+    /// `None`.
     pub report: Option<Box<CostReport>>,
-    /// `None` where the update is not numbered: sent twice, it counts twice.
+    /// The sender and idempotency key. `None` for an unkeyed update, which is applied each time it
+    /// is sent.
     pub source: Option<UpdateSource>,
     pub propagation: Propagation,
     pub receipt: Receipt,
 }
 
-/// Whose costs an update changes.
+/// The session or feed that an update is sent to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {
     Session(SessionId),
-    /// Those of all sessions that follow it.
+    /// All sessions that follow this feed.
     Feed(FeedName),
 }
 
-/// How far an update may travel.
+/// Whether an update may be forwarded to another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Propagation {
-    /// To the node that has its session, which is one hop at most.
+    /// May be forwarded to the session's owner, which is at most one hop away.
     #[default]
     ToOwner,
-    /// Its `propagation_depth` is 0.
+    /// Must not be forwarded (`propagation_depth` is 0).
     LocalOnly,
 }
 
 impl CostUpdate {
-    /// Reads the update that is next. `url_session` is the session that the address names, if it does; an
-    /// update may name it again.
+    /// Reads the next value as an update. `url_session` is the session in the URL, if any; the body
+    /// may repeat it.
     ///
     /// # Errors
-    /// [`SyntaxError`] where the text is no JSON; else what is kept of the update, and all its faults, which
-    /// are taken from the reader.
+    /// Returns [`SyntaxError`] for malformed JSON. An invalid update is returned as the inner
+    /// `Err`, with its receipt and the field errors, which are drained from `reader`.
     pub fn read(
         reader: &mut JsonReader<'_>,
         url_session: Option<SessionId>,
@@ -79,10 +81,10 @@ impl CostUpdate {
         let start = reader.bytes_left();
         let mut fields = Fields { url_session, ..Fields::default() };
         let is_object =
-            reader.object("an update of costs", |reader, name| fields.read(reader, name))?;
+            reader.object("a cost update object", |reader, name| fields.read(reader, name))?;
         let mut errors = std::mem::take(&mut reader.errors);
         if fields.is_report {
-            // Its type may come last, and updates are not to pay for looking ahead.
+            // `type` may come last. Parsing reports twice spares ordinary updates a lookahead.
             reader.rewind(start);
             return report::read(reader, url_session);
         }
@@ -93,7 +95,7 @@ impl CostUpdate {
     }
 }
 
-/// What has been read of an update.
+/// The fields of an update that have been parsed so far.
 #[derive(Default)]
 struct Fields {
     url_session: Option<SessionId>,
@@ -107,7 +109,7 @@ struct Fields {
     node: Option<String>,
     sequence: Option<u64>,
     id: Option<String>,
-    /// By the sender's clock; microseconds.
+    /// Send time by the sender's clock, in microseconds since the Unix epoch.
     sent_at: Option<i64>,
     propagation: Propagation,
     warnings: Vec<Warning>,
@@ -146,12 +148,14 @@ impl Fields {
                 self.sent_at = reader.number()?.map(|milliseconds| (1_000.0 * milliseconds) as i64);
             }
             "timestamp" => {
-                let text = reader.string("a time, as text or as a number")?;
+                let text = reader.string("a timestamp, as a string or a number")?;
                 self.sent_at = text.as_deref().and_then(parse_timestamp_micros);
                 if text.is_some() && self.sent_at.is_none() {
                     self.warnings.push(Warning {
                         pointer: reader.pointer().to_owned(),
-                        detail: "no time such as 2026-01-31T12:00:00Z, so it is ignored".to_owned(),
+                        detail:
+                            "invalid timestamp, ignored; use a format such as 2026-01-31T12:00:00Z"
+                                .to_owned(),
                     });
                 }
             }
@@ -172,7 +176,7 @@ impl Fields {
         Ok(())
     }
 
-    /// What only the members together can show. `pointer` is the update's.
+    /// Checks the constraints between fields. `pointer` is the JSON pointer to the update.
     fn check(&self, pointer: &str, errors: &mut FieldErrors) {
         let mut push_error = |field: &str, expected: &str, found: &str| {
             errors.push(FieldError {
@@ -183,23 +187,27 @@ impl Fields {
         };
         let has_session = self.session_seen || self.url_session.is_some();
         if self.feed_seen && has_session {
-            push_error("/feed", "a feed or a session", "both");
+            push_error("/feed", "either a feed or a session", "both");
         }
         if self.feed_seen && self.propagation == Propagation::LocalOnly {
-            push_error("/propagation_depth", "1 or more: a feed reaches all servers", "0");
+            push_error("/propagation_depth", "at least 1 (feed updates reach all nodes)", "0");
         }
         if !self.feed_seen && !has_session {
-            push_error("/session_id", "the id of a session, here or in the address", "nothing");
+            push_error("/session_id", "a session ID, in the body or in the URL", "nothing");
         }
         if !self.edits.is_present() {
             push_error("", "`delta_costs`, `rhs_updates` or `matrix_updates`", "none of them");
         }
         let is_keyed = self.sequence.is_some() || self.id.is_some();
         if self.sequence.is_some() && self.id.is_some() {
-            push_error("/update_id", "`sequence` or `update_id`", "both");
+            push_error("/update_id", "either `sequence` or `update_id`", "both");
         }
         if is_keyed && !self.node_seen {
-            push_error("/source_node", "who numbers its updates", "nothing");
+            push_error(
+                "/source_node",
+                "the sender's name (required with `sequence` or `update_id`)",
+                "nothing",
+            );
         }
         let edits = self.edits.len();
         let max_edits = if self.feed_seen { MAX_FEED_EDITS } else { MAX_EDITS };
@@ -232,7 +240,7 @@ impl Fields {
                     return Err(InvalidUpdate::boxed(receipt, problem));
                 }
             };
-        // Numbers are in order without a clock.
+        // Sequence numbers are already ordered, so only IDs need a timestamp.
         let sent_at = self.sent_at.filter(|_| matches!(key, Some(UpdateKey::Id(_))));
         let source = node.zip(key).map(|(node, key)| UpdateSource { node, key, sent_at });
         Ok(CostUpdate {
@@ -246,17 +254,17 @@ impl Fields {
     }
 }
 
-/// Reads `session_id`, which must not contradict the address.
+/// Reads `session_id`, which must match the session in the URL, if there is one.
 pub(super) fn read_body_session(
     reader: &mut JsonReader<'_>,
     url_session: Option<SessionId>,
 ) -> Result<Option<SessionId>, SyntaxError> {
-    let Some(text) = reader.string("the id of a session")? else { return Ok(None) };
+    let Some(text) = reader.string("a session ID")? else { return Ok(None) };
     let body_session = text.parse().ok();
     match (body_session, url_session) {
-        (None, _) => reader.push_error("the id of a session, a UUID", describe_string(&text)),
+        (None, _) => reader.push_error("a session ID (a UUID)", describe_string(&text)),
         (Some(body_session), Some(session)) if body_session != session => {
-            let expected = format!("{session}, as in the address, or nothing");
+            let expected = format!("{session} (the session in the URL) or no `session_id`");
             reader.push_error(expected, describe_string(&text));
         }
         (Some(_), _) => {}
@@ -264,7 +272,8 @@ pub(super) fn read_body_session(
     Ok(body_session)
 }
 
-/// A time of RFC 3339, or one without a zone as if it was UTC. None for what else people write there.
+/// Parses an RFC 3339 timestamp into microseconds since the Unix epoch. Assumes UTC if there is no
+/// offset, and returns `None` for other formats.
 pub(super) fn parse_timestamp_micros(text: &str) -> Option<i64> {
     let with_zone = text.parse::<jiff::Timestamp>();
     let time = with_zone.or_else(|_| {
@@ -274,12 +283,13 @@ pub(super) fn parse_timestamp_micros(text: &str) -> Option<i64> {
     Some(time.ok()?.as_microsecond())
 }
 
-/// A string in words, for a fault; a long one is cut.
+/// Describes a string for an error message, truncated to 40 characters.
 pub(super) fn describe_string(text: &str) -> String {
     format!("the string \"{}\"", text.chars().take(40).collect::<String>())
 }
 
-/// Reads a name that is kept as long as the session lives.
+/// Reads a name of 1 to `MAX_NAME_BYTES` bytes. The limit is needed because sessions retain names
+/// for their lifetime.
 pub fn read_name(reader: &mut JsonReader<'_>) -> Result<Option<String>, SyntaxError> {
     let Some(text) = reader.string("a name")? else { return Ok(None) };
     if (1..=MAX_NAME_BYTES).contains(&text.len()) {
@@ -303,7 +313,7 @@ mod tests {
         "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11".parse().unwrap()
     }
 
-    /// The plan's 2.2, with the id of a session.
+    /// The specification's example update, with a valid session ID.
     const SPEC_EXAMPLE: &str = r#"{
         "type": "cost_update",
         "session_id": "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11",
@@ -324,7 +334,8 @@ mod tests {
         "propagation_depth": 3
         }"#;
 
-    /// Reads `text` for the session of the address; pairs of pointer and what was expected.
+    /// Parses `text` with a session in the URL, and returns `(pointer, expected)` for each field
+    /// error.
     fn field_errors(text: &str) -> Vec<(String, String)> {
         let problem = read_line(text.as_bytes(), Some(session())).unwrap_err().problem;
         let entry = |entry: &crate::protocol::problem::ProblemEntry| {
@@ -465,7 +476,7 @@ mod tests {
         assert_eq!(update.delta.len(), 100);
     }
 
-    /// The JSON of a delta whose additions come before its settings.
+    /// Encodes an update as JSON. Its additions must precede its assignments.
     fn to_json(delta: &Update) -> String {
         let (mut indices, mut values, mut assignments) = (vec![], vec![], vec![]);
         for edit in delta.rhs() {
@@ -484,7 +495,7 @@ mod tests {
                 "row": edit.position.row, "col": edit.position.col,
                 "old_value": edit.old_value, "new_value": value,
             }),
-            Change::Add(_) => unreachable!("entries are set"),
+            Change::Add(_) => unreachable!("the generator only assigns to matrix entries"),
         });
         let entries: Vec<_> = entries.collect();
         serde_json::json!({
@@ -496,7 +507,7 @@ mod tests {
     }
 
     fn finite() -> impl Strategy<Value = f64> {
-        any::<f64>().prop_filter("JSON holds no other", |value| value.is_finite())
+        any::<f64>().prop_filter("JSON numbers are finite", |value| value.is_finite())
     }
 
     fn deltas() -> impl Strategy<Value = Update> {

@@ -1,5 +1,5 @@
-//! Reads a request for entries: a system as everywhere or the id of a live session, `entries`, and how
-//! close and how dear they may be, either beside them or under `options`.
+//! Parsing of requests for individual entries: a system or a session ID, `entries`, and the
+//! accuracy and resource limits, which may be top-level fields or nested in `options`.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::protocol::solve::{
 };
 use crate::protocol::warning::Warning;
 
-/// Most entries that one request may ask for: whoever wants more wants a solve.
+/// Maximum number of entries per request. For more, a full solve is the better choice.
 pub const MAX_ENTRIES: usize = 1_000;
 
-/// Longest time that a request may take.
+/// Maximum time budget of a request.
 pub const MAX_TIME_BUDGET: Duration = Duration::from_secs(60);
 
 pub const FIELDS: [&str; 11] = [
@@ -37,11 +37,12 @@ pub const FIELDS: [&str; 11] = [
     "options",
 ];
 
-/// How entries are to be found.
+/// Accuracy and resource limits for computing entries.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct EntriesOptions {
     pub solver: EntryOptions,
-    /// Looked at between steps and every few thousand entries; a factorisation is not broken off.
+    /// Time limit, checked between steps and every few thousand matrix entries. A factorization is
+    /// not interrupted.
     pub time_budget: Duration,
 }
 
@@ -58,14 +59,15 @@ impl Default for EntriesOptions {
     }
 }
 
-/// A request whose members have the right types.
+/// A parsed request for entries. Field types are checked, but the system and the index ranges are
+/// not.
 #[derive(Debug, Clone, PartialEq)]
 pub enum EntriesRequest {
     System(Box<SystemEntriesRequest>),
     Session(SessionEntriesRequest),
 }
 
-/// A question about a system of its own.
+/// A request for entries of a system that is supplied in the request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SystemEntriesRequest {
     rows: usize,
@@ -76,24 +78,24 @@ pub struct SystemEntriesRequest {
     selection: EntrySelection,
 }
 
-/// A question to a live session.
+/// A request for entries of a live session.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SessionEntriesRequest {
     pub session: SessionId,
     pub selection: EntrySelection,
 }
 
-/// Which entries, and how they are to be found.
+/// The requested entries and the options for computing them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EntrySelection {
     pub entries: Vec<usize>,
-    /// Where `entries` stood.
+    /// JSON pointer to `entries` in the request.
     pointer: String,
     pub options: EntriesOptions,
     pub warnings: Vec<Warning>,
 }
 
-/// A system and which of its unknowns are wanted, all in range.
+/// An assembled system and the requested entries, all of which are in range.
 #[derive(Debug)]
 pub struct PreparedEntries {
     pub system: LinearSystem,
@@ -103,15 +105,15 @@ pub struct PreparedEntries {
 }
 
 impl EntriesRequest {
-    /// Reads a JSON body. Linear in it.
+    /// Parses a JSON body in time linear in its size.
     ///
     /// # Errors
-    /// A problem that names every fault found, by JSON pointer.
+    /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
         let text = decode_utf8(body)?;
         let mut reader = JsonReader::new(text, "");
         let mut fields = Fields::default();
-        let expected = "an object with `entries`, and `matrix` and `vector` or `session_id`";
+        let expected = "an object with `entries` and either `matrix` and `vector` or `session_id`";
         let is_object = reader.object(expected, |reader, name| fields.read(reader, name))?;
         reader.finish()?;
         if is_object {
@@ -140,11 +142,11 @@ impl EntriesRequest {
 }
 
 impl SystemEntriesRequest {
-    /// Reads an uploaded form: the matrix and right-hand side as files, `entries` and all else in the
-    /// part `options`, a JSON object.
+    /// Parses a multipart upload: the matrix and right-hand side as files, and a JSON object
+    /// `options` with `entries` and all other settings.
     ///
     /// # Errors
-    /// A problem that names the part.
+    /// Returns a problem that names the invalid part.
     pub fn from_files(
         matrix: &[u8],
         vector: Option<&[u8]>,
@@ -152,7 +154,10 @@ impl SystemEntriesRequest {
     ) -> Result<Self, Problem> {
         let part = "options";
         let text = std::str::from_utf8(options.unwrap_or(b"{}")).map_err(|_| {
-            Problem::new(ProblemKind::MalformedBody, format!("`{part}` is not UTF-8"))
+            Problem::new(
+                ProblemKind::MalformedBody,
+                format!("part `{part}` is not valid UTF-8; send it as UTF-8 encoded JSON"),
+            )
         })?;
         let mut reader = JsonReader::new(text, part);
         let mut fields = Fields::default();
@@ -171,10 +176,10 @@ impl SystemEntriesRequest {
         Ok(Self { rows, cols, arrays, vector, pointers, selection })
     }
 
-    /// Assembles the system and checks that it has the entries asked for: O(nnz).
+    /// Assembles the system and checks that the requested entries are in range. O(nnz).
     ///
     /// # Errors
-    /// A problem that names every fault of the system, or each entry that is out of range.
+    /// Returns a problem that lists the errors in the system, or else the out-of-range entries.
     pub fn prepare(self) -> Result<PreparedEntries, Problem> {
         let Self { rows, cols, arrays, vector, pointers, selection } = self;
         let system = LinearSystem::assemble(rows, cols, arrays, vector)
@@ -186,17 +191,17 @@ impl SystemEntriesRequest {
 }
 
 impl EntrySelection {
-    /// Whether there are such entries among `unknowns`.
+    /// Checks that every requested entry is less than `unknowns`.
     ///
     /// # Errors
-    /// Each that is beyond the last, by its place.
+    /// Returns a problem that lists the out-of-range entries by JSON pointer.
     pub fn check(&self, unknowns: usize) -> Result<(), Problem> {
         let mut errors = FieldErrors::default();
         let out_of_range = self.entries.iter().enumerate().filter(|(_, entry)| **entry >= unknowns);
         for (index, entry) in out_of_range {
             errors.push(FieldError {
                 pointer: format!("{}/{index}", self.pointer),
-                expected: format!("an index below {unknowns}, the number of unknowns"),
+                expected: format!("an index less than {unknowns} (the number of unknowns)"),
                 found: entry.to_string(),
             });
         }
@@ -212,7 +217,7 @@ struct Fields {
     session: Option<SessionId>,
     matrix: Option<MatrixRequest>,
     vector: Option<Vec<f64>>,
-    /// With where they stood.
+    /// The requested entries and the JSON pointer to their array.
     entries: Option<(Vec<usize>, String)>,
     options: EntriesOptions,
     warnings: Vec<Warning>,
@@ -237,9 +242,8 @@ impl Fields {
             }
             "options" if reader.null()? => {}
             "options" => {
-                reader.object("an object of options", |reader, name| {
-                    self.read_option(reader, name)
-                })?;
+                reader
+                    .object("an options object", |reader, name| self.read_option(reader, name))?;
             }
             _ => self.read_option(reader, name)?,
         }
@@ -284,7 +288,7 @@ impl Fields {
         let mut count = 0;
         let is_array = reader.array("an array of indices", |reader, _| {
             count += 1;
-            // Bounded before they are kept.
+            // Stop storing at the limit, so that memory stays bounded.
             if count > MAX_ENTRIES {
                 return reader.skip();
             }
@@ -294,20 +298,20 @@ impl Fields {
             Ok(())
         })?;
         if is_array && !(1..=MAX_ENTRIES).contains(&count) {
-            let expected = format!("1 to {MAX_ENTRIES} indices; for more, solve the system");
+            let expected = format!("1 to {MAX_ENTRIES} indices (for more, solve the whole system)");
             reader.push_error(expected, format!("{count}"));
         }
         self.entries = Some((entries, reader.pointer().to_owned()));
         Ok(())
     }
 
-    /// A session has its system.
+    /// Rejects `matrix` and `vector` if `session_id` is also present.
     fn check_single_source(&self, errors: &mut FieldErrors) {
         let is_present = |name: &&&str| self.seen.contains(*name);
         for name in ["matrix", "vector"].iter().filter(is_present) {
             if self.seen.contains(&"session_id") {
-                let expected = "nothing beside `session_id`: the session has its system".to_owned();
-                let found = "another system".to_owned();
+                let expected = "either a system or `session_id`".to_owned();
+                let found = "both".to_owned();
                 errors.push(FieldError { pointer: format!("/{name}"), expected, found });
             }
         }
@@ -323,16 +327,17 @@ impl Fields {
     fn check_required(&self, errors: &mut FieldErrors, parent: &str, names: &[&'static str]) {
         for name in names.iter().filter(|name| !self.seen.contains(name)) {
             let expected = match *name {
-                "matrix" => "a matrix, or `session_id`",
+                "matrix" => "a matrix or a `session_id`",
                 "vector" => VECTOR_EXPECTED,
-                _ => "the indices wanted, an array that counts from 0",
+                _ => "an array of zero-based indices",
             };
             errors.push(missing_field(parent, name, expected));
         }
     }
 }
 
-/// A number, relative to the entry, or an object that says `relative` or `absolute`.
+/// Reads `accuracy`: a number (relative to the entry), or an object with either `relative` or
+/// `absolute`.
 fn read_accuracy(reader: &mut JsonReader<'_>) -> Result<Option<AccuracyTarget>, SyntaxError> {
     const EXPECTED: &str = "a number, {\"relative\": number} or {\"absolute\": number}";
     match reader.peek()? {
@@ -352,9 +357,9 @@ fn read_accuracy(reader: &mut JsonReader<'_>) -> Result<Option<AccuracyTarget>, 
                 Ok(())
             })?;
             match (found.as_slice(), others) {
-                ([read_accuracy], 0) => Ok(*read_accuracy),
+                ([accuracy], 0) => Ok(*accuracy),
                 _ => {
-                    reader.push_error(EXPECTED, "another object");
+                    reader.push_error(EXPECTED, "an object with different fields");
                     Ok(None)
                 }
             }
@@ -367,16 +372,18 @@ fn read_accuracy(reader: &mut JsonReader<'_>) -> Result<Option<AccuracyTarget>, 
 }
 
 fn read_fraction(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
-    read_valid_number(reader, "a number above 0 and below 1", |value| value > 0.0 && value < 1.0)
+    read_valid_number(reader, "a number greater than 0 and less than 1", |value| {
+        value > 0.0 && value < 1.0
+    })
 }
 
 fn read_positive(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
-    read_valid_number(reader, "a number above 0", |value| value > 0.0)
+    read_valid_number(reader, "a positive number", |value| value > 0.0)
 }
 
-/// `1 − confidence`; 0, a proof, for `"proven"`.
+/// Reads `confidence` and returns the failure probability, `1 − confidence`.
 fn read_failure_probability(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
-    let expected = "a number from 0.5 to below 1, or nothing for a proof";
+    let expected = "a number of at least 0.5 and less than 1 (omit it for a proven bound)";
     let confidence = read_valid_number(reader, expected, |value| (0.5..1.0).contains(&value))?;
     Ok(confidence.map(|confidence| 1.0 - confidence))
 }
@@ -399,7 +406,7 @@ fn read_valid_number(
     Ok(value)
 }
 
-/// Keeps the default where the value was a fault.
+/// Overwrites `slot` only if `value` is present, so that an invalid option keeps its default.
 fn set_if_some<T>(slot: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *slot = value;
@@ -416,7 +423,9 @@ mod tests {
         let body = format!("{{{SYSTEM}, {fields}}}");
         match EntriesRequest::from_json(body.as_bytes())? {
             EntriesRequest::System(request) => Ok(*request),
-            EntriesRequest::Session(request) => panic!("no session was named: {request:?}"),
+            EntriesRequest::Session(request) => {
+                panic!("expected a system request, found {request:?}")
+            }
         }
     }
 

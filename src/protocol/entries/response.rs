@@ -1,4 +1,4 @@
-//! The answer as one JSON document.
+//! The JSON response to a request for individual entries.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub struct EntriesResponse<'a> {
     nonzeros: usize,
     #[serde(with = "EntryAccuracy")]
     accuracy: AccuracyTarget,
-    /// Present if the request carried its own system.
+    /// Setup statistics. Present if the request supplied its own system.
     #[serde(skip_serializing_if = "Option::is_none")]
     setup: Option<EntriesSetup<'a>>,
     entries: Vec<SolutionEntry<'a>>,
@@ -32,7 +32,7 @@ pub struct EntriesResponse<'a> {
     warnings: &'a [Warning],
 }
 
-/// The live session that the entries are from.
+/// The live session from which the entries were read.
 #[derive(Serialize, JsonSchema)]
 struct SessionState {
     session_id: SessionId,
@@ -49,7 +49,7 @@ enum EntryAccuracy {
     Relative(f64),
 }
 
-/// The work before the first entry.
+/// The setup performed before the first entry was computed.
 #[derive(Serialize, JsonSchema)]
 struct EntriesSetup<'a> {
     summary: &'a str,
@@ -58,11 +58,11 @@ struct EntriesSetup<'a> {
     elapsed_ms: f64,
 }
 
-/// One entry of the solution, as far as it is known.
+/// One entry of the solution, with its error bound.
 #[derive(Serialize, JsonSchema)]
 struct SolutionEntry<'a> {
     entry: usize,
-    /// `null` if the search ended before anything was known.
+    /// The computed value; `null` if the computation stopped before it had an estimate.
     #[serde(serialize_with = "finite")]
     value: Option<f64>,
     error_bound: EntryBound,
@@ -76,16 +76,17 @@ struct SolutionEntry<'a> {
     elapsed_ms: f64,
 }
 
-/// Bound on the error of one entry. `relative` is relative to the entry itself, and `null` if that may be 0.
+/// Bound on the error of one entry. `relative` is relative to the exact entry, and is `null` if
+/// that entry may be 0.
 #[derive(Serialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 enum EntryBound {
-    /// Holds with all rounding errors included.
+    /// A rigorous bound that includes all rounding errors.
     Proven {
         absolute: Option<f64>,
         relative: Option<f64>,
     },
-    /// Holds with the probability `confidence`.
+    /// A bound that holds with probability `confidence`.
     Probabilistic {
         absolute: Option<f64>,
         relative: Option<f64>,
@@ -99,7 +100,7 @@ enum EntryBound {
     None,
 }
 
-/// Returns the text of the response, about 400 bytes per entry.
+/// Encodes the response as JSON, about 400 bytes per entry.
 pub fn to_json(result: &ComputedEntries) -> Vec<u8> {
     let (session, setup) = match result.source {
         EntriesSource::Session { session, system_version, converged } => {
@@ -153,7 +154,8 @@ fn to_solution_entry(result: &EntryResult, elapsed: Duration) -> SolutionEntry<'
     }
 }
 
-/// Against `|x*_i|`, which is at least `|value| − bound`; none where that is not positive.
+/// Returns the error bound relative to `|x*_i|`, using `|x*_i| ≥ |value| − bound`. Returns `None`
+/// if that lower bound is not positive, unless `bound` is 0.
 fn relative_bound(value: f64, bound: f64) -> Option<f64> {
     let lower_bound = value.abs() - bound;
     let relative_bound = if bound == 0.0 { 0.0 } else { (bound / lower_bound).next_up() };

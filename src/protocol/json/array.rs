@@ -1,4 +1,4 @@
-//! Arrays of numbers: read straight from the text to where they are kept.
+//! Fast parsing of numeric arrays directly into their destination.
 
 use super::error::{FieldError, SyntaxError};
 use super::number::NumberToken;
@@ -7,16 +7,16 @@ use super::reader::{JsonReader, ValueKind, truncate};
 const FINITE: &str = "a finite number";
 
 impl<'a> JsonReader<'a> {
-    /// Reads an array of finite numbers into a vector of that many entries; entries of the wrong type
-    /// are faults, each with its own pointer. `None` where it is no array at all.
+    /// Reads an array of finite numbers. Each invalid item is recorded as a field error and read
+    /// as 0. Returns `None` if the value is not an array.
     pub fn numbers(&mut self) -> Result<Option<Vec<f64>>, SyntaxError> {
         let mut list = Vec::with_capacity(self.estimate_array_len());
         let count = self.read_number_array(FINITE, finite, |_, value| list.push(value))?;
         Ok(count.map(|_| list))
     }
 
-    /// Reads an array of finite numbers as [`numbers`](Self::numbers) does, and hands each that is not 0
-    /// to `keep` with its position. The answer is how many there were, zeros included.
+    /// Reads an array like [`numbers`](Self::numbers), but passes each nonzero and its position to
+    /// `emit`. Returns the length of the array, including zeros.
     pub fn nonzeros(
         &mut self,
         mut emit: impl FnMut(usize, f64),
@@ -28,7 +28,7 @@ impl<'a> JsonReader<'a> {
         })
     }
 
-    /// Reads an array of indices, as [`numbers`](Self::numbers) does.
+    /// Reads an array of 32-bit indices. Errors are handled as in [`numbers`](Self::numbers).
     pub fn indices(&mut self) -> Result<Option<Vec<u32>>, SyntaxError> {
         let mut list = Vec::with_capacity(self.estimate_array_len());
         let expected = "an integer from 0 to 4294967295";
@@ -37,8 +37,9 @@ impl<'a> JsonReader<'a> {
         Ok(count.map(|_| list))
     }
 
-    /// Items of the array of numbers that is next, exact where it is one: a vector that grows leaves as much
-    /// behind as it becomes. At most half as many as there are bytes.
+    /// Estimates the length of the next array by counting commas. The estimate is exact for an
+    /// array of numbers, and at most about half the array's size in bytes. Preallocating avoids
+    /// regrowth, which leaves behind as much memory as the final vector uses.
     fn estimate_array_len(&mut self) -> usize {
         self.skip_whitespace();
         let text = self.rest().as_bytes();
@@ -49,8 +50,8 @@ impl<'a> JsonReader<'a> {
         (memchr::memchr_iter(b',', list).count() + 1).min(list.len() / 2 + 1)
     }
 
-    /// Reads an array entry by entry; what is not `expected` is a fault and taken for the default.
-    /// Returns how many entries there were.
+    /// Passes each item of an array to `emit`, and returns the array's length. An item that cannot
+    /// be converted is recorded as a field error and emitted as the default value.
     #[inline(always)]
     fn read_number_array<T: Default>(
         &mut self,
@@ -90,7 +91,7 @@ impl<'a> JsonReader<'a> {
             match self.peek_byte() {
                 Some(b',') => self.pos += 1,
                 Some(b']') => break,
-                _ => return Err(self.syntax_error("expected `,` or `]` after an array entry")),
+                _ => return Err(self.syntax_error("expected `,` or `]` after an array item")),
             }
         }
         self.pos += 1;

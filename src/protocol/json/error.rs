@@ -1,33 +1,33 @@
-//! What can be wrong with a JSON text: that it is none, or that values are not what their places need.
-//! Knows nothing of reading.
+//! JSON errors: syntax errors, and well-formed values that fail validation.
 
-/// Most faults that are kept; further ones are counted.
+/// Maximum number of field errors that are stored. Further errors are only counted.
 const MAX_ERRORS: usize = 32;
 
-/// A text that is not JSON (RFC 8259).
+/// An error in the JSON syntax (RFC 8259).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{detail} at line {line}, column {column}")]
 pub struct SyntaxError {
     /// JSON pointer to the value that was being read.
     pub pointer: String,
-    /// Counts from 1.
+    /// Line number, starting at 1.
     pub line: usize,
-    /// In bytes, counts from 1.
+    /// Column in bytes, starting at 1.
     pub column: usize,
     pub detail: String,
 }
 
-/// A value that is JSON, but not what its place needs.
+/// A well-formed value that is invalid for its field. It is reported as "expected …, found …".
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldError {
-    /// JSON pointer (RFC 6901) to the value; empty for the whole text.
+    /// JSON pointer (RFC 6901) to the value; empty for the whole document.
     pub pointer: String,
     pub expected: String,
     pub found: String,
 }
 
 impl FieldError {
-    /// A parameter of an address, `found` as it was sent.
+    /// Returns the error for an invalid query parameter. `found` is the raw value, which is
+    /// truncated to 40 characters.
     pub fn invalid_parameter(name: &str, expected: &str, found: &str) -> Self {
         Self {
             pointer: format!("?{name}"),
@@ -36,17 +36,23 @@ impl FieldError {
         }
     }
 
-    /// A parameter that there is not. What it holds is not repeated: it may be a key that was put there by mistake.
+    /// Returns the error for a required query parameter that is absent.
+    pub fn missing_parameter(name: &str, expected: &str) -> Self {
+        Self { found: "nothing".to_owned(), ..Self::invalid_parameter(name, expected, "") }
+    }
+
+    /// Returns the error for an unknown query parameter. Its value is not echoed, because it may be
+    /// a misplaced API key.
     pub fn unknown_parameter(name: &str, expected: &str) -> Self {
         Self {
             pointer: format!("?{name}"),
             expected: expected.to_owned(),
-            found: "another parameter".to_owned(),
+            found: "an unknown parameter".to_owned(),
         }
     }
 }
 
-/// The faults found so far, bounded.
+/// A bounded collection of field errors.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FieldErrors {
     list: Vec<FieldError>,
@@ -66,12 +72,12 @@ impl FieldErrors {
         self.list.is_empty()
     }
 
-    /// The first faults, in the order in which they were found.
+    /// Returns the stored errors, in the order in which they were found.
     pub fn list(&self) -> &[FieldError] {
         &self.list
     }
 
-    /// How many more there were.
+    /// Returns the number of errors that were counted but not stored.
     pub fn omitted(&self) -> u64 {
         self.omitted
     }

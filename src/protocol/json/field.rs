@@ -7,8 +7,8 @@ pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// For `serialize_with` on a float that can overflow, such as a norm. JSON gets the nearest finite number where
-/// serde_json would write `null`. Binary formats get the value itself.
+/// For `serialize_with` on a float that can overflow, such as a norm. In JSON, a non-finite value
+/// is clamped instead of written as `null`. Binary formats get the value unchanged.
 pub fn finite<S: Serializer>(value: &impl Floats, serializer: S) -> Result<S::Ok, S::Error> {
     match serializer.is_human_readable() {
         true => value.clamped().serialize(serializer),
@@ -18,7 +18,7 @@ pub fn finite<S: Serializer>(value: &impl Floats, serializer: S) -> Result<S::Ok
 
 /// A float, or a container of floats.
 pub trait Floats: Serialize {
-    /// Replaces infinities by the nearest finite number, and NaN by the largest.
+    /// Replaces infinities with the nearest finite number, and NaN with `f64::MAX`.
     fn clamped(&self) -> Self;
 }
 

@@ -1,11 +1,11 @@
-//! JSON number tokens and their exact values.
+//! JSON number tokens and their correctly rounded conversion.
 
-/// A number token, checked against RFC 8259 §6.
+/// A number token that conforms to RFC 8259 §6.
 #[derive(Debug, Clone, Copy)]
 pub struct NumberToken<'a> {
     text: &'a str,
     negative: bool,
-    /// The first 19 significant digits, meaningful where `exact`.
+    /// The first 19 significant digits. Used only if `exact` is set.
     mantissa: u64,
     /// Power of ten that scales `mantissa`.
     exponent: i64,
@@ -13,14 +13,15 @@ pub struct NumberToken<'a> {
     exact: bool,
 }
 
-/// Powers of ten that f64 holds exactly.
+/// The powers of ten that `f64` represents exactly.
 const EXACT_POWERS: [f64; 23] = [
     1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16,
     1e17, 1e18, 1e19, 1e20, 1e21, 1e22,
 ];
 
 impl<'a> NumberToken<'a> {
-    /// Reads the token at the start of `text`, or `None` if there is none. Linear in the token.
+    /// Parses the number at the start of `text`, or returns `None` if there is none. Linear in the
+    /// length of the token.
     pub fn parse_prefix(text: &'a str) -> Option<Self> {
         let bytes = text.as_bytes();
         let digit = |pos: usize| bytes.get(pos).is_some_and(u8::is_ascii_digit);
@@ -53,9 +54,10 @@ impl<'a> NumberToken<'a> {
         self.text
     }
 
-    /// The nearest f64, ties to even; infinite where the number overflows.
+    /// Returns the nearest `f64` (ties to even), or an infinity on overflow.
     pub fn to_f64(self) -> f64 {
-        // Clinger: an integer below 2^53 times or over an exact power of ten rounds once.
+        // Clinger's fast path: multiplying or dividing an integer up to 2^53 by an exact power of
+        // ten rounds only once.
         let power = self.exponent.unsigned_abs() as usize;
         if self.exact && self.mantissa <= 1 << 53 && power < EXACT_POWERS.len() {
             let mantissa = self.mantissa as f64;
@@ -66,10 +68,11 @@ impl<'a> NumberToken<'a> {
             };
             return if self.negative { -scaled } else { scaled };
         }
-        self.text.parse().expect("the JSON grammar is a subset of what f64 parses")
+        self.text.parse().expect("every JSON number is a valid f64 literal")
     }
 
-    /// The value where it is a whole number from 0 to 2^64 − 1, however it is written.
+    /// Returns the value if it is an integer from 0 to 2^64 − 1. Fraction and exponent notation,
+    /// such as `2.0` or `1e3`, is accepted up to 2^53.
     pub fn to_u64(self) -> Option<u64> {
         if self.exact && self.exponent == 0 {
             return (!self.negative || self.mantissa == 0).then_some(self.mantissa);
@@ -78,7 +81,7 @@ impl<'a> NumberToken<'a> {
             return Some(value);
         }
         let value = self.to_f64();
-        // Beyond 2^53 a written fraction could hide in the rounding.
+        // Above 2^53, rounding could hide a fractional part.
         let is_integer = (0.0..=9_007_199_254_740_992.0).contains(&value) && value.fract() == 0.0;
         is_integer.then_some(value as u64)
     }
@@ -88,12 +91,12 @@ impl<'a> NumberToken<'a> {
 struct Digits {
     mantissa: u64,
     significant: u32,
-    /// Digits beyond the 19th.
+    /// Number of significant digits beyond the 19th.
     dropped: i64,
 }
 
 impl Digits {
-    /// Takes the run of digits from `at` and returns where it ends.
+    /// Consumes the run of digits at `pos` and returns the position after it.
     fn take(&mut self, bytes: &[u8], mut pos: usize) -> usize {
         while let Some(digit) = bytes.get(pos).filter(|byte| byte.is_ascii_digit()) {
             if self.significant < 19 {
@@ -109,7 +112,8 @@ impl Digits {
     }
 }
 
-/// The exponent written from `at` on, saturated far beyond f64, and where it ends.
+/// Parses the exponent at `pos`, saturating far outside the range of `f64`. Returns it with the
+/// position after it.
 fn parse_exponent(bytes: &[u8], mut pos: usize) -> Option<(i64, usize)> {
     let negative = bytes.get(pos) == Some(&b'-');
     pos += usize::from(matches!(bytes.get(pos), Some(b'-' | b'+')));
@@ -130,7 +134,7 @@ mod tests {
 
     fn parse(text: &str) -> Option<f64> {
         let token = NumberToken::parse_prefix(text)?;
-        assert_eq!(token.text(), text, "the whole text is the number");
+        assert_eq!(token.text(), text, "the token must span the whole input");
         Some(token.to_f64())
     }
 

@@ -1,7 +1,8 @@
-//! A pull reader over one JSON text: values one by one, objects and arrays member by member. Keeps a JSON
-//! pointer to where it stands, and goes on after a value of the wrong type so that one answer can
-//! name several faults. Syntax errors end the reading. Strings and arrays of numbers are read in `string`
-//! and `list`.
+//! A pull parser for one JSON document.
+//!
+//! The reader tracks the JSON pointer of the current value. After a type error it records a field
+//! error and continues, so that one response can report several. Syntax errors are fatal. Strings
+//! and numeric arrays are parsed in `string` and `array`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -9,14 +10,14 @@ use std::collections::BTreeSet;
 use super::error::{FieldError, FieldErrors, SyntaxError};
 use super::number::NumberToken;
 
-/// Deepest nesting accepted; a system needs four levels.
+/// Maximum nesting depth. A linear system needs four levels.
 const MAX_DEPTH: usize = 64;
-/// Most members accepted in an object that is read.
+/// Maximum number of fields in an object, unless the object is skipped.
 const MAX_FIELDS: usize = 256;
-/// Longest piece of a faulty value that is quoted back, in characters.
+/// Maximum length of an invalid value quoted in an error, in characters.
 const MAX_QUOTED_CHARS: usize = 40;
 
-/// What kind of value comes next.
+/// The type of a JSON value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ValueKind {
     Object,
@@ -27,7 +28,8 @@ pub enum ValueKind {
     Null,
 }
 
-/// Reads one JSON text from front to back.
+/// A pull parser that collects field errors in `errors`. Its typed methods return `None` for a
+/// value that they recorded as invalid.
 pub struct JsonReader<'a> {
     pub(super) text: &'a str,
     pub(super) pos: usize,
@@ -37,38 +39,39 @@ pub struct JsonReader<'a> {
 }
 
 impl<'a> JsonReader<'a> {
-    /// A reader at the start of `text`, whose pointers begin with `pointer`.
+    /// Creates a reader at the start of `text`. `pointer` is the prefix of all JSON pointers that
+    /// it reports.
     pub fn new(text: &'a str, pointer: &str) -> Self {
         let pos = if text.starts_with('\u{feff}') { '\u{feff}'.len_utf8() } else { 0 };
         Self { text, pos, depth: 0, pointer: pointer.to_owned(), errors: FieldErrors::default() }
     }
 
-    /// Checks that nothing follows the value that was read.
+    /// Checks that only whitespace remains.
     pub fn finish(&mut self) -> Result<(), SyntaxError> {
         self.skip_whitespace();
         if self.pos == self.text.len() {
             return Ok(());
         }
-        Err(self.syntax_error("expected the end of the text after the first value"))
+        Err(self.syntax_error("expected end of input after the first value"))
     }
 
-    /// Bytes of the text that are not read yet.
+    /// Returns the number of unread bytes.
     pub fn bytes_left(&self) -> usize {
         self.text.len() - self.pos.min(self.text.len())
     }
 
-    /// JSON pointer to the value being read.
+    /// Returns the JSON pointer to the current value.
     pub fn pointer(&self) -> &str {
         &self.pointer
     }
 
-    /// Records a fault of the value being read.
+    /// Records a field error for the current value.
     pub fn push_error(&mut self, expected: impl Into<String>, found: impl Into<String>) {
         let pointer = self.pointer.clone();
         self.errors.push(FieldError { pointer, expected: expected.into(), found: found.into() });
     }
 
-    /// Tells the kind of the next value without reading it.
+    /// Returns the type of the next value without consuming it.
     pub fn peek(&mut self) -> Result<ValueKind, SyntaxError> {
         self.skip_whitespace();
         match self.peek_byte() {
@@ -83,8 +86,8 @@ impl<'a> JsonReader<'a> {
         }
     }
 
-    /// Tells the kind of the first item of the array that is next; `None` where there is no array, or
-    /// an empty one.
+    /// Returns the type of the first item of the next array without consuming anything, or `None`
+    /// if the next value is not an array or is empty.
     pub fn peek_first_item(&mut self) -> Result<Option<ValueKind>, SyntaxError> {
         if self.peek()? != ValueKind::Array {
             return Ok(None);
@@ -97,9 +100,9 @@ impl<'a> JsonReader<'a> {
         kind
     }
 
-    /// Reads an object, calling `member` with the reader at each member's value; it must read or
-    /// [`skip`](Self::skip) that value. Anything else is a fault and is skipped; then the answer is
-    /// `false`.
+    /// Reads an object, calling `on_field` with the reader positioned at each field's value. The
+    /// callback must read or [`skip`](Self::skip) that value. If the next value is not an object,
+    /// records a field error, skips the value and returns `false`.
     pub fn object(
         &mut self,
         expected: &str,
@@ -112,10 +115,10 @@ impl<'a> JsonReader<'a> {
         let mut seen = BTreeSet::new();
         self.for_each_field(|reader, name| {
             if seen.len() == MAX_FIELDS {
-                return Err(reader.syntax_error("more than 256 members in one object"));
+                return Err(reader.syntax_error("expected at most 256 fields in an object"));
             }
             if !seen.insert(name.clone()) {
-                reader.push_error("each member once", "a second value for it");
+                reader.push_error("a unique field name", "a duplicate field");
                 return reader.skip();
             }
             on_field(reader, &name)
@@ -123,8 +126,8 @@ impl<'a> JsonReader<'a> {
         Ok(true)
     }
 
-    /// Reads an array, calling `item` with the reader at each item. Anything else is a fault and is
-    /// skipped; then the answer is `false`.
+    /// Reads an array, calling `on_item` with the reader positioned at each item. If the next value
+    /// is not an array, records a field error, skips the value and returns `false`.
     pub fn array(
         &mut self,
         expected: &str,
@@ -138,7 +141,8 @@ impl<'a> JsonReader<'a> {
         Ok(true)
     }
 
-    /// Goes back to the beginning of the value just read, where [`bytes_left`](Self::bytes_left) was this.
+    /// Rewinds to the start of the value just read, given the result of
+    /// [`bytes_left`](Self::bytes_left) at that point.
     pub fn rewind(&mut self, bytes_left: usize) {
         self.pos = self.text.len() - bytes_left;
     }
@@ -151,13 +155,13 @@ impl<'a> JsonReader<'a> {
         let token = self.take_number();
         let value = token.to_f64();
         if value.is_infinite() {
-            self.push_error("a number that a 64-bit float can hold", token.text());
+            self.push_error("a number within the range of a 64-bit float", token.text());
             return Ok(None);
         }
         Ok(Some(value))
     }
 
-    /// Reads one whole number within `range`.
+    /// Reads one integer within `range`.
     pub fn integer(
         &mut self,
         range: std::ops::RangeInclusive<u64>,
@@ -195,14 +199,14 @@ impl<'a> JsonReader<'a> {
         Ok(Some(value))
     }
 
-    /// Reads `null` if it is next, and tells whether it was.
+    /// Consumes the next value if it is `null`, and returns whether it was.
     pub fn null(&mut self) -> Result<bool, SyntaxError> {
         let is_null = self.peek()? == ValueKind::Null;
         self.pos += if is_null { 4 } else { 0 };
         Ok(is_null)
     }
 
-    /// Records that the next value is not what its place needs, and skips it.
+    /// Records a field error for the next value, and skips it.
     pub fn type_mismatch(&mut self, expected: &str) -> Result<(), SyntaxError> {
         let found = self.describe()?;
         self.push_error(expected, found);
@@ -224,7 +228,8 @@ impl<'a> JsonReader<'a> {
         }
     }
 
-    /// The next value in words, for a fault; long ones are cut.
+    /// Describes the next value for an error message, without consuming it. Long values are
+    /// truncated.
     pub fn describe(&mut self) -> Result<String, SyntaxError> {
         let kind = self.peek()?;
         let start = self.pos;
@@ -247,7 +252,7 @@ impl<'a> JsonReader<'a> {
     ) -> T {
         use std::fmt::Write;
         let mark = self.pointer.len();
-        write!(self.pointer, "/{segment}").expect("a string takes all that fits in memory");
+        write!(self.pointer, "/{segment}").expect("writing to a String cannot fail");
         let result = read(self);
         self.pointer.truncate(mark);
         result
@@ -259,12 +264,12 @@ impl<'a> JsonReader<'a> {
     ) -> Result<(), SyntaxError> {
         self.read_container(b'}', |reader, _| {
             if reader.peek_byte() != Some(b'"') {
-                return Err(reader.syntax_error("expected a member name in double quotes"));
+                return Err(reader.syntax_error("expected a field name in double quotes"));
             }
             let name = reader.take_string()?;
             reader.skip_whitespace();
             if reader.peek_byte() != Some(b':') {
-                return Err(reader.syntax_error("expected `:` after a member name"));
+                return Err(reader.syntax_error("expected `:` after a field name"));
             }
             reader.pos += 1;
             let key = name.clone();
@@ -281,14 +286,15 @@ impl<'a> JsonReader<'a> {
         })
     }
 
-    /// Reads what stands between brackets, separated by commas; stands at the opening one.
+    /// Reads the comma-separated elements of an object or array. The reader must be at the opening
+    /// bracket.
     fn read_container(
         &mut self,
         closing: u8,
         mut on_element: impl FnMut(&mut Self, usize) -> Result<(), SyntaxError>,
     ) -> Result<(), SyntaxError> {
         if self.depth == MAX_DEPTH {
-            return Err(self.syntax_error("nested more than 64 deep"));
+            return Err(self.syntax_error("expected at most 64 levels of nesting"));
         }
         self.depth += 1;
         self.pos += 1;
@@ -332,7 +338,7 @@ impl<'a> JsonReader<'a> {
     }
 
     fn take_number(&mut self) -> NumberToken<'a> {
-        let token = self.number_token().expect("a number was seen here");
+        let token = self.number_token().expect("the caller peeked a number");
         self.pos += token.text().len();
         token
     }
@@ -345,18 +351,18 @@ impl<'a> JsonReader<'a> {
             .take(MAX_QUOTED_CHARS)
             .collect();
         match token.trim_start_matches(['-', '+']).to_ascii_lowercase().as_str() {
-            "nan" | "infinity" | "inf" => self.syntax_error(format!(
-                "`{token}` is not JSON and cannot be an entry of a system: numbers must be finite"
-            )),
+            "nan" | "infinity" | "inf" => {
+                self.syntax_error(format!("numbers must be finite, found `{token}`"))
+            }
             "" if self.pos == self.text.len() => {
-                self.syntax_error("the text ends where a value must be")
+                self.syntax_error("expected a value, found end of input")
             }
             "" => self.syntax_error(match self.rest().chars().next() {
-                Some('\'') => "strings stand in double quotes".to_owned(),
+                Some('\'') => "expected a double quote, found a single quote".to_owned(),
                 Some(found @ (']' | '}' | ',')) => format!("expected a value, found `{found}`"),
-                found => format!("expected a value, found {found:?}"),
+                found => format!("expected a value, found {:?}", found.unwrap_or_default()),
             }),
-            _ => self.syntax_error(format!("`{token}` is no JSON value")),
+            _ => self.syntax_error(format!("expected a JSON value, found `{token}`")),
         }
     }
 
@@ -372,7 +378,7 @@ impl<'a> JsonReader<'a> {
     }
 }
 
-/// A member's name as a segment of a JSON pointer; long ones are cut.
+/// Escapes a field name as a JSON pointer segment, truncating long names.
 fn escape_segment(name: &str) -> Cow<'_, str> {
     if name.len() <= MAX_QUOTED_CHARS && !name.contains(['~', '/']) {
         return Cow::Borrowed(name);
@@ -380,7 +386,7 @@ fn escape_segment(name: &str) -> Cow<'_, str> {
     Cow::Owned(truncate(&name.replace('~', "~0").replace('/', "~1")))
 }
 
-/// The beginning of a piece of the text, short enough to be quoted back.
+/// Truncates `text` to `MAX_QUOTED_CHARS` characters for use in an error message.
 pub(super) fn truncate(text: &str) -> String {
     match text.char_indices().nth(MAX_QUOTED_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -402,17 +408,20 @@ mod tests {
     #[test]
     fn syntax_errors_report_line_and_column() {
         for (text, expected) in [
-            ("", "the text ends where a value must be at line 1, column 1"),
-            ("{\"a\": 1,}", "expected a member name in double quotes at line 1, column 9"),
+            ("", "expected a value, found end of input at line 1, column 1"),
+            ("{\"a\": 1,}", "expected a field name in double quotes at line 1, column 9"),
             ("[1,\n 2,]", "expected a value, found `]` at line 2, column 4"),
             ("[1 2]", "expected `,` or `]` at line 1, column 4"),
-            ("{'a': 1}", "expected a member name in double quotes at line 1, column 2"),
-            ("[1] 2", "expected the end of the text after the first value at line 1, column 5"),
-            ("\"abc", "the text ends inside a string at line 1, column 2"),
-            ("[\"\\x\"]", "unknown escape in a string at line 1, column 4"),
-            ("\"\\ud800\"", "half a surrogate pair at line 1, column 8"),
-            ("[01]", "`01` is no JSON value at line 1, column 2"),
-            ("[True]", "`True` is no JSON value at line 1, column 2"),
+            ("{'a': 1}", "expected a field name in double quotes at line 1, column 2"),
+            ("[1] 2", "expected end of input after the first value at line 1, column 5"),
+            ("\"abc", "expected a closing `\"` for the string at line 1, column 2"),
+            (
+                "[\"\\x\"]",
+                "invalid escape sequence (write `\\\\` for a backslash) at line 1, column 4",
+            ),
+            ("\"\\ud800\"", "expected a complete UTF-16 surrogate pair at line 1, column 8"),
+            ("[01]", "expected a JSON value, found `01` at line 1, column 2"),
+            ("[True]", "expected a JSON value, found `True` at line 1, column 2"),
         ] {
             assert_eq!(
                 syntax_error(text).map(|error| error.to_string()).as_deref(),
@@ -452,7 +461,7 @@ mod tests {
 
     #[test]
     fn nesting_depth_and_error_count_are_bounded() {
-        assert!(syntax_error(&"[".repeat(100_000)).unwrap().detail.contains("64 deep"));
+        assert!(syntax_error(&"[".repeat(100_000)).unwrap().detail.contains("64 levels"));
         let mut reader = JsonReader::new(
             "[-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1]",
             "",
@@ -515,8 +524,9 @@ mod tests {
         fn accepts_same_inputs_as_serde_json(text in json_like()) {
             let expected = match serde_json::from_str::<serde_json::Value>(&text) {
                 Ok(_) => true,
-                // A number beyond the range of f64 is well formed: whether it fits is for who asks for one. What comes
-                // after it is read again without its value, which passes over escapes of half a character.
+                // A number that overflows `f64` is still valid syntax; this reader checks the range
+                // only when the number is read. Parse again with `IgnoredAny`, but discard inputs
+                // with `\u`, because `IgnoredAny` does not check surrogate pairs.
                 Err(error) if error.to_string().starts_with("number out of range") => {
                     prop_assume!(!text.contains("\\u"));
                     serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok()

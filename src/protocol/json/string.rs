@@ -1,4 +1,4 @@
-//! Strings of a JSON text: borrowed from it where they can be, with their escapes undone where not.
+//! Parsing of JSON strings, which are borrowed from the input unless they contain escapes.
 
 use std::borrow::Cow;
 
@@ -6,7 +6,7 @@ use super::error::SyntaxError;
 use super::reader::JsonReader;
 
 impl<'a> JsonReader<'a> {
-    /// Reads the string at whose opening quote the reader stands; borrowed where nothing is escaped.
+    /// Reads a string. The reader must be at its opening quote.
     pub(super) fn take_string(&mut self) -> Result<Cow<'a, str>, SyntaxError> {
         self.pos += 1;
         let mut text = Cow::Borrowed("");
@@ -15,7 +15,7 @@ impl<'a> JsonReader<'a> {
             let plain = rest
                 .bytes()
                 .position(|byte| byte == b'"' || byte == b'\\' || byte < 0x20)
-                .ok_or_else(|| self.syntax_error("the text ends inside a string"))?;
+                .ok_or_else(|| self.syntax_error("expected a closing `\"` for the string"))?;
             text = if text.is_empty() {
                 Cow::Borrowed(&rest[..plain])
             } else {
@@ -25,7 +25,11 @@ impl<'a> JsonReader<'a> {
             match rest.as_bytes()[plain] {
                 b'"' => return Ok(text),
                 b'\\' => text.to_mut().push(self.take_escape()?),
-                _ => return Err(self.syntax_error("a string holds a bare control character")),
+                _ => {
+                    return Err(self.syntax_error(
+                        "unescaped control character in a string (use an escape such as `\\n`)",
+                    ));
+                }
             }
         }
     }
@@ -43,7 +47,9 @@ impl<'a> JsonReader<'a> {
             Some(b'u') => return self.take_unicode_escape(),
             _ => {
                 self.pos -= 1;
-                return Err(self.syntax_error("unknown escape in a string"));
+                return Err(
+                    self.syntax_error("invalid escape sequence (write `\\\\` for a backslash)")
+                );
             }
         })
     }
@@ -51,18 +57,19 @@ impl<'a> JsonReader<'a> {
     fn take_unicode_escape(&mut self) -> Result<char, SyntaxError> {
         let first = self.take_hex4()?;
         if !(0xd800..0xdc00).contains(&first) {
-            return char::from_u32(first).ok_or_else(|| self.syntax_error("half a surrogate pair"));
+            return char::from_u32(first)
+                .ok_or_else(|| self.syntax_error("expected a complete UTF-16 surrogate pair"));
         }
         if !self.rest().starts_with("\\u") {
-            return Err(self.syntax_error("half a surrogate pair"));
+            return Err(self.syntax_error("expected a complete UTF-16 surrogate pair"));
         }
         self.pos += 2;
         let second = self.take_hex4()?;
         if !(0xdc00..0xe000).contains(&second) {
-            return Err(self.syntax_error("half a surrogate pair"));
+            return Err(self.syntax_error("expected a complete UTF-16 surrogate pair"));
         }
         let scalar = 0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00);
-        Ok(char::from_u32(scalar).expect("a surrogate pair names a scalar value"))
+        Ok(char::from_u32(scalar).expect("a surrogate pair encodes a valid scalar value"))
     }
 
     fn take_hex4(&mut self) -> Result<u32, SyntaxError> {

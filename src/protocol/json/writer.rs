@@ -1,4 +1,4 @@
-//! JSON text into a byte buffer, without an intermediate tree.
+//! Writes JSON directly into a byte buffer, without an intermediate tree.
 
 use serde::Serialize;
 
@@ -12,10 +12,12 @@ pub fn to_vec(value: &impl Serialize) -> Vec<u8> {
 }
 
 fn write_value(out: &mut Vec<u8>, value: &impl Serialize) {
-    serde_json::to_writer(out, value).expect("wire types have string keys, and a Vec cannot fail");
+    serde_json::to_writer(out, value)
+        .expect("wire types have string keys, and writing to a Vec cannot fail");
 }
 
-/// Appends the shortest text that parses back to `value`. JSON has no infinity or NaN, so these are clamped.
+/// Appends the shortest text that parses back to `value`. JSON has no infinity or NaN, so these are
+/// clamped.
 pub fn write_f64(out: &mut Vec<u8>, value: f64) {
     out.extend_from_slice(zmij::Buffer::new().format_finite(value.clamped()).as_bytes());
 }
@@ -25,7 +27,7 @@ pub fn write_u64(out: &mut Vec<u8>, value: u64) {
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
-/// Appends `text` quoted and escaped as RFC 8259 §7 asks.
+/// Appends `text` as a quoted and escaped JSON string (RFC 8259 §7).
 pub fn write_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     let mut plain_from = 0;
@@ -46,25 +48,25 @@ pub fn write_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
 }
 
-/// Writes one object, member by member, in the order of the calls.
+/// Writes a JSON object field by field, in call order.
 pub struct JsonObject<'a> {
     out: &'a mut Vec<u8>,
     empty: bool,
 }
 
 impl<'a> JsonObject<'a> {
-    /// Opens the object.
+    /// Writes the opening brace.
     pub fn open(out: &'a mut Vec<u8>) -> Self {
         out.push(b'{');
         Self { out, empty: true }
     }
 
-    /// Goes on with an object that has been opened and has members already.
+    /// Continues an open object in `out` that already has at least one field.
     pub fn resume(out: &'a mut Vec<u8>) -> Self {
         Self { out, empty: false }
     }
 
-    /// Writes a member's name and returns the buffer for its value. Names need no escaping.
+    /// Writes a field name and returns the buffer for its value. `name` must not need escaping.
     pub fn key(&mut self, name: &str) -> &mut Vec<u8> {
         self.out.extend_from_slice(if self.empty { b"\"" } else { b",\"" });
         self.empty = false;
@@ -78,7 +80,7 @@ impl<'a> JsonObject<'a> {
         self
     }
 
-    /// Writes text that is known to need no escaping: names, ids, timestamps.
+    /// Writes a string that is known to need no escaping, such as a name, an ID or a timestamp.
     pub fn plain_text(&mut self, name: &str, value: &[u8]) -> &mut Self {
         let out = self.key(name);
         out.push(b'"');
@@ -118,7 +120,7 @@ impl<'a> JsonObject<'a> {
 
     /// Writes all fields of a struct with its derived serializer, like `#[serde(flatten)]`.
     pub fn fields(&mut self, fields: &impl Serialize) -> &mut Self {
-        assert!(!self.empty, "the fields follow another one");
+        assert!(!self.empty, "`fields` must follow at least one other field");
         let start = self.out.len();
         write_value(self.out, fields);
         self.out.pop();
@@ -126,18 +128,18 @@ impl<'a> JsonObject<'a> {
         match &mut self.out[start..] {
             [b'{'] => self.out.truncate(start),
             [brace @ b'{', ..] => *brace = b',',
-            _ => panic!("only a struct has fields"),
+            _ => panic!("`fields` must serialize as a JSON object"),
         }
         self
     }
 
-    /// Removes the field that was written last, whose text with its comma is `field`.
+    /// Removes the last field written. `field` must be its exact text, including the leading comma.
     pub fn remove_last(&mut self, field: &str) {
-        assert!(self.out.ends_with(field.as_bytes()), "the last field is {field}");
+        assert!(self.out.ends_with(field.as_bytes()), "expected the last field to be {field}");
         self.out.truncate(self.out.len() - field.len());
     }
 
-    /// Writes an object through `write`.
+    /// Writes a nested object whose fields are written by `write`.
     pub fn object(&mut self, name: &str, write: impl FnOnce(&mut JsonObject<'_>)) -> &mut Self {
         let mut inner = JsonObject::open(self.key(name));
         write(&mut inner);
@@ -145,7 +147,7 @@ impl<'a> JsonObject<'a> {
         self
     }
 
-    /// Writes an array, each item through `write`.
+    /// Writes an array, calling `write` for each item.
     pub fn array<T>(
         &mut self,
         name: &str,
@@ -164,7 +166,7 @@ impl<'a> JsonObject<'a> {
         self
     }
 
-    /// Closes the object.
+    /// Writes the closing brace.
     pub fn close(self) {
         self.out.push(b'}');
     }

@@ -1,5 +1,4 @@
-//! The closed set of problem types, with their titles, statuses and explanations. How one is written is
-//! decided in `problem`.
+//! All problem types, with their codes, HTTP statuses, titles and explanations.
 
 use std::borrow::Cow;
 
@@ -7,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::{Error, ErrorKind};
 
-/// The kind of a problem: last segment of its `type`, title, status.
+/// A problem type. It determines the `type`, `title` and `status` of the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "ProblemType", try_from = "ProblemType")]
 pub enum ProblemKind {
@@ -66,7 +65,7 @@ pub enum ProblemKind {
     FeedUpdateRejected,
     FeedGap,
     Internal,
-    // Why a solve stopped; these stand in streams.
+    // Reasons why a solve stopped. These are reported in streams.
     IterationLimit,
     Breakdown,
     Indefinite,
@@ -176,8 +175,8 @@ impl ProblemKind {
         Self::Corrupted,
     ];
 
-    /// The kind of a solve that stopped without an answer. Its code is the reason of the stream's end,
-    /// spelt as an address.
+    /// Returns the problem type for a solver error. For a solve that stopped early, its code is the
+    /// stream's end reason in kebab case.
     pub fn from_solver_error(error: &Error) -> Self {
         match error.kind() {
             ErrorKind::InvalidSystem => Self::InvalidSystem,
@@ -197,7 +196,7 @@ impl ProblemKind {
         }
     }
 
-    /// The last segment of the problem's `type`.
+    /// Returns the last path segment of the problem's `type` URL.
     pub fn code(self) -> &'static str {
         self.metadata().0
     }
@@ -214,460 +213,509 @@ impl ProblemKind {
         self.metadata().2
     }
 
-    /// What the problem means and what to do about it, for people.
+    /// Returns a human-readable explanation of the problem and how to resolve it.
     pub fn explanation(self) -> &'static str {
         self.metadata().3
     }
 
+    /// Returns the code, HTTP status, title and explanation.
     fn metadata(self) -> (&'static str, u16, &'static str, &'static str) {
         match self {
             Self::MalformedBody => (
                 "malformed-body",
                 400,
-                "The body could not be read",
-                "The body is not JSON (RFC 8259), not UTF-8, not a Matrix Market file or not a form, \
-                 as its content type says. The detail tells the line and column where reading stopped.",
+                "Malformed request body",
+                "The body cannot be parsed as its declared content type, such as UTF-8 JSON (RFC \
+                 8259), a Matrix Market file or a multipart form. Check `Content-Type`, and fix \
+                 the body at the position given in `detail`.",
             ),
             Self::InvalidRequest => (
                 "invalid-request",
                 422,
-                "The request has members that cannot be used",
-                "The body is JSON, but some members are missing, of the wrong type or out of range. \
-                 `errors` names each by JSON pointer with what was expected and what was found.",
+                "Invalid request",
+                "Some fields are missing, have the wrong type or are out of range. Correct the \
+                 fields in `errors`, which lists each by JSON pointer with the expected and the \
+                 actual value.",
             ),
             Self::InvalidSystem => (
                 "invalid-system",
                 422,
-                "The arrays are not a linear system",
-                "The matrix arrays and the vector contradict each other or themselves: lengths, \
-                 pointers, indices or values. `errors` names each fault by JSON pointer.",
+                "Invalid linear system",
+                "The matrix arrays and the vector have inconsistent lengths, or invalid pointers, \
+                 indices or values. Correct the fields that `errors` lists by JSON pointer.",
             ),
             Self::UnsuitableMethod => (
                 "unsuitable-method",
                 422,
-                "The method cannot work on this system",
-                "The analysis of the matrix proves that the chosen method must fail, for example `cg` \
-                 on a matrix that is not symmetric. `hint` names one that works.",
+                "Unsuitable method",
+                "The requested method cannot work on this matrix, for example `cg` on a \
+                 nonsymmetric matrix. Use the method that `hint` suggests.",
             ),
             Self::InvalidQuery => (
                 "invalid-query",
                 400,
-                "The query string cannot be used",
-                "A parameter of the address is unknown or has a value that it cannot have.",
+                "Invalid query parameter",
+                "A query parameter is unknown or has an invalid value. Correct or remove the \
+                 parameter named in `detail`.",
             ),
             Self::UnknownSession => (
                 "unknown-session",
                 404,
-                "There is no such session",
-                "No session has this id: it was never opened here, was deleted, or ended long enough \
-                 ago to be forgotten.",
+                "Session not found",
+                "The session never existed, was deleted, or ended and has since been purged. \
+                 Check the session ID, or open a new session.",
             ),
             Self::UnknownIndex => (
                 "unknown-index",
                 404,
-                "The solution has no such entry",
-                "An index was asked for that is not below the number of unknowns. Indices count from 0.",
+                "Index out of range",
+                "The requested entry of the solution does not exist. Use zero-based indices that \
+                 are less than the number of unknowns.",
             ),
             Self::NotFound => (
                 "not-found",
                 404,
-                "There is nothing here",
-                "The address names no resource of this server. The start page lists what there is.",
+                "Not found",
+                "No resource exists at this URL. See `/api/v1/docs` for the available endpoints.",
             ),
             Self::MethodNotAllowed => (
                 "method-not-allowed",
                 405,
-                "The resource does not take this HTTP method",
-                "The header `Allow` lists the methods that it takes.",
+                "Method not allowed",
+                "The endpoint does not support this HTTP method. Use one of the methods in the \
+                 `Allow` header.",
             ),
             Self::NotAcceptable => (
                 "not-acceptable",
                 406,
-                "No acceptable representation",
-                "The header `Accept` excludes every representation that this resource has. `hint` \
-                 lists them.",
+                "Not acceptable",
+                "The `Accept` header excludes every media type that this endpoint can return. \
+                 Accept one of the types listed in `hint`.",
             ),
             Self::UnsupportedMediaType => (
                 "unsupported-media-type",
                 415,
-                "The body's type or encoding is not understood",
-                "`hint` lists the content types and encodings that this resource takes.",
+                "Unsupported media type",
+                "The endpoint does not support the body's content type or encoding. Use one of \
+                 those listed in `hint`.",
             ),
             Self::BodyTooLarge => (
                 "body-too-large",
                 413,
-                "The body is too large",
-                "The body, or what it inflates to, is larger than this server takes. Send the matrix \
-                 in a denser form, or ask the operator to raise the limit.",
+                "Request body too large",
+                "The body exceeds the server's size limit, before or after decompression. Send \
+                 the matrix in a more compact format, or ask the operator to increase \
+                 `--max-body`.",
             ),
             Self::BodyTimeout => (
                 "body-timeout",
                 408,
-                "The body did not arrive in time",
-                "The body stopped arriving. Send it again over a connection that keeps up.",
+                "Request body timeout",
+                "The body did not arrive in time. Retry over a faster or more reliable connection.",
             ),
             Self::TooManySessions => (
                 "too-many-sessions",
                 429,
-                "The limit of sessions is reached",
-                "Wait for the time that `Retry-After` says, or end a session that is no longer needed.",
+                "Session limit reached",
+                "The server is running its maximum number of sessions. Retry after the \
+                 `Retry-After` interval, or delete a session that is no longer needed.",
             ),
             Self::Busy => (
                 "busy",
                 503,
-                "The server is reading as many systems as it can",
-                "Too many large bodies are being read at once. Try again after `Retry-After`.",
+                "Server busy",
+                "The server is reading too many large request bodies at once. Retry after the \
+                 `Retry-After` interval.",
             ),
             Self::Draining => (
                 "draining",
                 503,
-                "The server is shutting down",
-                "It finishes what it has and takes nothing new. Try another node.",
+                "Server shutting down",
+                "The server is finishing its current work and accepts nothing new. Retry on \
+                 another node, or after the server restarts.",
             ),
             Self::InsufficientMemory => (
                 "insufficient-memory",
                 503,
-                "The server's memory for sessions is used up",
-                "Wait for other sessions to end, or send a smaller system.",
+                "Insufficient memory",
+                "The server's memory for sessions is exhausted. Wait for other sessions to end, \
+                 send a smaller system, or ask the operator to increase `--max-memory`.",
             ),
             Self::SolutionNotReady => (
                 "solution-not-ready",
                 503,
-                "The solution cannot be read just now",
-                "Too many requests already wait for this session's solution. Ask again after `Retry-After`.",
+                "Solution not ready",
+                "Too many requests are already waiting for this session's solution. Retry after \
+                 the `Retry-After` interval.",
             ),
             Self::InvalidCosts => (
                 "invalid-costs",
                 422,
-                "The update cannot be made to this system",
-                "Edits of the update lie outside the system, or would make a value that no 64-bit float \
-                 can hold. Nothing of the update was applied. `errors` names each edit by JSON pointer.",
+                "Invalid update",
+                "Some edits are out of range for this system, or would produce a value that is \
+                 too large. The update was not applied. Correct the edits that `errors` lists by \
+                 JSON pointer.",
             ),
             Self::StaleCosts => (
                 "stale-costs",
                 409,
-                "Values have changed since the sender last knew them",
-                "An `old_value` differs from the value held, so the sender has missed a change. Nothing of \
-                 the update was applied. `errors` names each edit, with the value that is `current`.",
+                "Stale update",
+                "An `old_value` differs from the current value, so the sender has missed an \
+                 update. This update was not applied. Retry with the `current` values given in \
+                 `errors`.",
             ),
             Self::IdempotencyConflict => (
                 "idempotency-conflict",
                 409,
-                "Another update has counted under this name",
-                "The same `source_node` has sent other changes under this `sequence` or `update_id`, and those \
-                 count. Nothing of this update was applied. Send it under a new name.",
+                "Idempotency key conflict",
+                "A different update from this `source_node` was already applied with the same \
+                 `sequence` or `update_id`. This update was not applied. Resend it with a new \
+                 `sequence` or `update_id`.",
             ),
             Self::UpdateTooOld => (
                 "update-too-old",
                 409,
-                "The update is too old to tell whether it was accepted",
-                "A session remembers the latest updates of each sender, so that one sent twice counts once. \
-                 This one is older than those by its `sequence` or its `timestamp`. Nothing of it was applied. If \
-                 it never was accepted, send it under a later one.",
+                "Update too old",
+                "A session detects duplicates by tracking each sender's recent updates. This \
+                 update's `sequence` or `timestamp` is older than that window, so it was not \
+                 applied. If it has never been accepted, resend it with a later value.",
             ),
             Self::UpdateLost => (
                 "update-lost",
                 409,
-                "The update was lost",
-                "The version in `at_least` was acknowledged but not yet durable when the session was restored after \
-                 a crash or failover. The request had no effect. Send the lost updates again, in order. With \
-                 `--durability sync`, updates are durable before they are acknowledged.",
+                "Update lost",
+                "The version in `at_least` was acknowledged but not yet durable when the session \
+                 was restored after a crash or failover. The request had no effect. Resend the \
+                 lost updates in order. With `--durability sync`, updates are durable before they \
+                 are acknowledged.",
             ),
             Self::VersionNotReached => (
                 "version-not-reached",
                 409,
-                "The session has not reached this version",
-                "The version in `at_least` is later than the session's version on this server. The request had no \
-                 effect. Retry after `Retry-After`, and check that the version belongs to this session.",
+                "Version not reached",
+                "The version in `at_least` is later than the session's version on this server. \
+                 The request had no effect. Check that the version belongs to this session, and \
+                 retry after the `Retry-After` interval.",
             ),
             Self::ReportedCosts => (
                 "reported-costs",
                 409,
-                "Agents report this entry",
-                "An entry of `b` that agents report is set by their reports alone. Nothing of the update was \
-                 applied. `errors` names the agents.",
+                "Entry controlled by agents",
+                "An entry of `b` that agents report can be changed only by their reports. The \
+                 update was not applied. Send a `cost_report` instead, or have the agents listed \
+                 in `errors` withdraw their values.",
             ),
             Self::UnknownAgent => (
                 "unknown-agent",
                 403,
-                "No agent has this name",
-                "The agent has not joined, was removed, or is not on the list of the server. Nothing of the \
-                 report was applied.",
+                "Unknown agent",
+                "The agent has not joined, was removed, or is not in the server's fixed agent \
+                 list. The report was not applied. Register with `POST /api/v1/swarm/join`, or \
+                 ask the operator to add the agent to `--agents`.",
             ),
             Self::InvalidSignature => (
                 "invalid-signature",
                 403,
-                "The report is not signed by its agent",
-                "The signature is missing, is by another key, or is of another report or session. Nothing of \
-                 the report was applied.",
+                "Invalid signature",
+                "The signature is missing, was made with a different key, or covers a different \
+                 report or session. The report was not applied. Sign this report with the agent's \
+                 registered key.",
             ),
             Self::AgentConflict => (
                 "agent-conflict",
                 409,
-                "Another agent has this name or key",
-                "A name has one key, and a key has one name. `GET /api/v1/swarm/agents` lists them.",
+                "Agent name or key conflict",
+                "Each agent must have a unique name and a unique key. Choose a name and key that \
+                 are not listed by `GET /api/v1/swarm/agents`.",
             ),
             Self::TooManyAgents => (
                 "too-many-agents",
                 409,
-                "The limit of agents is reached",
-                "A session holds the values of 64 agents, and a tenant has 1,024 agents. `hint` says how \
-                 to make room.",
+                "Agent limit reached",
+                "A session accepts reports from at most 64 agents, and a tenant can register at \
+                 most 1,024. Withdraw or remove an agent, as described in `hint`.",
             ),
             Self::AgentListReadOnly => (
                 "agent-list-read-only",
                 403,
-                "The server has a list of agents",
-                "The server was started with `--agents`. No other agent can join, and none can be removed.",
+                "Read-only agent list",
+                "The server was started with `--agents`, so agents cannot be added or removed \
+                 through the API. Ask the operator to edit that file.",
             ),
             Self::NotLive => (
                 "not-live",
                 409,
-                "The session is not live",
-                "Only a session that was opened with the option `live` (or `swarm_enabled`) stays to have \
-                 its costs changed and to be asked for single entries. Open one, and send the changes \
-                 there.",
+                "Session not live",
+                "Only live sessions accept updates and requests for individual entries. Open a \
+                 session with the option `live` (or `swarm_enabled`), and send the request to \
+                 that session.",
             ),
             Self::SessionEnded => (
                 "session-ended",
                 409,
-                "The session has ended",
-                "The session was live and is no more: it was stopped, failed or ran out of time. Its end \
-                 frame and `GET /api/v1/status/{id}` say why.",
+                "Session ended",
+                "The session was stopped, failed or timed out. See its `end` frame or `GET \
+                 /api/v1/status/{id}` for the reason, and open a new session.",
             ),
             Self::TooManyUpdates => (
                 "too-many-updates",
                 429,
-                "Too many changes wait for this session",
-                "The senders of changes are faster than the session works them in. Nothing was applied. \
-                 Try again after `Retry-After`, or send a stream of lines, which waits for its turn.",
+                "Too many updates",
+                "Updates are arriving faster than the session can apply them. Nothing was \
+                 applied. Retry after the `Retry-After` interval, or send an NDJSON stream, which \
+                 is throttled by backpressure instead.",
             ),
             Self::AuthenticationRequired => (
                 "authentication-required",
                 401,
-                "The server has to know who asks",
-                "Send a key or a token with each request, as `Authorization: Bearer KEY`. Whoever runs the \
-                 server makes keys with `weir key`.",
+                "Authentication required",
+                "Send an API key or a token with each request, as `Authorization: Bearer KEY`. \
+                 The operator creates API keys with `weir key`.",
             ),
             Self::InvalidCredentials => (
                 "invalid-credentials",
                 401,
-                "The key or token is not valid",
-                "The server does not know it, or it has expired, was revoked, or is for somebody else. The \
-                 detail says which, as far as that helps nobody to guess one.",
+                "Invalid credentials",
+                "The API key or token is unknown, expired, revoked or intended for another \
+                 audience. `detail` gives the reason if it is safe to disclose. Obtain a new key \
+                 or token.",
             ),
             Self::InsufficientPermissions => (
                 "insufficient-permissions",
                 403,
-                "The caller may not do this",
-                "The key or token is valid, and lacks the right that `required_permission` names. Whoever runs the server \
-                 gives rights in `access.yaml`.",
+                "Permission denied",
+                "The API key or token is valid but lacks the permission in `required_permission`. \
+                 Ask the operator to grant it in `access.yaml`.",
             ),
             Self::QuotaExceeded => (
                 "quota-exceeded",
                 429,
-                "Too many requests or streams",
-                "`violated-policies` names the limits: of a `user`, of an `address`, or of `all` together, of \
-                 requests or of `streams` at a time. Try again after `Retry-After`, or end a stream. The \
-                 headers `RateLimit-Policy` and `RateLimit` tell before. Whoever runs the server sets the \
-                 limits in `access.yaml`.",
+                "Rate limit exceeded",
+                "`violated-policies` lists the exceeded limits on requests or concurrent \
+                 `streams`: per `user`, per IP `address`, or for `all` callers together. Retry \
+                 after the `Retry-After` interval, or close a stream. The `RateLimit-Policy` and \
+                 `RateLimit` headers report the remaining quota. The operator sets the limits in \
+                 `access.yaml`.",
             ),
             Self::IssuerUnavailable => (
                 "issuer-unavailable",
                 503,
-                "The token cannot be checked at the moment",
-                "Whoever gave out the token does not answer the server. Try again after `Retry-After`.",
+                "Token issuer unavailable",
+                "The server cannot validate the token because its issuer is not responding. Retry \
+                 after the `Retry-After` interval.",
             ),
             Self::OriginNotAllowed => (
                 "origin-not-allowed",
                 403,
-                "Pages of this origin may not change anything here",
-                "The request was sent by a web page of another site. The operator can allow origins.",
+                "Origin not allowed",
+                "The request came from a web page whose origin is not allowed to make changes on \
+                 this server. Ask the operator to allow it with `--cors-origin`.",
             ),
             Self::HostNotAllowed => (
                 "host-not-allowed",
                 421,
-                "The server does not answer to this name",
-                "A server on loopback answers to `localhost`, 127.0.0.1 and [::1] only, so that a web \
-                 page whose name was pointed at this machine cannot use it. The operator can add names \
-                 with `--allow-host`, for example those under which a proxy reaches the server.",
+                "Host not allowed",
+                "To prevent DNS rebinding attacks, a server on a loopback address accepts only \
+                 the hosts `localhost`, 127.0.0.1 and [::1]. Use one of these, or ask the \
+                 operator to add the host name, such as that of a reverse proxy, with \
+                 `--allow-host`.",
             ),
             Self::UpgradeRequired => (
                 "upgrade-required",
                 426,
-                "This address speaks the WebSocket protocol",
-                "The request did not open a WebSocket (RFC 6455). The detail says what it lacks.",
+                "Upgrade to WebSocket required",
+                "The request is not a valid WebSocket handshake (RFC 6455); `detail` explains \
+                 what is missing. Connect with a WebSocket client.",
             ),
             Self::HttpsRequired => (
                 "https-required",
                 400,
-                "This server speaks HTTPS alone",
-                "The request came as plain HTTP, which anybody on its way can read. Begin the address with \
-                 https:// instead of http://.",
+                "Plain HTTP not allowed",
+                "The server does not accept unencrypted HTTP. Use https:// instead of http:// in \
+                 the URL.",
             ),
             Self::TooManySubscriptions => (
                 "too-many-subscriptions",
                 429,
-                "The socket follows as many sessions as it may",
-                "Unsubscribe from a session that is no longer needed, or open another socket.",
+                "Subscription limit reached",
+                "The WebSocket has its maximum number of subscriptions. Unsubscribe from a \
+                 session that is no longer needed, or open another connection.",
             ),
             Self::TooManyStreams => (
                 "too-many-streams",
                 503,
-                "The server serves as many streams as it may",
-                "No further stream can be followed before one of them ends or is closed. Sessions go on \
-                 without being listened to; `Retry-After` tells when to ask again, and the status and \
-                 solution of a session can be read meanwhile.",
+                "Stream limit reached",
+                "The server is serving its maximum number of streams. Retry after the \
+                 `Retry-After` interval. Meanwhile, sessions keep running, and their status and \
+                 solution can still be read.",
             ),
             Self::StoreUnavailable => (
                 "store-unavailable",
                 503,
-                "The store does not answer",
-                "The session is in the store alone, which cannot be read at the moment, and goes on when it \
-                 can. Or it was deleted, and the store cannot forget it yet. `Retry-After` tells when to ask again.",
+                "Store unavailable",
+                "The request needs the persistent store, for example to restore an evicted \
+                 session or to complete a deletion, but the store is not responding. Retry after \
+                 the `Retry-After` interval.",
             ),
             Self::NotCertified => (
                 "not-certified",
                 409,
-                "No validators certify this session",
-                "Open it with `swarm_enabled`, at servers that were started with `--validators`.",
+                "Session not certified",
+                "Certification is not enabled for this session. Open the session with \
+                 `swarm_enabled`, on a server that was started with `--validators`.",
             ),
             Self::NoQuorum => (
                 "no-quorum",
                 503,
-                "Too few validators have signed",
-                "A certificate takes more than two thirds of them. The session goes on, and asks them again.",
+                "Quorum not reached",
+                "A certificate requires signatures from more than two thirds of the validators. \
+                 The session keeps running and will request them again. Retry later, and check \
+                 the validators in `GET /api/v1/swarm`.",
             ),
             Self::OutcomeUnknown => (
                 "outcome-unknown",
                 503,
-                "Nobody knows yet whether the update counts",
-                "The store or the server of the session did not answer in time. Send the update again under the \
-                 same `sequence` or `update_id`: it then counts once, wherever the session is. Without either it \
-                 could count twice.",
+                "Update outcome unknown",
+                "The store or the session's owner did not respond in time, so the update may or \
+                 may not have been applied. Retry with the same `sequence` or `update_id`, which \
+                 guarantees that it is applied exactly once. Without an idempotency key, a retry \
+                 could apply it twice.",
             ),
             Self::NotSessionOwner => (
                 "not-session-owner",
                 421,
-                "Another server has the session",
-                "Servers pass requests on to each other, but not this one: it is an update with `propagation_depth` \
-                 0, its answer is longer than 1 GiB, or the other server is too old for that. `owner` is the address \
-                 of that server: send the request there.",
+                "Session owned by another node",
+                "Nodes normally forward requests to the session's owner. This request cannot be \
+                 forwarded, because it is an update with `propagation_depth` 0, its response \
+                 exceeds 1 GiB, or the owner runs an older version of weir. Send it directly to \
+                 the URL in `owner`.",
             ),
             Self::OwnerUnreachable => (
                 "owner-unreachable",
                 503,
-                "The server of the session cannot be reached",
-                "The server that `owner` names holds its lease, but does not answer this one. No update was applied. \
-                 Try again, or at another server. If it lasts, see that the servers reach each other at the \
-                 addresses in `GET /api/v1/swarm`.",
+                "Session owner unreachable",
+                "The node in `owner` holds a valid lease but is not responding to this node. No \
+                 update was applied. Retry, possibly on another node. If the error persists, \
+                 check that the nodes can reach each other at the addresses in `GET \
+                 /api/v1/swarm`.",
             ),
             Self::LeaseExpired => (
                 "lease-expired",
                 503,
-                "The server may no longer own the session",
-                "The server could not renew its lease in Redis, so its copy of the session may be stale. No update \
-                 was applied. Retry, preferably on another server. If all servers return this error, Redis is down.",
+                "Lease expired",
+                "The node could not renew its lease in Redis, so its copy of the session may be \
+                 stale. No update was applied. Retry, preferably on another node. If all nodes \
+                 return this error, Redis is down.",
             ),
             Self::TooManyFeeds => (
                 "too-many-feeds",
                 409,
-                "The tenant has as many feeds as it may",
-                "Use a feed that is there. One without new updates or new sessions is forgotten after the \
-                 longest duration of a session and ten minutes.",
+                "Feed limit reached",
+                "The tenant has its maximum number of feeds. Use an existing feed, or wait for \
+                 one to expire. A feed without new updates or new sessions expires after the \
+                 maximum session duration plus ten minutes.",
             ),
             Self::FeedUpdateRejected => (
                 "feed-update-rejected",
                 422,
-                "An update of a feed does not fit this session",
-                "Nothing of the update was applied to this session, which goes on with the next one. Other \
-                 sessions decide for themselves.",
+                "Feed update rejected",
+                "An update from a feed is invalid for this session's system. The session skipped \
+                 it and continues with the next one; other sessions are not affected. If this \
+                 session needs the update, send it a corrected one.",
             ),
             Self::FeedGap => (
                 "feed-gap",
                 409,
-                "The session may have missed updates of a feed",
-                "The feed has dropped old updates before the session read them, or its store has lost some. The \
-                 session goes on with those that are there.",
+                "Gap in feed",
+                "The session may have missed updates, because the feed discarded them before they \
+                 were read or its store lost them. The session continues with the remaining \
+                 updates. Resend the current values if they may be affected.",
             ),
             Self::Internal => (
                 "internal-error",
                 500,
-                "A defect of the server",
-                "Something failed that should not. Please report what you sent.",
+                "Internal server error",
+                "The server encountered an unexpected error. This is a bug in weir; please report \
+                 it along with your request.",
             ),
             Self::IterationLimit => (
                 "max-iterations",
                 422,
-                "The solve reached its limit of iterations",
-                "The residual was still above the tolerance after `max_iterations`. If it was falling, \
-                 raise the limit; if not, choose another method or preconditioner.",
+                "Iteration limit reached",
+                "The residual was still above the tolerance after `max_iterations` iterations. If \
+                 it was decreasing, increase the limit; otherwise choose another method or \
+                 preconditioner.",
             ),
             Self::Breakdown => (
                 "breakdown",
                 422,
-                "The method broke down",
-                "A quantity by which the method divides vanished, which can happen to `bicgstab` on \
-                 any matrix. `gmres` and `direct` do not divide by it.",
+                "Method breakdown",
+                "A denominator in the iteration vanished, which can happen with `bicgstab` on any \
+                 matrix. Use `gmres` or `direct`, which are not subject to this breakdown.",
             ),
             Self::Indefinite => (
                 "indefinite",
                 422,
-                "The matrix is not positive definite",
-                "`cg` and its preconditioners need xᵀ A x > 0 for every x, and the iteration found an \
-                 x for which it is not. `gmres`, `bicgstab` and `direct` do without.",
+                "Matrix not positive definite",
+                "`cg` and its preconditioners require xᵀ A x > 0 for every nonzero x, and the \
+                 iteration found a counterexample. Use `gmres`, `bicgstab` or `direct`.",
             ),
             Self::Diverged => (
                 "diverged",
                 422,
-                "The iteration diverges",
-                "The residual grew instead of falling. `jacobi` and `gauss_seidel` converge for \
-                 certain where the diagonal dominates; elsewhere use another method.",
+                "Iteration diverged",
+                "The residual increased instead of decreasing. `jacobi` and `gauss_seidel` are \
+                 guaranteed to converge for strictly diagonally dominant matrices; for other \
+                 matrices, use another method.",
             ),
             Self::Stagnated => (
                 "stagnated",
                 422,
-                "The iteration makes no progress",
-                "The residual hardly fell over many iterations. Another preconditioner, a longer \
-                 `restart` of `gmres`, or `direct` may bring it down.",
+                "Iteration stagnated",
+                "The residual barely decreased over many iterations. Try another preconditioner, \
+                 a larger `restart` for `gmres`, or `direct`.",
             ),
             Self::Singular => (
                 "singular",
                 422,
-                "The matrix is numerically singular",
-                "Some combination of its rows is zero, or too close to zero for the tolerance: there \
-                 is no solution, or no single one. Check the model that the matrix comes from.",
+                "Singular matrix",
+                "The rows of the matrix are linearly dependent, or too nearly so for the \
+                 tolerance, so the system has no solution or no unique solution. Check the model \
+                 that produced the matrix.",
             ),
             Self::PrecisionLimit => (
                 "precision-limit",
                 422,
-                "The tolerance is below what rounding allows",
-                "`x` is as good as 64-bit floats make it, yet its residual is above the tolerance. \
-                 Take it as it is, raise the tolerance, or scale the system.",
+                "Precision limit reached",
+                "`x` is as accurate as 64-bit floating point allows, but its residual is still \
+                 above the tolerance. Accept this solution, increase `tolerance`, or rescale the \
+                 system.",
             ),
             Self::UnsuitablePreconditioner => (
                 "unsuitable-preconditioner",
                 422,
-                "The preconditioner does not suit the matrix",
-                "Multigrid (`amg`) needs a positive diagonal and entries beside it that are mostly \
-                 negative, as heat, resistors and networks have them. `ilu` needs pivots that do not \
-                 vanish. Without `preconditioner` the method takes one that suits the matrix.",
+                "Unsuitable preconditioner",
+                "Algebraic multigrid (`amg`) requires a positive diagonal and mostly negative \
+                 off-diagonal entries, as in heat conduction and network problems. `ilu` requires \
+                 nonzero pivots. Omit `preconditioner` to have a suitable one chosen \
+                 automatically.",
             ),
             Self::MemoryBudget => (
                 "memory-budget",
                 422,
-                "The solve would need more memory than it may have",
-                "The factors or the basis of the method would exceed `max_memory_bytes`, or what the \
-                 server has left. An iterative method with a weaker preconditioner needs less.",
+                "Memory budget exceeded",
+                "The method's factors or Krylov basis would exceed `max_memory_bytes` or the \
+                 server's free memory. Increase the limit, or use an iterative method with a \
+                 cheaper preconditioner.",
             ),
             Self::Corrupted => (
                 "corrupted",
                 500,
-                "The session's system is no longer what was accepted",
-                "Numbers in the server's memory became others, as a failing module or a defect makes them, \
-                 and no second copy of them was at hand. What the session had announced before was \
-                 checked; nothing was announced since. Open the session again, and have the memory of \
-                 that machine looked at.",
+                "Session data corrupted",
+                "The system's data changed in the server's memory, because of faulty hardware or \
+                 a bug, and no intact copy was available. Everything that the session published \
+                 earlier was verified, and nothing has been published since. Open a new session, \
+                 and have the machine's memory tested.",
             ),
         }
     }
@@ -718,7 +766,10 @@ mod tests {
             let error = Error::from(Diagnosis::Stopped(stop));
             let kind = ProblemKind::from_solver_error(&error);
             assert_eq!(kind.code(), error.kind().code().replace('_', "-"));
-            assert!(ProblemKind::ALL.contains(&kind), "{kind:?} is explained");
+            assert!(
+                ProblemKind::ALL.contains(&kind),
+                "{kind:?} is missing from `ProblemKind::ALL`"
+            );
         }
         let internal = EndReason::InternalError.as_str().replace('_', "-");
         assert_eq!(ProblemKind::Internal.code(), internal);

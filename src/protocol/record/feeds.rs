@@ -1,4 +1,5 @@
-//! Records that feeds need: an entry of a feed, and updates of a session together with its cursors.
+//! Binary records for feeds: an entry in a feed's log, and a session's updates combined with its
+//! feed cursors.
 
 use serde_bytes::Bytes;
 use weir_solver::Update;
@@ -10,7 +11,7 @@ use crate::protocol::feeds::FeedCursor;
 const KIND_FEED_UPDATE: u8 = b'f';
 const KIND_WITH_CURSORS: u8 = b'p';
 
-/// An update as a feed holds it. O(edits).
+/// Encodes an update as an entry of a feed's log. O(edits).
 pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Vec<u8> {
     let update = UpdateRecord {
         delta: delta.clone(),
@@ -21,7 +22,7 @@ pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Ve
     encode_record(KIND_FEED_UPDATE, &EncodedUpdate::encode(&update), 12 * delta.len())
 }
 
-/// Reads what [`feed_update_to_bytes`] wrote. O(edits).
+/// Decodes a record written by [`feed_update_to_bytes`]. O(edits).
 ///
 /// # Errors
 /// See [`RecordError`].
@@ -30,12 +31,14 @@ pub fn feed_update_from_bytes(bytes: &[u8]) -> Result<(Update, Option<UpdateSour
     Ok((update.delta, update.source))
 }
 
-/// One record of a record of updates and the cursors after them. O(bytes).
+/// Wraps a record of updates together with the feed cursors after them, so that both are persisted
+/// atomically. O(bytes).
 pub fn with_cursors(updates: &[u8], cursors: &[FeedCursor]) -> Vec<u8> {
     encode_record(KIND_WITH_CURSORS, &(Bytes::new(updates), cursors), updates.len() + 128)
 }
 
-/// Takes apart what [`with_cursors`] wrote. A record of another kind comes back as it is. O(bytes).
+/// Splits a record written by [`with_cursors`] into updates and cursors. Any other record is
+/// returned unchanged, without cursors. O(bytes).
 ///
 /// # Errors
 /// See [`RecordError`].

@@ -1,4 +1,4 @@
-//! Cost updates, and the requests of agents.
+//! Schemas of cost updates, cost reports and agent registration.
 
 use schemars::JsonSchema;
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ pub enum CostItem {
     Report(CostReport),
 }
 
-/// A change of `b` or `A` in a live session. It is applied atomically.
+/// An update to `b` or `A` in a live session. It is applied atomically.
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
 #[schemars(extend("anyOf" = [
@@ -34,26 +34,28 @@ pub enum CostItem {
 pub struct CostUpdate {
     #[schemars(extend("enum" = ["cost_update", null]))]
     pub r#type: Option<String>,
-    /// Needed if the URL does not name the session.
+    /// The target session. Required unless the URL names a session or `feed` is given.
     pub session_id: Option<SessionId>,
-    /// Instead of a session: all sessions that follow this feed.
+    /// Sends the update to all sessions that follow this feed, instead of to one session.
     pub feed: Option<FeedName>,
-    /// When the update was sent: RFC 3339, or milliseconds. With an `update_id`, it identifies a duplicate however late
-    /// that arrives.
+    /// The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix
+    /// epoch. With `update_id`, it prevents a duplicate from being applied no matter how late it
+    /// arrives.
     pub timestamp: Option<Time>,
     /// Values to add to entries of `b`. They are applied first.
     pub delta_costs: Option<SparseVector>,
     /// New values for entries of `b`.
     #[schemars(length(max = MAX_EDITS))]
     pub rhs_updates: Option<Vec<RhsUpdate>>,
-    /// New values for entries of `A`, stored or not; 0 deletes an entry.
+    /// New values for entries of `A`, which need not be stored yet. A value of 0 removes the entry.
     #[schemars(length(max = MAX_EDITS))]
     pub matrix_updates: Option<Vec<MatrixUpdate>>,
-    /// The sender. Each of its `sequence` numbers is applied once.
+    /// The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so
+    /// that a retried update is applied only once.
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub source_node: Option<String>,
     pub sequence: Option<u64>,
-    /// An idempotency key, instead of a `sequence`.
+    /// A unique ID for the update, as an alternative to `sequence`.
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub update_id: Option<String>,
     pub propagation_depth: Option<u32>,
@@ -112,23 +114,25 @@ pub struct MatrixUpdate {
 pub struct CostReport {
     #[schemars(extend("const" = "cost_report"))]
     pub r#type: String,
-    /// Needed if the URL does not name the session.
+    /// The target session. Required unless the URL names one.
     pub session_id: Option<SessionId>,
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub node_id: String,
-    /// Milliseconds since 1970, or RFC 3339. A report that is older than the agent's latest is rejected.
+    /// Milliseconds since 1970, or RFC 3339. A report that is older than the agent's latest is
+    /// rejected.
     #[schemars(extend("minimum" = 0, "maximum" = MAX_TIMESTAMP_MS))]
     pub timestamp: Option<Time>,
     /// Distinct entries of `b`, and the agent's values for them.
     pub local_costs: Option<SparseVector>,
     /// Withdraws all earlier values of the agent.
     pub withdraw: Option<bool>,
-    /// The weight of the report; 1 by default.
+    /// The weight of the report when values are merged; 1 by default.
     #[schemars(range(min = 0, max = 1))]
     pub computation_confidence: Option<f64>,
     /// Accepted, but not used.
     pub network_latency: Option<f64>,
-    /// Ed25519. Required by a server with a fixed list of agents.
+    /// Ed25519 signature of the report, in hexadecimal. Required if the server has a fixed list of
+    /// agents.
     pub signature: Option<Signature>,
 }
 
@@ -138,7 +142,7 @@ pub struct CostReport {
 pub struct JoinRequest {
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub node_id: String,
-    /// Ed25519.
+    /// Ed25519 public key, in hexadecimal.
     pub public_key: Hex<32>,
     /// Validated, but not used.
     pub roles: Option<Vec<String>>,

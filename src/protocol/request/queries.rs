@@ -1,4 +1,4 @@
-//! Requests for single entries of a solution, and for checks of a state.
+//! Schemas of requests for individual entries of a solution, and for verification.
 
 use schemars::JsonSchema;
 use serde_json::{Value, json};
@@ -48,26 +48,28 @@ pub struct EntriesUpload {
 /// Which entries to compute, how accurately, and within which budget.
 #[derive(JsonSchema)]
 pub struct EntriesOptions {
-    /// Indices of unknowns, from 0.
+    /// Zero-based indices of the entries to compute.
     #[schemars(transform = non_null, length(min = 1, max = MAX_ENTRIES))]
     pub entries: Option<Vec<u32>>,
-    /// The largest acceptable error bound, relative to the entry or absolute. A number alone is relative.
+    /// The largest acceptable error bound, either relative to the entry or absolute. A plain number
+    /// is relative.
     #[schemars(extend("default" = 1e-3))]
     pub accuracy: Option<Accuracy>,
-    /// The probability with which a bound must hold. Without it, bounds are proven where possible.
+    /// The probability with which each error bound must hold. If omitted, bounds are proven where
+    /// possible.
     #[schemars(range(min = 0.5), extend("exclusiveMaximum" = 1))]
     pub confidence: Option<f64>,
-    /// Seeds the random walks that `confidence` allows.
+    /// Seed for the random walks, which are used only if `confidence` is set.
     #[schemars(extend("default" = defaults().solver.seed))]
     pub seed: Option<u64>,
     /// Limit on the number of matrix entries read.
     #[schemars(range(min = 1), extend("default" = defaults().solver.max_entries))]
     pub max_touched_entries: Option<u64>,
-    /// Time limit. The response has what is known by then.
+    /// Time limit, in milliseconds. When it expires, the best estimates so far are returned.
     #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     #[schemars(extend("default" = defaults().time_budget.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
-    /// Memory limit for factors and vectors.
+    /// Memory limit for factors and vectors, in bytes.
     #[schemars(range(min = 1), extend("default" = defaults().solver.max_memory_bytes))]
     pub max_memory_bytes: Option<u64>,
 }
@@ -105,17 +107,18 @@ pub struct VerifyRequest {
     pub rows: Option<Vec<u32>>,
     #[schemars(extend("default" = false))]
     pub exhaustive: Option<bool>,
-    /// Also have the validators certify the next solved state.
+    /// Whether to also request a certificate for the next solved state.
     #[schemars(extend("default" = false))]
     pub certificate: Option<bool>,
-    /// The validators sign it too, which proves that the certificate is new.
+    /// A value that the validators include in the signed statement, which proves that the
+    /// certificate is fresh.
     #[schemars(length(max = MAX_NONCE_CHARS))]
     pub nonce: Option<String>,
-    /// How long to wait for a solved state and for all validators.
+    /// Maximum time to wait for a solved state and for all validators, in milliseconds.
     #[schemars(range(min = 1, max = MAX_TIMEOUT.as_millis() as u64))]
     #[schemars(extend("default" = DEFAULT_TIMEOUT.as_millis() as u64))]
     pub wait_ms: Option<u64>,
-    /// Whether the certificate includes its `x`.
+    /// Whether to include the solution `x` in the certificate.
     #[schemars(extend("default" = false))]
     pub include_solution: Option<bool>,
 }

@@ -14,10 +14,10 @@ use crate::protocol::socket::RequestId;
 pub struct SocketRequest {
     #[schemars(flatten)]
     pub message: SocketMessage,
-    /// Repeated in the response.
+    /// A client-chosen ID that is echoed in the response.
     pub request_id: Option<RequestId>,
-    /// For `subscribe`, `verify`, `cost_update` and `cost_report`: fail with `update-lost` if the update of this version
-    /// was lost.
+    /// For `subscribe`, `verify`, `cost_update` and `cost_report`: the request fails with
+    /// `update-lost` if the update that produced this version was lost.
     pub at_least: Option<u64>,
 }
 
@@ -27,7 +27,7 @@ pub enum SocketMessage {
     SolveRequest(Box<SolveRequest>),
     Subscribe {
         session_id: SessionId,
-        /// The first frame to send.
+        /// Sequence number of the first frame to send.
         from_sequence: Option<u64>,
         #[schemars(extend("default" = true))]
         include_solution: Option<bool>,
@@ -42,7 +42,7 @@ pub enum SocketMessage {
         session_id: SessionId,
     },
     Authorize {
-        /// The same caller's next key or token, sent before the current one expires.
+        /// A new API key or token for the same caller. Send it before the current one expires.
         token: String,
     },
     Ping,

@@ -1,4 +1,4 @@
-//! A linear system and the options for solving it.
+//! Schemas of a linear system and the options for solving it.
 
 use schemars::JsonSchema;
 use serde_json::{Value, json};
@@ -51,11 +51,11 @@ impl SystemUpload {
     pub const EXAMPLE_MATRIX: &str = "%%MatrixMarket matrix coordinate real symmetric\n3 3 5\n1 1 2\n2 1 -1\n2 2 2\n3 2 -1\n3 3 2\n";
 }
 
-/// One finite number for each row.
+/// A dense vector of finite numbers.
 #[derive(JsonSchema)]
 pub struct Vector(pub Vec<f64>);
 
-/// Dense rows, all of one length.
+/// A dense matrix, as an array of rows of equal length.
 #[derive(JsonSchema)]
 pub struct DenseRows(#[schemars(length(min = 1))] pub Vec<Vec<f64>>);
 
@@ -78,7 +78,8 @@ impl Matrix {
     }
 }
 
-/// The arrays of a sparse matrix. Their names determine the format; `format` and `nnz` are checked against them.
+/// The arrays of a sparse matrix. Their names determine the format; `format` and `nnz` are checked
+/// against them.
 #[derive(JsonSchema)]
 pub struct MatrixObject {
     #[schemars(transform = non_null)]
@@ -99,21 +100,22 @@ pub enum MatrixData {
     Rows(DenseRows),
 }
 
-/// `values` with `col_indices` and `row_pointers` (CSR), with `row_indices` and `col_pointers` (CSC), with
-/// `row_indices` and `col_indices` (coordinates), or alone (dense). Indices may be in any order; duplicates are summed.
+/// `values` with `col_indices` and `row_pointers` (CSR), with `row_indices` and `col_pointers`
+/// (CSC), with `row_indices` and `col_indices` (coordinates), or alone (dense). Indices may be in
+/// any order; duplicates are summed.
 #[derive(JsonSchema)]
 pub struct MatrixArrays {
     pub values: MatrixValues,
-    /// The row of each value, from 0.
+    /// Zero-based row index of each value.
     #[schemars(transform = non_null)]
     pub row_indices: Option<Vec<u32>>,
-    /// The column of each value, from 0.
+    /// Zero-based column index of each value.
     #[schemars(transform = non_null)]
     pub col_indices: Option<Vec<u32>>,
-    /// Where each row begins in `values`, and where the last one ends.
+    /// Offset in `values` at which each row starts, followed by the total number of values.
     #[schemars(transform = non_null)]
     pub row_pointers: Option<Vec<u32>>,
-    /// Where each column begins in `values`, and where the last one ends.
+    /// Offset in `values` at which each column starts, followed by the total number of values.
     #[schemars(transform = non_null)]
     pub col_pointers: Option<Vec<u32>>,
 }
@@ -125,26 +127,28 @@ pub enum MatrixValues {
     Rows(DenseRows),
 }
 
-/// How to solve a system and what to stream. Unknown fields are ignored, with a warning in the first frame.
+/// How to solve a system and what to stream. Unknown fields are ignored, with a warning in the
+/// first frame.
 #[derive(JsonSchema)]
 pub struct Options {
     pub method: Option<MethodName>,
-    /// Chosen automatically by default. `ilu` is ILU(0), or IC(0) with `cg`. `amg` is algebraic multigrid, for heat,
-    /// network and diffusion problems.
+    /// Chosen automatically by default. `ilu` is ILU(0), or IC(0) with `cg`. `amg` is algebraic
+    /// multigrid, for heat, network and diffusion problems.
     pub preconditioner: Option<PreconditionerName>,
     pub sweep: Option<Sweep>,
-    /// Solved when `‖b − A x‖₂` is at most this fraction of `‖b‖₂` and each row is solved by its own scale, or when the
-    /// residual is at the rounding floor.
+    /// Relative residual tolerance. The solve has converged when `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`
+    /// and each row's residual is also small relative to that row's own scale, or when the residual
+    /// is at the rounding floor.
     #[schemars(extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 1))]
     #[schemars(extend("default" = defaults().solve.tolerance))]
     pub tolerance: Option<f64>,
-    /// Live sessions only: after an update, the residual of each row is at most this fraction of the update's mean
-    /// absolute change, or at the rounding floor. 0 disables this criterion: updates are then cheaper, and those below
-    /// `tolerance` do not move `x`.
+    /// Live sessions only. After an update, each row's residual must be at most this fraction of
+    /// the update's mean absolute change, or at the rounding floor. 0 disables this criterion:
+    /// updates are then cheaper, but those below `tolerance` do not change `x`.
     #[schemars(range(min = 0), extend("exclusiveMaximum" = 1))]
     #[schemars(extend("default" = defaults().solve.update_tolerance))]
     pub update_tolerance: Option<f64>,
-    /// Limit on the iterations of all methods together.
+    /// Maximum total number of iterations, over all methods used.
     #[schemars(range(min = 1), extend("default" = defaults().solve.max_iterations))]
     pub max_iterations: Option<u64>,
     /// The damping factor of `jacobi` or `gauss_seidel`.
@@ -154,30 +158,35 @@ pub struct Options {
     /// The restart length of `gmres`.
     #[schemars(range(min = 1, max = 1_000), extend("default" = defaults().solve.restart))]
     pub restart: Option<u32>,
-    /// Whether a solve that drifts, stagnates or diverges may be corrected, with another method if necessary.
+    /// Whether a solve that drifts, stagnates or diverges may be corrected, with another method if
+    /// necessary.
     #[schemars(extend("default" = defaults().solve.auto_correction))]
     pub auto_correction: Option<bool>,
-    /// A method that would need more memory for its factors, basis and vectors is rejected.
+    /// Memory limit for a method's factors, basis and vectors, in bytes. A method that would need
+    /// more is rejected.
     #[schemars(range(min = 1), extend("default" = defaults().solve.max_memory_bytes))]
     pub max_memory_bytes: Option<u64>,
-    /// Time limit of the solve, checked between steps.
+    /// Time limit for the solve, in milliseconds. It is checked between steps.
     #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
-    /// Maximum number of entries of `x` in an update; 16 by default. With `all`, the updates alone keep a copy of `x`
-    /// complete.
+    /// Maximum number of entries of `x` per `iteration_update` frame; 16 by default. With `all`, a
+    /// client can maintain a complete copy of `x` from these frames alone.
     pub max_x_partial_entries: Option<EntryLimit>,
-    /// Iterations between updates. `auto` sends them as often as measuring the residual is cheap.
+    /// Number of iterations between `iteration_update` frames. `auto` sends them as often as the
+    /// residual can be computed at little extra cost.
     pub update_every: Option<UpdateInterval>,
-    /// Whether all of `x` is sent before the end.
+    /// Whether to send the complete `x` before the stream ends.
     #[schemars(extend("default" = defaults().stream.include_solution))]
     pub include_solution: Option<bool>,
-    /// Buffers frames for this long before they are written: fewer writes, higher latency.
+    /// Time for which frames are buffered before they are written, in milliseconds. Larger values
+    /// mean fewer writes but higher latency.
     #[schemars(range(min = 1, max = MAX_FLUSH_INTERVAL.as_millis() as u64))]
     pub flush_interval_ms: Option<u64>,
-    /// The feeds whose updates the session applies. They make it `live`.
+    /// Feeds whose updates the session applies. Implies `live`.
     #[schemars(length(max = MAX_FEEDS_PER_SESSION))]
     pub feeds: Option<Vec<FeedName>>,
-    /// How long a session that was opened by its subscriber waits for it to reconnect.
+    /// Time for which a session that was opened by a streaming request waits for its subscriber to
+    /// reconnect, in milliseconds.
     #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     pub linger_ms: Option<u64>,
     /// How a live session merges the values that agents report for an entry of `b`.
@@ -187,13 +196,14 @@ pub struct Options {
     /// Whether the session stays open after it is solved, and accepts updates.
     #[schemars(extend("default" = defaults().stream.live))]
     pub live: Option<bool>,
-    /// Like `live`, and validators certify the solved states.
+    /// Whether validators certify the session's solutions. Implies `live`.
     #[schemars(extend("default" = defaults().stream.swarm_enabled))]
     pub swarm_enabled: Option<bool>,
-    /// Whether the session checks its states automatically.
+    /// Whether the session verifies its state automatically.
     #[schemars(extend("default" = defaults().stream.verification_enabled))]
     pub verification_enabled: Option<bool>,
-    /// Initial number of iterations between such checks. It shrinks after a failed check and grows after a passed one.
+    /// Initial number of iterations between automatic verifications. The interval shrinks after a
+    /// failure and grows after a success.
     #[schemars(range(min = 1), extend("default" = DEFAULT_INTERVAL.get()))]
     pub verification_interval: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! Checks that the derived schemas and the hand-written readers know the same fields.
+//! Checks that the derived schemas and the hand-written readers have the same fields.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ use crate::protocol::{agents, costs, entries, matrix, options, solve, verificati
 
 type Reader<'a> = &'a dyn Fn(&[u8]) -> Result<(), Problem>;
 
-/// Asserts that `T` has the fields that the reader lists as `known`, and that the reader parses each of them when it
-/// is set in the object at `pointer` of a valid `request`.
+/// Asserts that `T` has the fields that the reader lists as `known`, and that the reader parses
+/// each of them when it is set in the object at `pointer` of a valid `request`.
 fn check<T: JsonSchema>(known: &[&str], request: &Value, pointer: &str, read: Reader<'_>) {
     let fields = Components::default().parameters::<T>();
     let described: BTreeSet<&str> = fields.keys().map(String::as_str).collect();
@@ -25,7 +25,8 @@ fn check<T: JsonSchema>(known: &[&str], request: &Value, pointer: &str, read: Re
     check_parsed(described, request, pointer, read);
 }
 
-/// A reader ignores an unknown field, so it knows those for which it reports a wrong type.
+/// Asserts that `read` parses each of `fields`. Readers ignore unknown fields, so reporting a type
+/// error proves that a field is parsed.
 fn check_parsed<'a>(
     fields: impl IntoIterator<Item = &'a str>,
     request: &Value,

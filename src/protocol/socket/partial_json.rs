@@ -1,7 +1,7 @@
-//! A JSON text that comes in several messages. Clients that send a message per line, such as `websocat`,
-//! cut a text that was written over several lines.
+//! Reassembles a JSON document that is split over several WebSocket messages. Clients such as
+//! `websocat` send one message per line, which splits multi-line JSON.
 
-/// The beginning of a JSON text whose end has not come.
+/// An incomplete JSON document, with the scanner state needed to detect its end.
 #[derive(Debug, Clone, Default)]
 pub struct PartialJson {
     text: String,
@@ -11,17 +11,18 @@ pub struct PartialJson {
 }
 
 impl PartialJson {
-    /// Whether nothing has begun.
+    /// Returns `true` if nothing is buffered.
     pub fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
 
-    /// Bytes that have come.
+    /// Returns the number of buffered bytes.
     pub fn len(&self) -> usize {
         self.text.len()
     }
 
-    /// Adds a message, and tells whether an object, array or string is still open. Linear in the message.
+    /// Appends a message, and returns `true` if an object, array or string is still open. Linear in
+    /// the length of `message`.
     pub fn push(&mut self, message: &str) -> bool {
         for byte in message.bytes() {
             match byte {
@@ -35,12 +36,12 @@ impl PartialJson {
             }
         }
         self.text.push_str(message);
-        // The messages were lines, perhaps.
+        // Restore the newline that a line-based client removed.
         self.text.push('\n');
         self.depth > 0 || self.in_string
     }
 
-    /// What has come so far; nothing is kept.
+    /// Returns the buffered text and resets the buffer.
     pub fn take(&mut self) -> String {
         std::mem::take(self).text
     }

@@ -1,4 +1,4 @@
-//! Answers to single requests over a WebSocket.
+//! Responses to individual WebSocket requests.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -15,13 +15,13 @@ use crate::protocol::warning::Warning;
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Reply {
-    /// The session's frames follow.
+    /// The subscription is active, and the session's frames follow.
     Subscribed { session_id: SessionId },
-    /// No more frames of the session follow.
+    /// The subscription has ended, and no more of the session's frames follow.
     Unsubscribed { session_id: SessionId },
     /// The session was ended and deleted.
     Cancelled { session_id: SessionId },
-    /// The socket continues with the new token.
+    /// The connection now uses the new API key or token.
     Authorized,
     /// The response to `ping`.
     Pong,
@@ -42,7 +42,8 @@ pub struct SocketResponse<'a> {
     envelope: &'a RequestEnvelope,
 }
 
-/// Updates and checks get the same responses as over HTTP, completed by [`append_envelope`].
+/// The schema of any WebSocket response. Updates and verifications get the same responses as over
+/// HTTP, extended by [`append_envelope`].
 #[derive(JsonSchema)]
 #[serde(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
@@ -53,7 +54,7 @@ enum AnyReply<'a> {
 }
 
 impl Reply {
-    /// Returns the text of the message.
+    /// Encodes the reply as a JSON message.
     pub fn to_json(&self, envelope: &RequestEnvelope, warnings: &[Warning]) -> Vec<u8> {
         to_vec(&SocketResponse { reply: self, warnings, envelope })
     }
@@ -62,7 +63,7 @@ impl Reply {
 /// Adds `in_reply_to` and `request_id` to the JSON object at the end of `out`.
 pub fn append_envelope(out: &mut Vec<u8>, envelope: &RequestEnvelope) {
     let closing = out.pop();
-    debug_assert_eq!(closing, Some(b'}'), "an object ends with a brace");
+    debug_assert_eq!(closing, Some(b'}'), "`out` must end with a JSON object");
     let mut object = JsonObject::resume(out);
     object.fields(envelope);
     object.close();
@@ -86,7 +87,7 @@ mod tests {
             String::from_utf8(reply.to_json(envelope, &[])).unwrap()
         };
         insta::assert_snapshot!(text(Reply::Subscribed { session_id: session }, &envelope), @r#"{"type":"subscribed","session_id":"00000000-0000-4000-8000-000000000005","in_reply_to":"subscribe","request_id":"a\"b"}"#);
-        let problem = Problem::new(ProblemKind::UnknownSession, "there is none");
-        insta::assert_snapshot!(text(Reply::Error { problem: Box::new(problem) }, &RequestEnvelope::default()), @r#"{"type":"error","problem":{"type":"/problems/unknown-session","title":"There is no such session","status":404,"detail":"there is none"}}"#);
+        let problem = Problem::new(ProblemKind::UnknownSession, "no such session");
+        insta::assert_snapshot!(text(Reply::Error { problem: Box::new(problem) }, &RequestEnvelope::default()), @r#"{"type":"error","problem":{"type":"/problems/unknown-session","title":"Session not found","status":404,"detail":"no such session"}}"#);
     }
 }

@@ -1,8 +1,9 @@
-//! Links over TLS 1.3 with raw Ed25519 keys (RFC 7250), on the port where a node serves HTTP. ALPN tells them from
-//! clients.
+//! Cluster links over TLS 1.3 with raw Ed25519 public keys (RFC 7250). They share the HTTP port and
+//! are distinguished from clients by ALPN.
 //!
-//! Each run of a node makes a key of its own, and shows the public half in its lease. The handshake proves that each side
-//! holds the key that it shows. Whether that is the right key is looked at afterwards, before anything is sent.
+//! A node generates a key pair on each start and publishes the public key in its lease. The
+//! handshake proves that each side holds the key it presents. Whether that is the expected key is
+//! checked after the handshake, before any data is sent.
 
 use std::io;
 use std::net::SocketAddr;
@@ -32,10 +33,10 @@ use crate::ids::PublicKey;
 use crate::runtime::links::{ByteStream, Links};
 
 const ALPN: &[u8] = b"weir-link";
-/// What stands before an Ed25519 key in its `SubjectPublicKeyInfo` (RFC 8410 §4).
+/// DER prefix of an Ed25519 key in a `SubjectPublicKeyInfo` (RFC 8410 §4).
 const SPKI_PREFIX: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 
-/// The key of this run of a node, and both sides of the handshakes that are made with it.
+/// A node's ephemeral key pair, with the TLS client and server configurations that use it.
 #[derive(Debug)]
 pub struct TlsLinks {
     key: PublicKey,
@@ -44,18 +45,21 @@ pub struct TlsLinks {
 }
 
 impl TlsLinks {
-    /// With a new key, whose private half never leaves the process.
+    /// Generates a new key pair. The private key never leaves the process.
     pub fn generate() -> Self {
         Self::with_presented_key(|key| key)
     }
 
     fn with_presented_key(presented: impl FnOnce(PublicKey) -> PublicKey) -> Self {
         let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new())
-            .expect("the system has random numbers");
+            .expect("the system random number generator is available");
         let private =
-            any_eddsa_type(&pair.as_ref().into()).expect("ring reads what it has written");
+            any_eddsa_type(&pair.as_ref().into()).expect("ring can parse a key that it generated");
         let key = presented(
-            private.public_key().and_then(|it| parse_spki(&it)).expect("it is an Ed25519 key"),
+            private
+                .public_key()
+                .and_then(|it| parse_spki(&it))
+                .expect("the generated key is Ed25519"),
         );
         let certified_key =
             Arc::new(CertifiedKey::new(vec![[SPKI_PREFIX, &key.0].concat().into()], private));
@@ -63,7 +67,7 @@ impl TlsLinks {
         let verifier = Arc::new(RawKeyVerifier(provider.signature_verification_algorithms));
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
-            .expect("ring has what TLS 1.3 needs")
+            .expect("ring supports TLS 1.3")
             .dangerous()
             .with_custom_certificate_verifier(verifier.clone())
             .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(
@@ -72,7 +76,7 @@ impl TlsLinks {
         (client.alpn_protocols, client.resumption) = (vec![ALPN.to_vec()], Resumption::disabled());
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
-            .expect("ring has what TLS 1.3 needs")
+            .expect("ring supports TLS 1.3")
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(certified_key)));
         (server.alpn_protocols, server.send_tls13_tickets) = (vec![ALPN.to_vec()], 0);
@@ -83,15 +87,16 @@ impl TlsLinks {
         self.key
     }
 
-    /// Whether a handshake is begun by a node, and not by a client.
+    /// Returns whether `hello` comes from another node rather than an HTTP client.
     pub fn is_peer_hello(hello: &ClientHello<'_>) -> bool {
         hello.alpn().is_some_and(|mut offered| offered.any(|name| name == ALPN))
     }
 
-    /// Finishes the handshake of a node. Gives the key that it has proven to hold, which may be anybody's.
+    /// Completes a peer's handshake. Returns the stream and the key that the peer proved to hold;
+    /// the caller must still authorize that key.
     ///
     /// # Errors
-    /// It proves no key, or has gone.
+    /// Fails if the peer does not prove possession of a key, or disconnects.
     pub async fn accept(
         &self,
         handshake: StartHandshake<impl ByteStream + 'static>,
@@ -115,7 +120,10 @@ impl Links for TlsLinks {
             let stream = connector.connect(address.ip().into(), socket).await?;
             match peer_key(stream.get_ref().1)? == key {
                 true => Ok(Box::new(stream) as _),
-                false => Err(io::Error::other("another node answers there")),
+                false => Err(io::Error::other(
+                    "the node at this address presented an unexpected key; it may have restarted, \
+                     or its `--advertise` address may be wrong",
+                )),
             }
         })
     }
@@ -128,14 +136,16 @@ fn parse_spki(spki: &[u8]) -> Option<PublicKey> {
 fn peer_key(connection: &CommonState) -> io::Result<PublicKey> {
     let presented =
         connection.peer_certificates().and_then(|presented| parse_spki(presented.first()?));
-    presented.ok_or_else(|| io::Error::other("the peer shows no Ed25519 key"))
+    presented.ok_or_else(|| {
+        io::Error::other("the peer did not present an Ed25519 key; check that it is a weir node")
+    })
 }
 
-/// Accepts any raw key with which the handshake is signed.
+/// A verifier that accepts any raw public key with a valid handshake signature.
 #[derive(Debug)]
 struct RawKeyVerifier(WebPkiSupportedAlgorithms);
 
-/// What the two traits of rustls have in common.
+/// Implements the methods shared by rustls's client and server verifier traits.
 macro_rules! check_signatures {
     () => {
         fn verify_tls12_signature(
@@ -206,7 +216,8 @@ mod tests {
 
     use super::*;
 
-    /// Whether `asking` takes the other for the node of `expected`, and whom `requested` takes it for.
+    /// Returns whether `client` accepts `server` as the holder of `expected`, and the client key
+    /// that `server` authenticated.
     async fn handshake(
         client: &TlsLinks,
         server: &TlsLinks,

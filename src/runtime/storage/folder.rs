@@ -1,8 +1,10 @@
-//! Records in a folder of this machine, on the disk when a call returns. Each session has a file of its own, to which
-//! its updates are appended, so that damage costs the session whose file it is in, and is told.
+//! A store in a local folder. Writes are synced to disk before a call returns.
 //!
-//! An embedded database in one file (redb 4.6) was no slower, but there one bit that had changed ended the process or
-//! took away acknowledged updates unseen.
+//! Each session has its own file, to which updates are appended, so corruption is detected and
+//! affects only one session.
+//!
+//! An embedded single-file database (redb 4.6) was just as fast, but one flipped bit could crash
+//! the process or silently drop acknowledged updates.
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
@@ -23,43 +25,47 @@ use crate::runtime::storage::{
     AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
 };
 
-/// Files that are brought to the disk at the same time: its journal then takes several at once.
+/// Maximum number of files synced concurrently, which lets the file system batch its journal
+/// commits.
 const MAX_PARALLEL_SYNCS: usize = 8;
 
-/// What follows every record, so that one which was cut short is told from one which was damaged.
+/// The byte that ends every record, to distinguish a truncated record from a corrupt one.
 const END_MARKER: u8 = 0xff;
 
-/// Ends the name of a file that is not yet written.
+/// Extension of a temporary file that is still being written.
 const TEMP_EXTENSION: &str = "new";
 
-/// A folder of files. No two processes can have it open.
+/// A store with one file per session. A lock file keeps other processes out.
 pub struct FolderStorage {
     path: PathBuf,
-    /// None when it was closed: the next call opens it again.
+    /// The held lock file, or `None` while the store is closed. The next call reopens it.
     lock: Option<File>,
-    /// How long the files are that this process has written or read. One of another length is not what it left.
+    /// The length of each file as this process last wrote or read it, to detect external
+    /// modification.
     lengths: BTreeMap<SessionId, u64>,
 }
 
-/// What stands before each record in a file. The first head of a file has no record: it tells how often the session was
-/// taken up, and how many bytes of the file are surely on the disk.
+/// The header that precedes each record.
+///
+/// The first header of a file has no record. Its `number` is the session's epoch, and its
+/// `record_bytes` is the length of the file that is known to be synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Header {
     record_bytes: u64,
     number: u64,
 }
 
-/// What a file says.
+/// The parsed contents of a session file.
 struct FileContents {
-    /// How often the session was taken up before.
+    /// The epoch in which the file was last written.
     epoch: u64,
-    /// By number; the first is the session.
+    /// The records with their numbers. The first is the checkpoint.
     records: Vec<(u64, Vec<u8>)>,
-    /// Where the next record belongs: after a crash there may be one beyond it that was not written to its end.
+    /// Offset just past the last complete record. After a crash, a partial record may follow.
     end: u64,
-    /// Whether there is more, which was not written to its end.
+    /// Whether an incomplete record follows `end`.
     is_truncated: bool,
-    /// Whether there is more, which is not what was written.
+    /// Whether the data after `end` is corrupt, or synced data is missing.
     is_corrupt: bool,
 }
 
@@ -84,10 +90,10 @@ impl Header {
 }
 
 impl FolderStorage {
-    /// Opens the folder, or makes it.
+    /// Opens or creates the folder and locks it.
     ///
     /// # Errors
-    /// The folder cannot be had, or is in use.
+    /// Fails if the folder cannot be accessed or is in use by another process.
     pub fn open(path: &Path) -> Result<Self, StorageError> {
         let mut storage = Self { path: path.to_owned(), lock: None, lengths: BTreeMap::new() };
         storage.ensure_locked()?;
@@ -96,23 +102,25 @@ impl FolderStorage {
 
     fn ensure_locked(&mut self) -> Result<&Path, StorageError> {
         let lock = self.path.join("lock");
-        // Another folder may stand there by now.
+        // The folder may have been replaced since it was locked.
         let is_ours = |locked: &File| -> std::io::Result<bool> {
             let (locked, found) = (locked.metadata()?, std::fs::metadata(&lock)?);
             Ok((locked.dev(), locked.ino()) == (found.dev(), found.ino()))
         };
         match &self.lock {
             Some(locked) if is_ours(locked).unwrap_or(false) => return Ok(&self.path),
-            // Whoever writes into a folder that was removed keeps nothing.
+            // Writes to a deleted folder would not be durable.
             Some(_) if !self.path.exists() => {
-                return Err(StorageError::new("the store's folder is gone"));
+                return Err(StorageError::new(
+                    "the store folder no longer exists; recreate it or restart the server",
+                ));
             }
             _ if self.path.is_file() => {
-                return Err(StorageError::new("this is a file, and sessions are kept in a folder"));
+                return Err(StorageError::new("the store path is a file; expected a folder"));
             }
             _ => {}
         }
-        // Nobody else is to read systems and secrets there.
+        // The folder contains user data and secrets, so only its owner may read it.
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -121,7 +129,9 @@ impl FolderStorage {
             .map_err(StorageError::new)?;
         let file = File::create(lock).map_err(StorageError::new)?;
         file.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => StorageError::new("another process has it open"),
+            TryLockError::WouldBlock => {
+                StorageError::new("the store folder is locked by another process")
+            }
             TryLockError::Error(error) => StorageError::new(error),
         })?;
         self.remove_temp_files().map_err(StorageError::new)?;
@@ -129,7 +139,7 @@ impl FolderStorage {
         Ok(&self.path)
     }
 
-    /// Removes what a process that was killed had begun to write.
+    /// Removes temporary files left behind by a crashed process.
     fn remove_temp_files(&self) -> std::io::Result<()> {
         for entry in std::fs::read_dir(&self.path)? {
             let path = entry?.path();
@@ -142,15 +152,15 @@ impl FolderStorage {
     }
 }
 
-/// Adds a record as it stands in a file.
+/// Appends the header, `record` and the end marker to `buffer`.
 fn encode_record(buffer: &mut Vec<u8>, number: u64, record: &[u8]) {
     buffer.extend(Header { record_bytes: record.len() as u64, number }.to_bytes());
     buffer.extend(record);
     buffer.push(END_MARKER);
 }
 
-/// Makes these changes of one session, in their order, in a file of this length, where that is known. Returns what it is
-/// then; 0 where there is none.
+/// Applies one session's `writes` in order. `length` is the expected file length, if known. Returns
+/// the new length, or 0 if the file was deleted.
 fn write_session(
     folder: &Path,
     session: SessionId,
@@ -158,7 +168,7 @@ fn write_session(
     length: Option<u64>,
 ) -> std::io::Result<u64> {
     let path = folder.join(session.to_string());
-    // What came before the last whole record, or the end, is of no use any more.
+    // Writes before the last checkpoint or delete are obsolete.
     let last = writes.iter().rposition(|it| !matches!(it, StorageWrite::Updates { .. }));
     let writes = &writes[last.unwrap_or(0)..];
     let mut buffer = Vec::new();
@@ -183,16 +193,21 @@ fn write_session(
                 file.write_all(&buffer)?;
                 file.sync_data()
             });
-            // It must not take the room of others.
+            // On failure, free the disk space used by the temporary file.
             written.and_then(|()| std::fs::rename(&temp_path, path)).inspect_err(|_| {
                 let _ = remove_if_exists(&temp_path);
             })?;
             Ok(buffer.len() as u64)
         }
         _ if buffer.is_empty() => Ok(0),
-        // Of a session that is not there nothing can be changed.
+        // Appending must fail if the file does not exist.
         _ => {
-            let changed = || std::io::Error::other("somebody else has changed the session's file");
+            let changed = || {
+                std::io::Error::other(
+                    "the session file was modified externally; make sure that nothing else writes to \
+                 the store folder",
+                )
+            };
             let mut file = OpenOptions::new().read(true).write(true).open(path)?;
             let actual_length = file.seek(SeekFrom::End(0))?;
             if length.is_some_and(|length| length != actual_length) {
@@ -201,7 +216,7 @@ fn write_session(
             file.write_all(&buffer)?;
             file.sync_data()?;
             let length = actual_length + buffer.len() as u64;
-            // It need not be on the disk: who reads an older one finds more than that.
+            // No sync is needed: a stale header only understates the synced length.
             let mut first = [0; Header::BYTES];
             file.read_exact_at(&mut first, 0)?;
             let first = Header::from_bytes(first).ok_or_else(changed)?;
@@ -211,7 +226,7 @@ fn write_session(
     }
 }
 
-/// Gives a small file these contents, as a whole or not at all.
+/// Replaces the contents of a small file atomically and durably.
 fn write_atomic(path: &Path, contents: &[u8]) -> std::io::Result<()> {
     let temp_path = path.with_extension(TEMP_EXTENSION);
     let mut file =
@@ -229,7 +244,7 @@ fn remove_if_exists(path: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Whether the rest of a file is room that was never written, as a crash may leave it.
+/// Returns whether the rest of the file is all zeros, as a crash during an append can leave it.
 fn is_zero_filled(file: &mut File) -> std::io::Result<bool> {
     let mut bytes = [0; 4_096];
     loop {
@@ -246,7 +261,7 @@ fn read_records(file: &mut File) -> std::io::Result<FileContents> {
     let mut contents =
         FileContents { epoch: 0, records: vec![], end: 0, is_truncated: false, is_corrupt: false };
     while remaining > 0 {
-        // Until it is known to be otherwise.
+        // Assume truncation until the record has been read completely.
         contents.is_truncated = true;
         let mut header = [0; Header::BYTES];
         if remaining < header.len() as u64 {
@@ -306,7 +321,7 @@ impl Storage for FolderStorage {
                 let parts: Vec<_> =
                     parts.map(|part| scope.spawn(move || write_all(part))).collect();
                 let parts = parts.into_iter();
-                parts.flat_map(|part| part.join().expect("writing does not panic")).collect()
+                parts.flat_map(|part| part.join().expect("writer threads do not panic")).collect()
             }),
         };
         let mut failures = WriteFailures::new();
@@ -347,7 +362,8 @@ impl Storage for FolderStorage {
             let epoch = epoch + 1;
             let mut records = records.into_iter();
             let checkpoint = records.next().map_or(vec![], |(_, record)| record);
-            // By number, each once. An empty record is none: the session is known to be damaged.
+            // Sort and deduplicate by number. An empty record, appended below, marks the session as
+            // corrupt.
             let updates: BTreeMap<u64, Vec<u8>> = records.collect();
             let mut updates: Vec<_> = updates.into_values().collect();
             if is_corrupt {
@@ -373,11 +389,14 @@ impl Storage for FolderStorage {
         tenant: &Tenant,
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError> {
-        // The name of a tenant need not be fit for a file.
+        // Hash the tenant name, which may not be a valid file name.
         let name = format!("agents-{}", blake3::hash(tenant.as_str().as_bytes()));
         let path = self.ensure_locked()?.join(&name);
         let corrupt = |_| {
-            StorageError::new(format!("`{name}` is damaged: remove it, and let agents join again"))
+            StorageError::new(format!(
+                "the agent list `{name}` in the store folder is corrupt; delete it and register \
+                 the agents again"
+            ))
         };
         let mut roster = match std::fs::read(&path) {
             Ok(record) => roster_from_bytes(&record).map_err(corrupt)?,
@@ -393,7 +412,7 @@ impl Storage for FolderStorage {
 
     fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<[u8; 32], StorageError> {
         let path = self.ensure_locked()?.join("secret");
-        // One that was cut short is none.
+        // A truncated secret is treated as missing.
         if let Ok(Ok(stored)) = std::fs::read(&path).map(<[u8; 32]>::try_from) {
             return Ok(stored);
         }
@@ -423,7 +442,7 @@ mod tests {
         let storage = FolderStorage::open(&path).unwrap();
         assert_eq!(
             FolderStorage::open(&path).err().unwrap().to_string(),
-            "another process has it open"
+            "the store folder is locked by another process"
         );
         drop(storage);
         assert!(FolderStorage::open(&path).is_ok());

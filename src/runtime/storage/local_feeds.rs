@@ -1,7 +1,8 @@
-//! The feeds of a node that is alone. They are read from memory. With a journal they outlast the process.
+//! Feed logs for a standalone server. Feeds are served from memory, and an optional journal makes
+//! them durable.
 //!
-//! The journal is a storage of its own that keeps each feed as it would keep a session: once as a whole, and then
-//! what was appended.
+//! The journal is a separate `Storage` that stores each feed like a session: a checkpoint followed
+//! by appended records.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::runtime::feed_log::{
 };
 use crate::runtime::storage::{Storage, StorageWrite, StoredSession};
 
-/// Feeds that one process alone reads and writes.
+/// A feed log that is private to one process.
 pub struct LocalFeeds {
     clock: Clock,
     time_to_live: Duration,
@@ -28,13 +29,13 @@ pub struct LocalFeeds {
 #[derive(Default)]
 struct Feed {
     head: FeedPosition,
-    /// Microseconds since 1970.
+    /// Time of the last write, in microseconds since the Unix epoch.
     written_at: u64,
     entries: VecDeque<StoredEntry>,
-    /// Position and content of the entries, by name.
+    /// The position and content digest of each entry, by idempotency key.
     by_key: BTreeMap<u128, (FeedPosition, u64)>,
     bytes: usize,
-    /// Bytes in the journal behind the feed as a whole; none if it has to be written as a whole.
+    /// Bytes journaled since the last checkpoint, or `None` if the next write must be a checkpoint.
     journaled: Option<usize>,
 }
 
@@ -45,7 +46,7 @@ struct StoredEntry {
     entry: NewEntry,
 }
 
-/// What is added to a feed at once: one record of the journal.
+/// A batch of entries appended to a feed, stored as one journal record.
 #[derive(Clone, Serialize, Deserialize)]
 struct JournalRecord {
     feed: FeedId,
@@ -55,7 +56,8 @@ struct JournalRecord {
 }
 
 impl LocalFeeds {
-    /// The journal is not touched before a feed is used. A feed that is not written for `time_to_live` is forgotten.
+    /// Creates a feed log that loads `journal` on first use. Feeds expire after `time_to_live`
+    /// without a write.
     pub fn new(clock: Clock, time_to_live: Duration, journal: Option<Box<dyn Storage>>) -> Self {
         Self { clock, time_to_live, journal, is_loaded: false, feeds: BTreeMap::new() }
     }
@@ -71,7 +73,7 @@ impl LocalFeeds {
         for key in journal.sessions()? {
             match journal.acquire(key, false)?.acquired().as_ref().and_then(Feed::restore) {
                 Some((id, feed)) => drop(self.feeds.insert(id, feed)),
-                // It is damaged. Its readers find a gap.
+                // Delete a corrupt feed. Its readers will detect the gap.
                 None => commit(&mut **journal, StorageWrite::Delete(key))?,
             }
         }
@@ -89,7 +91,8 @@ impl LocalFeeds {
         Ok(())
     }
 
-    /// Writes to the journal first, so that nobody reads what is not kept.
+    /// Appends `entries` to the journal and then to memory, so that readers see only durable
+    /// entries.
     fn append_batch(
         &mut self,
         id: &FeedId,
@@ -176,7 +179,7 @@ impl FeedLog for LocalFeeds {
 }
 
 impl Feed {
-    /// None if a record is damaged.
+    /// Rebuilds a feed from its journal records. Returns `None` if any record is corrupt.
     fn restore(stored: &StoredSession) -> Option<(FeedId, Self)> {
         let checkpoint = JournalRecord::from_bytes(&stored.checkpoint)?;
         let (id, mut feed) = (checkpoint.feed.clone(), Self::default());
@@ -209,7 +212,7 @@ impl StoredEntry {
 
 impl JournalRecord {
     fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = postcard::to_allocvec(self).expect("a Vec takes everything");
+        let mut bytes = postcard::to_allocvec(self).expect("serializing to a Vec cannot fail");
         bytes.extend(*blake3::hash(&bytes).as_bytes());
         bytes
     }

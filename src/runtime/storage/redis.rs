@@ -1,20 +1,20 @@
-//! Records in a Redis that several nodes may share, for sessions that are to outlast their machine. What it holds
-//! outlasts Redis itself as far as its own settings have it (`appendonly`, `appendfsync`).
+//! A store in Redis, which several nodes can share so that sessions survive the loss of a machine.
+//! Whether data survives a restart of Redis depends on its `appendonly` and `appendfsync` settings.
 //!
-//! | key | holds |
+//! | key | contents |
 //! |---|---|
-//! | `weir:session:ID` | a stream: a session as a whole, and its updates since |
-//! | `weir:node:ADDRESS` | the lease of a node, which vanishes when it is not renewed |
-//! | `weir:owned:ADDRESS` | a set of the sessions that a node has written; a hint, the streams decide |
+//! | `weir:session:ID` | stream: a session's checkpoint and later updates |
+//! | `weir:node:ADDRESS` | a node's lease, which expires unless it is renewed |
+//! | `weir:owned:ADDRESS` | set: the sessions that a node has written; only a hint, as the streams are authoritative |
 //! | `weir:feeds:…` | feeds; see `redis/feeds.rs` |
-//! | `weir:agents:TENANT` | a hash of the keys of agents, by their names |
-//! | `weir:secret` | by which all servers know the links that one of them has made |
-//! | `weir:nodes` | a set of the addresses that had a lease |
+//! | `weir:agents:TENANT` | hash: the public keys of agents, by name |
+//! | `weir:secret` | the shared secret with which all nodes verify signed links |
+//! | `weir:nodes` | set: the addresses that have held a lease |
 //!
-//! Entries have ids of the form `EPOCH-NUMBER`, and Redis refuses one that is not greater than all before it. That makes
-//! the life of a session its fencing token. Who takes a session up begins the next life with an entry of its own: of two
-//! who try, one is refused. So is all that a former owner sends later. Each command has one key, as a Redis Cluster wants
-//! it.
+//! Stream entry IDs have the form `EPOCH-NUMBER`, and Redis rejects an ID that is not greater than
+//! the last one. This makes a session's epoch its fencing token. A node acquires a session by
+//! adding the first entry of the next epoch. If two nodes race, one is rejected, and so are all
+//! later writes of the former owner. Every command uses a single key, as Redis Cluster requires.
 
 mod connection;
 mod feeds;
@@ -41,38 +41,40 @@ use connection::{RedisConnection, Reply, parse_reply};
 pub use identity::NodeIdentity;
 use identity::{Lease, Owner};
 
-/// A session is cut into entries of this size, of which Redis moves each at once.
+/// Maximum size of one stream entry of a checkpoint. Checkpoints are split because Redis copies
+/// each entry in one operation.
 const PART_BYTES: usize = 16 << 20;
 
 const NODES_KEY: &str = "weir:nodes";
 const SECRET_KEY: &str = "weir:secret";
 
-/// Follows every number of its life: nothing comes after the end of a session.
+/// Entry number of a session's end marker. It is the largest in its epoch, so no write can follow
+/// it.
 const END_NUMBER: u64 = u64::MAX;
 
-/// How long whoever holds an address is given to say so.
+/// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A Redis as one node sees it.
+/// One node's client for a shared Redis store.
 pub struct RedisStorage {
     connection: RedisConnection,
     identity: NodeIdentity,
-    /// Streams that are not written for this long vanish.
+    /// Time after which a session's stream expires unless it is refreshed.
     time_to_live: Duration,
-    /// How many replicas must have a change before it counts as kept.
+    /// Number of Redis replicas that must acknowledge a write before it is considered durable.
     replicas: u32,
-    /// Sessions that this process owns, as far as it knows, with the last entry that it has sent of each.
+    /// The sessions that this process believes it owns, each with the ID of the last entry sent.
     owned: BTreeMap<SessionId, EntryId>,
 }
 
-/// Of an entry.
+/// The ID of a Redis stream entry, formatted as `EPOCH-NUMBER`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct EntryId {
     epoch: u64,
     number: u64,
 }
 
-/// What a stream says of its session.
+/// The last entry ID, owner and end status of a session's stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct StreamState {
     last: EntryId,
@@ -82,19 +84,20 @@ struct StreamState {
 
 type Entries = Vec<(String, Vec<(String, Vec<u8>)>)>;
 
-/// Commands that make changes, and how each shows that it has.
+/// The Redis commands for one commit, with their expected replies.
 #[derive(Default)]
 struct CommitPlan {
     commands: Vec<Cmd>,
     expected: Vec<(SessionId, Expected)>,
-    /// The last entry before the updates of a session. Without it the Redis has lost something, and they are of no use.
+    /// The entry that precedes each session's updates. If it is missing, Redis has lost data and
+    /// the updates cannot be replayed.
     predecessors: Vec<(SessionId, EntryId)>,
     trim_points: Vec<TrimPoint>,
-    /// These are not written: nobody here knows what they are changes of.
+    /// Sessions whose updates are not sent, because this node has no entry to append them to.
     failures: WriteFailures,
 }
 
-/// What came before this entry is of no use once it is there.
+/// A stream entry that makes all earlier entries obsolete once it is written.
 #[derive(Debug, Clone, Copy)]
 struct TrimPoint {
     session: SessionId,
@@ -116,13 +119,15 @@ impl CommitPlan {
 }
 
 impl RedisStorage {
-    /// A `redis://` or `rediss://` address; the latter is trusted by the certificates of this machine. With
-    /// `?replicas=1` something counts as kept when one replica has it, too. Sessions that are not written for
-    /// `time_to_live` vanish: nobody goes on with them.
+    /// Connects to a `redis://` or `rediss://` URL and acquires this node's lease.
+    ///
+    /// TLS connections are verified against the system's root certificates. With `?replicas=N`, a
+    /// write is durable only once N replicas have acknowledged it. Sessions that are abandoned for
+    /// `time_to_live` expire.
     ///
     /// # Errors
-    /// The address is none, nobody answers there, what answers cannot keep sessions, or another node has the address of
-    /// this one.
+    /// Fails if the URL is invalid, Redis is unreachable or unsupported, or another node is using
+    /// this node's address.
     pub fn open(
         address: &str,
         time_to_live: Duration,
@@ -132,7 +137,8 @@ impl RedisStorage {
         let mut connection = RedisConnection::open(&address)?;
         if replicas > 0 && connection.is_cluster() {
             return Err(StorageError::new(
-                "`replicas` is not for a Redis Cluster: set its own min-replicas-to-write",
+                "the `replicas` parameter is not supported with Redis Cluster; remove it and set \
+                 `min-replicas-to-write` in Redis instead",
             ));
         }
         check_address_unused(&mut connection, &identity)?;
@@ -166,7 +172,7 @@ impl RedisStorage {
                         command.arg("part").arg(&bytes[..bytes.len().min(PART_BYTES)]);
                         plan.add(session, Expected::Entry(*owned), command);
                     }
-                    // What comes next asks for the entry before it, which is to be small.
+                    // The next commit may read back the preceding entry, so end with a small one.
                     let mut seal = owned.next_xadd(session, false);
                     seal.arg("seal").arg("");
                     plan.add(session, Expected::Entry(*owned), seal);
@@ -197,7 +203,8 @@ impl RedisStorage {
         plan
     }
 
-    /// What an answer says of a change.
+    /// Interprets the reply to one write. If Redis rejected the entry, inspects the stream to find
+    /// out why.
     fn check_reply(
         &mut self,
         session: SessionId,
@@ -212,18 +219,18 @@ impl RedisStorage {
         };
         match self.stream_state(session)? {
             None => Err(StorageError::DataLost),
-            // It was to end, and has.
+            // The session was being deleted and has already ended.
             Some(found) if found.has_ended && id.number == END_NUMBER => Ok(()),
             Some(found) if found.has_ended || self.is_fenced(id.epoch, found) => {
                 Err(StorageError::Fenced)
             }
-            // It was sent twice.
+            // The command was retried, and the first attempt succeeded.
             Some(found) if found.last >= id => Ok(()),
             Some(_) => Err(error),
         }
     }
 
-    /// Sessions of which these entries are gone.
+    /// Returns the sessions whose given entry is no longer in their stream.
     fn find_missing(
         &mut self,
         entries: &[(SessionId, EntryId)],
@@ -241,7 +248,7 @@ impl RedisStorage {
         Ok(missing)
     }
 
-    /// Whether somebody has gone on with a session since this node did in this life.
+    /// Returns whether another node has acquired the session since this node owned it in `epoch`.
     fn is_fenced(&self, epoch: u64, found: StreamState) -> bool {
         let is_other = |owner| owner != self.identity.owner();
         found.last.epoch > epoch || found.last.epoch == epoch && found.owner.is_some_and(is_other)
@@ -253,7 +260,7 @@ impl RedisStorage {
         let entries: Entries = parse_reply(self.connection.query(&last)?)?;
         let Some((id, fields)) = entries.first() else { return Ok(None) };
         let last = EntryId::parse(id)?;
-        // Each owner names itself in its first entry.
+        // The first entry of each epoch identifies its owner.
         let mut first = cmd("XRANGE");
         first.arg(session_key(session)).arg(EntryId { number: 0, ..last }.to_string()).arg("+");
         first.arg("COUNT").arg(1);
@@ -263,13 +270,14 @@ impl RedisStorage {
         Ok(Some(StreamState { last, owner: owner.and_then(Owner::parse), has_ended }))
     }
 
-    /// Why a session is left to its owner, if it is.
+    /// Checks the lease of a session's `owner`. Returns `None` if this node may acquire the
+    /// session, or else the outcome to report.
     fn check_owner(
         &mut self,
         owner: Owner,
         allow_takeover: bool,
     ) -> Result<Option<AcquireOutcome>, StorageError> {
-        // This node itself, or the one before it at its address.
+        // The owner is this node, or an earlier run at the same address.
         if owner.address == self.identity.address {
             return Ok(None);
         }
@@ -284,7 +292,7 @@ impl RedisStorage {
             (parse_reply::<Option<Vec<u8>>>(next()?)?, parse_reply::<i64>(next()?)?);
         let lease = lease.as_deref().and_then(Lease::parse).filter(|it| it.run == owner.run);
         Ok(match lease {
-            // It has missed a renewal: it is gone, or will have its lease again at once.
+            // The owner has missed a renewal, so it is either down or about to renew.
             Some(lease) if remaining < lease.lease_ms as i64 / 2 => {
                 Some(AcquireOutcome::RetryLater)
             }
@@ -296,7 +304,8 @@ impl RedisStorage {
         })
     }
 
-    /// Begins a life of a session; false where somebody else has, or has written to it meanwhile.
+    /// Starts `epoch` with this node as the owner. Returns `false` if another node started it first
+    /// or the stream changed concurrently.
     fn begin_epoch(&mut self, session: SessionId, epoch: u64) -> Result<bool, StorageError> {
         let (id, owner) = (EntryId { epoch, number: 0 }, self.identity.owner());
         let mut begin = xadd(session, id, false);
@@ -304,7 +313,7 @@ impl RedisStorage {
         match self.connection.query(&begin) {
             Ok(reply) => Ok(reply != Value::Nil),
             Err(error) => match self.stream_state(session)? {
-                // Where it was sent twice, the first of them counted.
+                // The command was retried, and the first attempt succeeded.
                 Some(found) if found.last == id && found.owner == Some(owner) => Ok(true),
                 Some(found) if found.last < id => Err(error),
                 Some(_) | None => Ok(false),
@@ -312,7 +321,8 @@ impl RedisStorage {
         }
     }
 
-    /// Removes what is of no use any more. What is left where that fails costs room, until the next time.
+    /// Removes obsolete entries and refreshes the streams' expiry. Errors are ignored, since
+    /// leftover entries only use memory until the next trim.
     fn trim_streams(&mut self, trim_points: &[TrimPoint], failures: &WriteFailures) {
         let mut commands = vec![];
         for TrimPoint { session, before, has_ended } in trim_points {
@@ -330,8 +340,8 @@ impl RedisStorage {
         let _ = self.connection.query_all(&commands);
     }
 
-    /// Finds the life of a session that is to be forgotten, where this process has not had it. False where another node
-    /// has it.
+    /// Loads the epoch of a session that is about to be deleted, unless it is already known.
+    /// Returns `false` if another node owns the session.
     fn load_epoch(&mut self, session: SessionId) -> Result<bool, StorageError> {
         if self.owned.contains_key(&session) {
             return Ok(true);
@@ -346,12 +356,13 @@ impl RedisStorage {
         Ok(false)
     }
 
-    /// Others go on with these.
+    /// Stops tracking the sessions that other nodes have taken over.
     fn drop_fenced(&mut self, failures: &WriteFailures) {
         self.owned.retain(|session, _| failures.get(session) != Some(&StorageError::Fenced));
     }
 
-    /// Addresses that had a lease, and what is left of it.
+    /// Returns each other registered address with its lease, if any, and the lease's remaining time
+    /// in milliseconds.
     fn leases(&mut self) -> Result<Vec<(SocketAddr, Option<Lease>, i64)>, StorageError> {
         let mut members = cmd("SMEMBERS");
         members.arg(NODES_KEY);
@@ -391,7 +402,7 @@ impl Storage for RedisStorage {
         failures.extend(fenced);
         let replies = self.connection.query_all(&commands).map_err(fail)?;
         for ((session, expected), reply) in expected.into_iter().zip(replies) {
-            // One of those that follow a refused one says no more.
+            // Only the first failure of each session is informative.
             if !failures.contains_key(&session)
                 && let Err(error) = self.check_reply(session, expected, reply)
             {
@@ -405,7 +416,7 @@ impl Storage for RedisStorage {
         }
         self.connection.await_replicas(self.replicas).map_err(fail)?;
         for TrimPoint { session, .. } in trim_points.iter().filter(|it| it.has_ended) {
-            // Nothing is left of it that would have to be ended.
+            // A delete has succeeded if the stream is already gone.
             if failures.get(session) == Some(&StorageError::DataLost) {
                 failures.remove(session);
             }
@@ -468,7 +479,7 @@ impl Storage for RedisStorage {
                     })
                 }
                 None => {
-                    // It has vanished meanwhile.
+                    // The stream has expired or ended in the meantime.
                     self.owned.remove(&session);
                     self.connection
                         .query(&unregister_session(self.identity.address, &session.to_string()))?;
@@ -500,7 +511,12 @@ impl Storage for RedisStorage {
         let keys =
             stored.into_iter().map(|(name, key)| Some((name, PublicKey(key.try_into().ok()?))));
         let roster = keys.collect::<Option<_>>().map(Roster);
-        roster.ok_or_else(|| StorageError::new(format!("`{agents}` holds something else")))
+        roster.ok_or_else(|| {
+            StorageError::new(format!(
+                "Redis key `{agents}` contains an invalid public key; delete it and register the \
+             agents again"
+            ))
+        })
     }
 
     fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
@@ -515,7 +531,8 @@ impl Storage for RedisStorage {
             .map(drop)
     }
 
-    /// Whoever wants its sessions need not wait until its lease has run out.
+    /// Deletes this node's lease, so that other nodes can take over its sessions without waiting
+    /// for it to expire.
     fn close(&mut self) {
         let mut release = cmd("DEL");
         release.arg(lease_key(self.identity.address));
@@ -564,7 +581,8 @@ impl Storage for RedisStorage {
 
     fn revoke_lease(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
         if read_lease(&mut self.connection, address)?.is_some_and(|lease| lease.key == Some(key)) {
-            // A new run that has come in between finds its lease gone, and looks at its sessions again.
+            // This races with a restart of that node. The new run then finds its lease missing and
+            // verifies its sessions.
             self.connection.query(cmd("DEL").arg(lease_key(address)))?;
         }
         Ok(())
@@ -621,7 +639,8 @@ impl Storage for RedisStorage {
         self.connection.query(&set)?;
         let stored: Vec<u8> =
             parse_reply(self.connection.query(::redis::cmd("GET").arg(SECRET_KEY))?)?;
-        stored.try_into().map_err(|_| StorageError::new("`weir:secret` holds something else"))
+        stored.try_into().map_err(|_| StorageError::new("Redis key `weir:secret` is not a 32-byte secret; delete it so that weir generates a \
+             new one"))
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -636,7 +655,7 @@ impl std::fmt::Display for EntryId {
 }
 
 impl EntryId {
-    /// The command that adds the next entry, whose fields are to follow.
+    /// Advances to the next entry ID and returns its `XADD` command. The caller appends the fields.
     fn next_xadd(&mut self, session: SessionId, create_stream: bool) -> Cmd {
         self.number += 1;
         xadd(session, *self, create_stream)
@@ -645,15 +664,21 @@ impl EntryId {
     fn parse(text: &str) -> Result<Self, StorageError> {
         let parsed = || {
             let (epoch, number) = text.split_once('-')?;
-            // Nobody has had so many lives.
+            // Real epochs fit in a `u32`.
             let epoch: u32 = epoch.parse().ok()?;
             Some(Self { epoch: epoch.into(), number: number.parse().ok()? })
         };
-        parsed().ok_or_else(|| StorageError::new(format!("`{text}` is the id of no entry")))
+        parsed().ok_or_else(|| {
+            StorageError::new(format!(
+                "invalid session stream entry ID `{text}`; make sure that only weir writes to \
+             `weir:*` keys in Redis"
+            ))
+        })
     }
 }
 
-/// Adds an entry, to a stream that is there unless it `create_stream`.
+/// Returns an `XADD` command without fields. Unless `create_stream` is set, it adds nothing to a
+/// missing stream.
 fn xadd(session: SessionId, id: EntryId, create_stream: bool) -> Cmd {
     let mut command = cmd("XADD");
     command.arg(session_key(session));
@@ -685,7 +710,7 @@ fn sessions_key(address: SocketAddr) -> String {
     format!("weir:owned:{address}")
 }
 
-/// Takes a session off the list of a node.
+/// Returns the command that removes `session` from a node's set of owned sessions.
 fn unregister_session(address: SocketAddr, session: &str) -> Cmd {
     let mut command = cmd("SREM");
     command.arg(sessions_key(address)).arg(session);
@@ -696,7 +721,8 @@ fn field<'a>(fields: &'a [(String, Vec<u8>)], name: &str) -> Option<&'a [u8]> {
     fields.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_slice())
 }
 
-/// The last session that was written to its end, and the updates since; none where it has ended.
+/// Returns the last complete checkpoint and the updates after it, or `None` if there is none or the
+/// session has ended.
 fn decode_stream(entries: Entries) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
     let (mut stored, mut partial, mut remaining) = (None, vec![], 0);
     for (_, fields) in entries {
@@ -721,8 +747,8 @@ fn decode_stream(entries: Entries) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
     stored
 }
 
-/// Refuses to start where another node answers at this one's address. A lease that is left of a node which was killed
-/// answers nothing.
+/// Fails if a running node already holds a lease for this node's address. A stale lease left by a
+/// killed node is ignored, because nothing responds at the address.
 fn check_address_unused(
     connection: &mut RedisConnection,
     identity: &NodeIdentity,
@@ -732,12 +758,13 @@ fn check_address_unused(
         return Ok(());
     }
     Err(StorageError::new(format!(
-        "another node, on {}, answers at {}: name this one's own address with --advertise",
+        "another node, on host {}, is already running at {}; set `--advertise` to this node's own \
+         address",
         lease.host, identity.address
     )))
 }
 
-/// Whether a server is heard of at an address within a moment.
+/// Returns whether a server at `address` responds within [`HEALTH_CHECK_TIMEOUT`].
 fn is_reachable(address: SocketAddr) -> bool {
     let probe = || -> std::io::Result<usize> {
         let mut socket = TcpStream::connect_timeout(&address, HEALTH_CHECK_TIMEOUT)?;
@@ -748,7 +775,8 @@ fn is_reachable(address: SocketAddr) -> bool {
     probe().is_ok_and(|read| read > 0)
 }
 
-/// The address without `replicas`, which is ours, and how many it names.
+/// Removes weir's own `replicas` parameter from a Redis URL. Returns the remaining URL and the
+/// replica count, which defaults to 0.
 fn split_replicas_param(address: &str) -> Result<(String, u32), StorageError> {
     let Some((base, query)) = address.split_once('?') else { return Ok((address.to_owned(), 0)) };
     let (own, others): (Vec<&str>, Vec<&str>) =
@@ -756,7 +784,10 @@ fn split_replicas_param(address: &str) -> Result<(String, u32), StorageError> {
     let replicas = match own.first().and_then(|item| item.strip_prefix("replicas=")) {
         None => 0,
         Some(count) => count.parse().map_err(|_| {
-            StorageError::new(format!("`replicas` is a whole number, not `{count}`"))
+            StorageError::new(format!(
+                "invalid `replicas` in the Redis URL: expected a non-negative integer, found \
+                 `{count}`"
+            ))
         })?,
     };
     let others = others.join("&");

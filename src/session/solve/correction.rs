@@ -1,8 +1,8 @@
-//! A solve that has gone astray, or whose memory was altered: what it is told to do about it, done where
-//! it is.
+//! Applies corrections to a solve that has drifted or whose memory is corrupted, and verifies its
+//! final state.
 //!
-//! Only a relaxation that is not certain to converge is judged by its trend. The norms of Krylov methods wander, so
-//! the solver watches those itself, iteration by iteration.
+//! The residual trend is used only for relaxation methods whose convergence is not guaranteed.
+//! Krylov residual norms are not monotonic, so the solver monitors those itself on every iteration.
 
 use weir_solver::advanced::{Correction, Outcome, SolverExt, StopReason, Work};
 
@@ -11,8 +11,8 @@ use crate::runtime::stopwatch::Stopwatch;
 use crate::session::query::RowSample;
 
 impl Solve {
-    /// Does what it is told, and announces the state that this leaves. Why it has to end, where nothing
-    /// helps.
+    /// Applies a correction and publishes the resulting state. Returns the stop reason if the solve
+    /// cannot be recovered.
     pub(super) fn correct(
         &mut self,
         correction: Correction,
@@ -33,8 +33,8 @@ impl Solve {
         None
     }
 
-    /// What a solve has come to, once its state was looked at in full, where that is asked for: a system
-    /// that was altered on the way has not been solved.
+    /// Verifies every row of a converged state, if verification is enabled. Revokes the outcome if
+    /// the system was corrupted during the solve.
     pub(super) fn verify_outcome(
         &mut self,
         outcome: Outcome,

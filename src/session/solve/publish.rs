@@ -1,5 +1,5 @@
-//! What is said of a solve: which states are announced, with the residual measured for them, and what was
-//! set up.
+//! The reports that a solve produces for subscribers: its states, with their measured residuals,
+//! and its setups.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::runtime::event::PublishedState;
 use crate::runtime::stopwatch::Stopwatch;
 
 impl Solve {
-    /// Has the next quantum of a live session announce its state, also if that is as it was.
+    /// Makes a live session's next quantum publish its state, even if that is unchanged.
     pub fn request_publish(&mut self) {
         self.has_unpublished_state = true;
     }
@@ -36,7 +36,7 @@ impl Solve {
         self.since_publish.work += work;
     }
 
-    /// The last of the states that a quantum announced.
+    /// Returns the last state that a quantum published.
     pub fn last_state(&self, report: &QuantumReport) -> Option<PublishedState> {
         let state = report.reports.iter().rev().find_map(|report| match report {
             Report::State(state) => Some(state),
@@ -50,8 +50,8 @@ impl Solve {
         Some(PublishedState { version, residual_norm: state.residual_norm, solved })
     }
 
-    /// Announces the state that is left behind, unless it is the one announced last. An engine that
-    /// stops may go back to its best state, so the iteration alone does not tell.
+    /// Publishes the final state unless it was the last one published. The residual is compared
+    /// too, because a solver that stops may revert to its best iterate.
     pub(super) fn publish_final(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) {
         let (residual_norm, _) = self.residual_and_accuracy();
         let current = LastPublished { iteration: self.solver.iteration(), residual_norm };
@@ -60,8 +60,8 @@ impl Solve {
         }
     }
 
-    /// Measuring the residual, where the method does not know it, and one pass over `x` for the
-    /// entries that changed.
+    /// Returns the cost of publishing a state: one pass over `x` to find the changed entries, plus
+    /// measuring the residual unless the method already did.
     pub(super) fn publish_work(&self, progress: Option<Progress>) -> Work {
         let is_measured = progress.is_some_and(|progress| progress.is_true_residual);
         let pass = Work { nonzeros: self.solver.order() as u64, flops: 0 };

@@ -1,4 +1,5 @@
-//! What a solve is given to do for a while, and what becomes of changes there.
+//! The input of a quantum, which is one time slice of a solve on a worker, and the verdicts on its
+//! updates.
 
 use std::time::Duration;
 
@@ -17,110 +18,112 @@ use crate::runtime::storage::NodeAddress;
 use crate::session::query::Query;
 use crate::session::solve::Solve;
 
-/// Work on a solve for about `budget`, or one step if that is longer. The solve travels; nothing of it stays behind.
+/// A request to run a solve for about `budget`, or for one step if that takes longer. It carries
+/// the solve itself.
 pub struct Quantum {
     pub session: SessionId,
     pub solve: Box<Solve>,
     pub input: QuantumInput,
     pub lane: Lane,
     pub budget: Duration,
-    /// Edits that wait for the session meanwhile.
+    /// Gauge of the edits that are pending at the session while the quantum runs.
     pub pending_edits: QueueLength,
     pub requested_at: Moment,
-    /// Set by the session when it has ended: what was not begun yet need not be.
+    /// Cancelled when the session ends, so that the worker can skip the remaining work.
     pub cancel: CancelToken,
 }
 
-/// What a quantum is to do before the solve goes on.
+/// The work that a quantum does before it steps the solver.
 #[derive(Default)]
 pub struct QuantumInput {
-    /// When it was asked for.
+    /// The time at which the quantum was requested.
     pub now: Moment,
-    /// To be worked into the system first, in this order.
+    /// Updates to apply first, in order.
     pub updates: Vec<SourcedUpdate>,
-    /// How reports among them are merged.
+    /// The rule for merging the agent reports among `updates`.
     pub aggregation: CostAggregation,
-    /// To be answered then.
+    /// Queries to run after the updates, the setup and the correction.
     pub queries: Vec<Query>,
-    /// A set-up that is back, to be taken over after the changes.
+    /// A finished background setup, to be installed after the updates.
     pub setup: Option<FinishedSetup>,
-    /// To be made after that.
+    /// A correction to apply after the setup is installed.
     pub correction: Option<Correction>,
     pub recording: RecordOptions,
 }
 
-/// A change of costs and who sent it.
+/// An update or an agent's report, with its sender and idempotency key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SourcedUpdate {
     pub update: Update,
-    /// A report stands in the place of `delta` and `source`.
+    /// An agent's report. If present, it replaces `update` and `source`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Box<CostReport>>,
-    /// Without one nothing tells a repetition from a second change.
+    /// The sender and idempotency key. Without them, a retry cannot be distinguished from a new
+    /// update.
     pub source: Option<UpdateSource>,
     #[serde(skip)]
     pub propagation: Propagation,
 }
 
 impl SourcedUpdate {
-    /// One that may travel to the node of its session.
+    /// Creates an update that may be forwarded to the session's owner.
     pub fn new(update: Update, source: Option<UpdateSource>) -> Self {
         Self { update, report: None, source, propagation: Propagation::ToOwner }
     }
 
-    /// The same for a report.
+    /// Wraps an agent's report, which may be forwarded to the session's owner.
     pub fn from_report(report: CostReport) -> Self {
         Self { report: Some(Box::new(report)), ..Self::new(Update::default(), None) }
     }
 
-    /// How many values it names.
+    /// Returns the number of edits in the update or report.
     pub fn edits(&self) -> usize {
         self.update.len() + self.report.as_ref().map_or(0, |report| report.costs.len())
     }
 }
 
-/// What became of one change.
+/// The outcome of one update.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum UpdateVerdict {
-    /// It counts from this version on.
+    /// The update was applied and produced this version.
     Accepted { system_version: SystemVersion },
-    /// It was accepted before, and has counted since this version.
+    /// The update had already been applied, as this version.
     Duplicate { system_version: SystemVersion },
-    /// Nothing of it was applied.
+    /// The update is invalid and was not applied.
     Rejected(Vec<UpdateError>),
-    /// Another update of its name has counted since this version. Nothing of it was applied.
+    /// Not applied: a different update with the same idempotency key produced this version.
     KeyConflict { system_version: SystemVersion },
-    /// It is not later than this, up to which the session no longer knows what it has accepted. Nothing of it
-    /// was applied.
+    /// Not applied: the update is at or before this watermark, where the session can no longer
+    /// detect duplicates.
     TooOld(Watermark),
-    /// Its id could not be remembered, so that it might count twice. Nothing of it was applied.
+    /// Not applied: the idempotency table is full, so a retry could be applied twice.
     TooManyIds,
-    /// It is a report that does not count, or it edits what agents report. Nothing of it was applied.
+    /// Not applied: an agent's report was rejected, or the update edits entries that agents report.
     Report(ReportError),
-    /// It was passed on to another node, whose answer was lost. It may have counted.
+    /// The update was forwarded to another node and the reply was lost. It may have been applied.
     OutcomeUnknown,
-    /// It may not travel, and its session is at this node. Nothing of it was applied.
+    /// Not applied: the session is owned by the given node, and the update may not be forwarded.
     OwnedElsewhere(SessionId, NodeAddress),
 }
 
-/// What a quantum is to write down so that it can be kept.
+/// The records that a quantum must produce for the store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RecordOptions {
-    /// The updates that it accepts.
+    /// Whether to record the accepted updates.
     pub updates: bool,
-    /// The system after them.
+    /// Whether to take a checkpoint after the updates.
     pub checkpoint: bool,
 }
 
-/// A set-up on its way home.
+/// The result of a background setup, ready to be installed.
 #[derive(Debug)]
 pub struct FinishedSetup {
-    /// The job is lost where its worker panicked.
+    /// The setup, or the failure if its worker panicked.
     pub result: Result<Box<SetupResult>, WorkerFailure>,
     pub elapsed: Duration,
 }
 
-/// A worker panicked; the solve is lost.
+/// A worker panic, in which the solve or setup was lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkerFailure {
     pub message: String,

@@ -1,7 +1,7 @@
-//! Answers to questions about single entries, rows and the matrix, given where the solve is.
+//! Runs queries for entries, row probes and the matrix on the worker that holds the solve.
 //!
-//! A solve that is not live keeps no residual of single rows. So a check of it tells only how large the residuals are,
-//! and whether rows were altered.
+//! A cold solve does not track the residuals of individual rows. Probing it therefore shows only
+//! how large the residuals are and whether any rows are corrupted.
 
 use weir_solver::CancelToken;
 use weir_solver::advanced::entries::Deadline;
@@ -16,7 +16,7 @@ use crate::session::query::{
 use crate::session::solve::Solve;
 
 impl Solve {
-    /// The queue for a quantum that has these questions to answer.
+    /// Returns the scheduling lane for a quantum that runs `queries`.
     pub fn query_lane(&self, queries: &[Query]) -> Lane {
         let entries = queries.iter().map(|query| match query {
             Query::Entries(request) => request.entries.len(),
@@ -37,8 +37,8 @@ impl Solve {
         scheduling::lane_for_step(entries_work + Work { nonzeros, flops: 2 * nonzeros })
     }
 
-    /// Answers one question after the other. A solve that has not converged yet is handed over for its
-    /// entries, as for a change.
+    /// Runs the queries in order. Like an update, an entries query switches a cold solve to live
+    /// mode.
     pub(super) fn run_queries(
         &mut self,
         queries: Vec<Query>,
@@ -70,7 +70,7 @@ impl Solve {
         MatrixSnapshot { system_version: self.system_version(), matrix }
     }
 
-    /// Looks at rows and judges the state by them.
+    /// Recomputes the residuals of the sampled rows and checks the state against them.
     pub(super) fn probe(&mut self, sample: &RowSample, stopwatch: &mut Stopwatch) -> ProbeResult {
         let started = stopwatch.elapsed();
         let (system_version, iteration) = (self.system_version(), self.solver.iteration());
@@ -109,12 +109,12 @@ impl Solve {
         let mut results = Vec::with_capacity(entries.len());
         let mut lap = stopwatch.elapsed_now();
         for (index, &entry) in entries.iter().enumerate() {
-            // Those beyond the last row were refused before.
-            let Some(query_entries) = entry_solver.solve(entry, entries.len() - index) else {
+            // Out-of-range entries were rejected earlier.
+            let Some(result) = entry_solver.solve(entry, entries.len() - index) else {
                 continue;
             };
             let now = stopwatch.elapsed_now();
-            results.push((query_entries, now.saturating_sub(std::mem::replace(&mut lap, now))));
+            results.push((result, now.saturating_sub(std::mem::replace(&mut lap, now))));
         }
         let touched_entries = entry_solver.touched_entries();
         stopwatch.lap(Work { nonzeros: touched_entries, flops: 2 * touched_entries });
@@ -141,8 +141,8 @@ fn evaluate_sample(
     }
 }
 
-/// Entries that a look at so many rows of a matrix of this order and so many entries reads, each for its
-/// product and for its digest.
+/// Estimates the number of matrix entries read to probe `rows` rows. Each entry is read twice: for
+/// the product and for the digest.
 fn probe_work(rows: usize, (order, nonzeros): (usize, usize)) -> u64 {
     2 * (rows * (1 + nonzeros / order.max(1))) as u64
 }

@@ -1,4 +1,4 @@
-//! What a quantum tells its session.
+//! The results that a quantum returns to its session.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::session::query::{ProbeResult, QueryResult};
 use crate::session::solve::UpdateVerdict;
 
-/// The last state that was announced.
+/// The iteration and residual norm of the last published state.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct LastPublished {
     pub iteration: u64,
     pub residual_norm: f64,
 }
 
-/// Something worth announcing that happened in a quantum.
+/// An event during a quantum that is published to subscribers.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Report {
     Prepared {
@@ -34,34 +34,34 @@ pub enum Report {
         preconditioner: PreconditionerName,
         iteration: u64,
     },
-    /// The state that the solve came to was looked at in full.
+    /// Every row of the final state was verified.
     Verified(ProbeResult),
-    /// The solve had gone astray, or its memory was altered, and was brought back.
+    /// A correction was applied after drift or memory corruption.
     Corrected {
         correction: Correction,
         corrected: CorrectionReport,
         iteration: u64,
     },
-    /// Nothing settles the changed system before its next change.
+    /// The current system cannot be solved without another update.
     Stuck(Error),
 }
 
-/// A state of the iteration with the residual measured for it.
+/// An iterate with its measured residual.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StateReport {
     pub iteration: u64,
-    /// `‖b − A x‖₂`, true.
+    /// The true residual norm `‖b − A x‖₂`.
     pub residual_norm: f64,
     pub changes: ChangedEntries,
-    /// Mean over the iterations since the last announced state.
+    /// Mean time per iteration since the last published state.
     pub iteration_time: Duration,
-    /// Operations since the session opened.
+    /// Floating-point operations since the session opened.
     pub flops: u64,
-    /// What a live session says beside it.
+    /// Additional fields for a live session.
     pub live: Option<LiveReport>,
 }
 
-/// What was worked in since the last state of a live session, and what is known of this one.
+/// The accuracy of a live session's state, and the work done since the previous state.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LiveReport {
     pub work_stats: WorkStats,
@@ -71,23 +71,23 @@ pub struct LiveReport {
     pub settlement: Option<Settlement>,
 }
 
-/// What a quantum did.
+/// The result of one quantum.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QuantumReport {
-    /// What became of the changes that it was given, in their order.
+    /// One verdict per input update, in order.
     pub verdicts: Vec<UpdateVerdict>,
     pub accepted: UpdateStats,
-    /// Those that were accepted, where they were to be written down.
+    /// Records of the accepted updates, if requested.
     pub updates: Vec<UpdateRecord>,
-    /// The system after them, where that was asked for.
+    /// A checkpoint taken after the updates, if requested.
     pub checkpoint: Option<Box<Checkpoint>>,
-    /// To the questions that it was given, in their order.
+    /// One result per input query, in order.
     pub query_results: Vec<QueryResult>,
     pub reports: Vec<Report>,
-    /// How the solve ended. One that stays ends with the first state that meets its tolerance, and
-    /// goes on.
+    /// The outcome, if the solve ended. A live session reports one when it first meets its
+    /// tolerance, and then continues.
     pub outcome: Option<Outcome>,
-    /// How far the residual kept was off at most, in parts of what it should be.
+    /// Largest relative gap between the tracked and the measured residual.
     pub residual_gap: f64,
     pub elapsed: Duration,
 }

@@ -27,7 +27,7 @@ impl Solve {
         }
         self.go_live();
         let edits: usize = updates.iter().map(SourcedUpdate::edits).sum();
-        let apply_updates = |update| match self.apply_update(update, aggregation, now) {
+        let apply_one = |update| match self.apply_update(update, aggregation, now) {
             Ok(record) => {
                 let system_version = record.version;
                 if let Some(records) = &mut records {
@@ -37,7 +37,7 @@ impl Solve {
             }
             Err(verdict) => verdict,
         };
-        let verdicts = updates.into_iter().map(apply_updates).collect();
+        let verdicts = updates.into_iter().map(apply_one).collect();
         let accepted = self.solver.take_update_stats();
         self.solver.replan();
         self.has_unpublished_state |= accepted.updates > 0;
@@ -45,7 +45,8 @@ impl Solve {
         (verdicts, accepted)
     }
 
-    /// Applies one update, unless it is a duplicate or invalid. In that case the error is its verdict.
+    /// Applies one update, unless it is a duplicate or invalid. In that case the error is its
+    /// verdict.
     fn apply_update(
         &mut self,
         sourced: SourcedUpdate,

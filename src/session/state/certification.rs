@@ -1,4 +1,5 @@
-//! What a session tells its coordinator, which has its states certified, and what its frames say of that.
+//! The session's side of certification: messages to its consensus coordinator, and the consensus
+//! fields of its frames.
 
 use std::sync::Arc;
 
@@ -13,18 +14,18 @@ use crate::protocol::warning::Warning;
 use crate::session::effect::Effect;
 use crate::session::messages::{FromCoordinator, RequestCertificate, ToCoordinator};
 
-/// Of a session that has a coordinator.
+/// The certification state of a session that has a coordinator.
 #[derive(Debug, Default)]
 pub struct CertificationState {
     validators: usize,
-    /// The coordinator waits for a solved state.
+    /// Whether the coordinator is waiting for a solved state.
     coordinator_wants_state: bool,
-    /// It has the present one.
+    /// Whether the coordinator has been sent the current state.
     coordinator_has_state: bool,
     consensus: SwarmConsensus,
-    /// As the last update has said it.
+    /// The consensus reported in the last iteration update.
     published: SwarmConsensus,
-    /// The coordinator holds a clone for each client that waits.
+    /// A token of which the coordinator holds one clone per waiting client.
     waiters: Arc<()>,
 }
 
@@ -33,22 +34,22 @@ impl CertificationState {
         Self { validators, ..Self::default() }
     }
 
-    /// The part of the validators that makes a certificate.
+    /// Returns the fraction of validators that forms a quorum.
     pub fn required_agreement(&self) -> f64 {
         quorum_size(self.validators) as f64 / self.validators as f64
     }
 
-    /// The part of them that has confirmed the last state that they were asked about.
+    /// Returns the fraction of validators that confirmed the state in the last ballot.
     pub fn agreement(&self) -> f64 {
         self.consensus.agreement_level
     }
 
-    /// Whether a client waits for a certificate.
+    /// Returns whether any client is waiting for a certificate.
     pub fn has_waiters(&self) -> bool {
         Arc::strong_count(&self.waiters) > 1
     }
 
-    /// What an update says.
+    /// Returns the consensus for the next iteration update and marks it as published.
     pub fn publish(&mut self) -> SwarmConsensus {
         self.published = self.consensus;
         self.published
@@ -59,8 +60,10 @@ impl State {
     pub(super) fn missing_validators_warning(&self) -> Option<Warning> {
         (self.stream.swarm_enabled && self.certification.is_none()).then(|| Warning {
             pointer: "/options/swarm_enabled".to_owned(),
-            detail: "taken as `live`: nothing is certified without `weir serve --validators`"
-                .to_owned(),
+            detail:
+                "`swarm_enabled` is treated as `live` because the server has no validators; start \
+                 it with `weir serve --validators` to get certificates"
+                    .to_owned(),
         })
     }
 
@@ -69,13 +72,13 @@ impl State {
         Checkpoint { matrix, rhs, version, .. }: &Checkpoint,
     ) {
         if self.certification.is_some() {
-            let system =
-                LinearSystem::new(matrix.clone(), rhs.clone()).expect("the engine has taken it");
+            let system = LinearSystem::new(matrix.clone(), rhs.clone())
+                .expect("the solver has already validated the system");
             self.effects.push(Effect::Certify(ToCoordinator::Opened(*version, system.into())));
         }
     }
 
-    /// The solve is back, and has accepted these updates.
+    /// Forwards the updates that a quantum accepted to the coordinator.
     pub(super) fn forward_to_coordinator(&mut self, updates: &[UpdateRecord]) {
         let Some(certification) = &mut self.certification else { return };
         certification.coordinator_has_state = false;
@@ -99,14 +102,16 @@ impl State {
         self.advance();
     }
 
-    /// Leaves for the store if that loses nothing. Whoever listens or asks has it taken up again.
+    /// Evicts the session if that loses nothing. The next subscriber or request restores it in a
+    /// new epoch.
     fn start_new_epoch(&mut self) {
         if self.is_quiescent() && self.log.is_empty() && self.log.is_fully_persisted() {
             self.evict_now();
         }
     }
 
-    /// Gives a solved state to a coordinator that waits for one. Has it announced again if the stream lacks its votes.
+    /// Sends a solved state to the coordinator if it is waiting for one, and republishes the state
+    /// if the consensus has changed.
     pub(super) fn advance_certification(&mut self) {
         let (Some(certification), Lifecycle::Local(solve)) =
             (&mut self.certification, &mut self.lifecycle)
@@ -139,7 +144,8 @@ impl State {
         self.effects.extend(error.map(|error| Effect::Certify(ToCoordinator::Ended(error))));
     }
 
-    /// What the coordinator holds between ballots: a copy of the system, and the certified `x`.
+    /// Estimates the coordinator's memory between ballots: a replica of the system and the
+    /// certified `x`.
     pub(super) fn coordinator_bytes(&self) -> u64 {
         let (unknowns, nonzeros) = (self.summary.unknowns, self.summary.nonzeros);
         self.certification

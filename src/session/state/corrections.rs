@@ -1,5 +1,5 @@
-//! What a session does when it drifts: it has its states watched, takes in what was found, has its solve
-//! corrected with the next quantum, and says so.
+//! Drift handling: sends residuals to the drift detector, schedules a correction for the next
+//! quantum, and publishes the result.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ use crate::session::query::ProbeResult;
 use crate::session::solve::{QuantumReport, Report, Solve};
 use crate::session::state::State;
 
-/// The corrections of one session.
+/// The drift and correction state of one session.
 #[derive(Default)]
 pub struct Corrections {
     corrector: Corrector,
-    /// A drift that nothing was done about yet.
+    /// Detected drift that has not been acted on yet.
     pending: Option<Drift>,
-    /// The one that the solve is out to be corrected for.
+    /// The drift that the quantum in flight is correcting.
     in_flight: Option<Drift>,
-    /// What was seen before says nothing of the method in force.
+    /// Whether the method was switched or restarted, which makes earlier samples irrelevant.
     is_new_run: bool,
 }
 
@@ -31,18 +31,19 @@ impl Corrections {
         self.pending.is_some()
     }
 
-    /// The session's state meets its tolerance.
+    /// Resets the escalation of corrections once the state meets its tolerance.
     pub fn on_settled(&mut self) {
         self.corrector.reset_escalation();
     }
 
-    /// Another method, or the same begun anew: what was seen of the residual is of what is no more.
+    /// Starts a new run after a method switch or restart, and discards drift inferred from the old
+    /// residuals.
     fn begin_run(&mut self) {
         self.is_new_run = true;
         self.pending.take_if(|pending| matches!(pending.kind, DriftKind::Trend | DriftKind::Gap));
     }
 
-    /// What is to be done about what was found, with the quantum that begins now.
+    /// Takes the pending drift and returns the correction, if any, for the next quantum.
     pub fn take(&mut self, solve: &Solve, now: Duration) -> Option<Correction> {
         let drift = self.pending.take()?;
         let is_allowed = solve.solver().options().auto_correction && !solve.is_retired();
@@ -56,7 +57,8 @@ impl Corrections {
 }
 
 impl State {
-    /// Has what a quantum came to looked at for drift. To be called before its reports are told.
+    /// Sends a quantum's residuals to the drift detector. Call this before its reports are
+    /// published.
     pub(super) fn observe(&mut self, report: &QuantumReport, growth_means_divergence: bool) {
         let starts_new_run =
             |report: &Report| matches!(report, Report::Switched { .. } | Report::Corrected { .. });
@@ -87,7 +89,8 @@ impl State {
         }));
     }
 
-    /// Rows that were looked at are not as they should be: whether that is going to be corrected.
+    /// Records the faulty rows that a probe found as drift. Returns whether a correction is now
+    /// pending.
     pub(super) fn record_faults(&mut self, probe: &ProbeResult) -> bool {
         let ProbeResult { claim, verdict, .. } = probe;
         let faults = verdict.faults;
@@ -99,7 +102,7 @@ impl State {
             0 => {
                 let excess = verdict.residual_norm_sampled / claim.residual_threshold - 1.0;
                 let severity = excess.max(fraction(faults.untracked + faults.over_tolerance));
-                // What is no number is the largest drift there is.
+                // NaN counts as maximum severity.
                 let severity = if severity.is_nan() { f64::INFINITY } else { severity };
                 Drift { kind: DriftKind::Untracked, severity }
             }
@@ -112,7 +115,7 @@ impl State {
     fn record_drift(&mut self, drift: Drift) {
         let (session, kind, severity) = (self.id, drift.kind, drift.severity);
         self.record(Event::DriftDetected { session, kind, severity });
-        // Rows that were altered come first: nothing else helps as long as they are.
+        // Corrupted rows take priority: no other correction helps until they are repaired.
         let can_replace =
             self.corrections.pending.is_none_or(|pending| pending.kind != DriftKind::Corrupted);
         if can_replace {
@@ -120,7 +123,7 @@ impl State {
         }
     }
 
-    /// The frame that says what was done, why, and what it came to.
+    /// Builds the `correction` frame, which gives the cause, the action and its effect.
     pub(super) fn correction_frame(
         &mut self,
         action: Correction,
@@ -149,7 +152,7 @@ impl State {
         }))
     }
 
-    /// The same of a method that gave way to another because it stagnated or diverged.
+    /// Builds a `correction` frame for a method switch that was caused by stagnation or divergence.
     pub(super) fn switch_correction_frame(
         &self,
         switch: &MethodSwitch,
@@ -186,7 +189,7 @@ impl State {
     pub(super) fn on_drift(&mut self, drift: Drift) {
         if self.is_running() {
             self.record_drift(drift);
-            // While the solve is out it goes with the next quantum.
+            // If the solve is on a worker, the correction goes with the next quantum.
             self.request_quantum();
         }
     }

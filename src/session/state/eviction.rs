@@ -1,9 +1,9 @@
-//! A live session that rests: when the directory may move it to the store, how it leaves, and when it ends
-//! because nobody has wanted anything of it for too long.
+//! Idle live sessions: when they may be evicted to the store, the eviction protocol, and the idle
+//! timeout.
 //!
-//! It leaves in two steps, each of which the store has to confirm: a checkpoint, so that it can go on from
-//! where it is, and the number of its last frame, so that who comes back has missed nothing. Whoever wants
-//! something of it on the way has it stay.
+//! Eviction takes two writes, each of which the store must acknowledge. A checkpoint lets the
+//! session resume from its current state. A close marker with the last sequence number lets
+//! subscribers resume without a gap. Any request in between cancels the eviction.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::session::effect::{Effect, Timer};
 use crate::session::messages::EvictedSession;
 use crate::session::state::State;
 
-/// What is known of a session's rest.
+/// A session's idle tracking and eviction progress.
 pub struct EvictionState {
     evictable_after: Duration,
     max_idle: Duration,
@@ -25,13 +25,13 @@ pub struct EvictionState {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum EvictionStage {
-    /// As far as the directory knows.
+    /// The directory considers the session active.
     Active,
-    /// The directory knows that it may be parked.
+    /// The directory has been notified that the session may be evicted.
     Idle,
-    /// It was told to leave; its checkpoint is on the way to the store.
+    /// Eviction has started, and the checkpoint is being written.
     Checkpointing,
-    /// The number of its last frame is.
+    /// The close marker is being written.
     Closing,
 }
 
@@ -45,25 +45,26 @@ impl EvictionState {
         }
     }
 
-    /// Nothing may happen to it any more before it has left.
+    /// Returns whether the close marker has been sent. The session must then publish nothing but
+    /// its `end` frame.
     pub fn is_closing(&self) -> bool {
         self.stage == EvictionStage::Closing
     }
 }
 
 impl State {
-    /// Somebody wants something of it: it stays.
+    /// Records client activity, which resets the idle time and cancels any eviction.
     pub(super) fn record_activity(&mut self) {
         self.eviction.last_activity = self.now;
         if self.eviction.is_closing() && self.is_running() {
-            // The number that the store was given is not its last any more: all of it is kept anew.
+            // The close marker no longer names the last frame, so replace it with a new checkpoint.
             self.log.request_checkpoint();
             self.request_quantum();
         }
         self.cancel_eviction();
     }
 
-    /// Declines to be parked.
+    /// Cancels any eviction and notifies the directory that the session is active.
     pub(super) fn cancel_eviction(&mut self) {
         if self.eviction.stage != EvictionStage::Active {
             self.eviction.stage = EvictionStage::Active;
@@ -71,7 +72,7 @@ impl State {
         }
     }
 
-    /// Looks again when it may have become idle, or too long so.
+    /// Sets a timer for when the session could become evictable or reach its idle timeout.
     pub(super) fn schedule_idle_check(&mut self) {
         if !self.stream.live {
             return;
@@ -83,7 +84,7 @@ impl State {
         self.effects.push(Effect::SetTimer(Timer::IdleCheck, next));
     }
 
-    /// How long nobody has wanted anything of it.
+    /// Returns the time since the last activity, or zero while there are subscribers or readers.
     fn idle_time(&self) -> Duration {
         match self.published.subscribers {
             0 if !self.has_readers() => self.now.since(self.eviction.last_activity),
@@ -109,8 +110,8 @@ impl State {
         self.schedule_idle_check();
     }
 
-    /// Whether it could leave: it rests, nobody listens, and the store has all of it. One that was opened
-    /// for its listener waits for it, and does not leave.
+    /// Returns whether the session is idle, has no subscribers and is fully persisted. An attached
+    /// session is never evictable, because it waits for its subscriber.
     fn is_evictable(&self) -> bool {
         self.is_quiescent()
             && self.published.subscribers == 0
@@ -123,7 +124,7 @@ impl State {
             && self.log.is_fully_persisted()
     }
 
-    /// The store has taken something: the next step, if the session is leaving.
+    /// Moves an eviction to its next stage after the store has acknowledged a write.
     pub(super) fn advance_eviction(&mut self) {
         if !self.is_running() || !self.log.is_fully_persisted() {
             return;
@@ -133,7 +134,7 @@ impl State {
             EvictionStage::Checkpointing if self.log.needs_checkpoint() => {}
             EvictionStage::Checkpointing if self.is_evictable() => {
                 self.eviction.stage = EvictionStage::Closing;
-                // That of its end, the only one that is still to come.
+                // Only the `end` frame is still to be published.
                 let last = self.published.sequence.next();
                 self.log.persist_close(last, self.now, &mut self.effects);
             }
@@ -142,21 +143,23 @@ impl State {
         }
     }
 
-    /// What is left to be known of it here. Its end frame is all that is still to come.
+    /// Returns the metadata that the directory holds after eviction. Its sequence number includes
+    /// the `end` frame, which is not published yet.
     pub(super) fn evicted_session(&self) -> EvictedSession {
         let remaining = self.duration_limit().0.saturating_sub(self.uptime());
         let idle_remaining = self.eviction.max_idle.saturating_sub(self.idle_time());
         let status = SessionStatus { sequence: self.published.sequence.next(), ..self.status() };
-        // One that has had to leave is not idle, though it may wait for long.
+        // The idle timeout does not apply after a forced eviction, however long the session waits.
         let expires_after =
             if self.eviction.is_closing() { remaining.min(idle_remaining) } else { remaining };
         EvictedSession { status, expires_after }
     }
 
-    /// The directory has it leave.
+    /// Handles the directory's request to evict the session.
     pub(super) fn on_evict(&mut self) {
         match self.eviction.stage {
-            // It has been wanted since, and has said so.
+            // The session became active and has notified the directory, or is already being
+            // evicted.
             EvictionStage::Active | EvictionStage::Checkpointing | EvictionStage::Closing => {}
             EvictionStage::Idle if self.is_running() && self.is_evictable() => {
                 self.eviction.stage = EvictionStage::Checkpointing;

@@ -1,7 +1,7 @@
-//! Updates from feeds, as a session sees them. They wait and count like all changes.
+//! The session's side of feeds. Feed updates are queued and applied like any others.
 //!
-//! A cursor moves when its batch is back from a quantum, and is kept in one record with the updates of that quantum.
-//! So the next owner neither repeats nor skips an update.
+//! A cursor advances when the quantum with its batch completes, and is persisted in the same record
+//! as that quantum's updates. The next owner therefore neither repeats nor skips an update.
 
 use crate::ids::{FeedName, FeedPosition};
 use crate::protocol::costs::Receipt;
@@ -12,22 +12,22 @@ use crate::session::messages::{ApplyFeed, FeedStep};
 use crate::session::solve::UpdateVerdict;
 use crate::session::state::State;
 
-/// What a session has read of its feeds and not finished with.
+/// The feed batch that a session is processing, and its unpublished errors.
 #[derive(Default)]
 pub struct PendingFeed {
     batch: Option<Batch>,
-    /// What listeners are told with the frames of the present quantum.
+    /// Error frames to publish with the frames of the current quantum.
     pub errors: Vec<FrameBody>,
 }
 
 struct Batch {
-    /// Its number in the log of changes.
+    /// The batch's number in the update log.
     number: u64,
     cursor: usize,
     end: FeedPosition,
-    /// Those of its updates.
+    /// The feed position of each update.
     positions: Vec<FeedPosition>,
-    /// After each of these positions something may be missing.
+    /// Positions after which updates may be missing.
     gaps: Vec<FeedPosition>,
 }
 
@@ -52,7 +52,8 @@ impl State {
         }
     }
 
-    /// Moves a cursor if its batch has its verdicts among these. Gives the cursors to be kept: all, or none.
+    /// Advances a feed's cursor if `verdicts` covers the pending batch. Returns all cursors to
+    /// persist, or none if nothing moved.
     pub(super) fn advance_cursor(&mut self, verdicts: &[UpdateVerdict]) -> Vec<FeedCursor> {
         let Some(batch) = &self.feed.batch else { return vec![] };
         let Some(verdicts) = self.log.batch_verdicts(batch.number, verdicts) else { return vec![] };
@@ -63,7 +64,7 @@ impl State {
         let decided = batch.positions.iter().zip(verdicts);
         let mut rejected =
             decided.filter_map(|(position, verdict)| Some((position, rejection_reason(verdict)?)));
-        // One frame for a batch, because listeners are spared none.
+        // Send one frame per batch, because error frames are never conflated.
         if let Some((position, reason)) = rejected.next() {
             let count = 1 + rejected.count() as u64;
             cursor.rejected += count;
@@ -78,9 +79,11 @@ fn gap_frame(feed: &FeedName, FeedPosition(after): FeedPosition) -> FrameBody {
     FrameBody::Error {
         problem: StreamError {
             kind: ProblemKind::FeedGap,
-            detail: format!("updates of the feed `{feed}` after position {after} may be missing"),
+            detail: format!("updates after position {after} of feed `{feed}` may be missing"),
             hint: Some(
-                "set the entries that the feed changes, or open the session anew".to_owned(),
+                "set the entries that the feed changes to their current values, or open a new \
+                 session"
+                    .to_owned(),
             ),
         },
     }
@@ -96,29 +99,35 @@ fn rejection_frame(
         problem: StreamError {
             kind: ProblemKind::FeedUpdateRejected,
             detail: format!(
-                "{count} of the updates of the feed `{feed}` did not count; the first at position {first}: {reason}"
+                "updates rejected from feed `{feed}`: {count}; the first is at position {first}: \
+                 {reason}"
             ),
-            hint: Some("send this session a change that fits it, by its `session_id`".to_owned()),
+            hint: Some(
+                "send a corrected update directly to this session, using its `session_id`"
+                    .to_owned(),
+            ),
         },
     }
 }
 
-/// Why an update does not count; none if it does.
+/// Returns the reason why an update was rejected, or `None` if it was applied.
 fn rejection_reason(verdict: &UpdateVerdict) -> Option<String> {
     Some(match verdict {
         UpdateVerdict::Accepted { .. } | UpdateVerdict::Duplicate { .. } => return None,
         UpdateVerdict::Rejected(errors) => {
             errors.first().map_or_else(String::new, ToString::to_string)
         }
-        UpdateVerdict::KeyConflict { .. } => "another update has counted under its name".to_owned(),
-        UpdateVerdict::TooOld(_) => "it is too old to tell whether it has counted".to_owned(),
+        UpdateVerdict::KeyConflict { .. } => {
+            "a different update already used this idempotency key".to_owned()
+        }
+        UpdateVerdict::TooOld(_) => "the update is too old to check for duplicates".to_owned(),
         UpdateVerdict::Report(error) => {
             let problem = Receipt::default().report_problem(error.clone());
             problem.errors.into_iter().next().map_or(problem.detail, |first| first.detail)
         }
-        UpdateVerdict::TooManyIds => "ids come faster than they can be remembered".to_owned(),
+        UpdateVerdict::TooManyIds => "update IDs are arriving too fast to be tracked".to_owned(),
         UpdateVerdict::OutcomeUnknown | UpdateVerdict::OwnedElsewhere(..) => {
-            "it did not reach the session".to_owned()
+            "the update did not reach the session".to_owned()
         }
     })
 }

@@ -1,5 +1,5 @@
-//! What a session's stream says of a quantum: states, set-ups, switches of method, signals of convergence
-//! and what keeps the present system from being solved.
+//! Converts a quantum's reports into frames: iteration updates, setups, method switches,
+//! convergence signals and errors.
 
 use weir_solver::Error;
 use weir_solver::advanced::Settlement;
@@ -19,7 +19,8 @@ use crate::session::state::summary::{milliseconds, to_solution};
 use crate::session::state::{CONSECUTIVE_STATES, State};
 
 impl State {
-    /// The first solution of a live session; from now on listeners follow it by its changes.
+    /// Publishes a live session's first solution. After that, subscribers track `x` through
+    /// iteration updates.
     pub(super) fn publish_solved(&mut self) {
         let Some(state) = self.current_state() else { return };
         self.convergence.should_signal(state.system_version);
@@ -43,8 +44,8 @@ impl State {
         ]);
     }
 
-    /// The signal that a live session's state solves a version of its system, the present one or one
-    /// before: once for each version, and never for one before that which was signalled last.
+    /// Returns the signal that a live session's state solves the current or an earlier version.
+    /// Each version is signaled at most once, in increasing order.
     pub(super) fn convergence_signal(&mut self, report: &Report) -> Option<FrameBody> {
         let Report::State(StateReport { live: Some(live), .. }) = report else {
             return None;
@@ -65,7 +66,7 @@ impl State {
             },
             current_state: ConvergenceState {
                 residual_norm,
-                // The state itself is one more.
+                // This state has not been counted yet.
                 iterations_below_threshold: self.progress.states_below_threshold + 1,
                 swarm_consensus: self.certification.as_ref().map(|it| it.agreement()),
             },
@@ -113,7 +114,8 @@ impl State {
         })
     }
 
-    /// Tells once why the present system is not solved; the next change may mend it.
+    /// Returns an error frame that explains why the current system cannot be solved, unless that
+    /// reason was already published. A later update may fix the system.
     pub(super) fn stuck_frame(&mut self, error: &Error) -> Option<FrameBody> {
         let detail = error.to_string();
         if self.stuck_reason.as_ref() == Some(&detail) {
@@ -154,7 +156,8 @@ impl State {
         IterationUpdate { verification, swarm_consensus, ..update }
     }
 
-    /// Says that the session goes on, and ends it if nobody does who used to listen.
+    /// Publishes the `restored` frame. An attached session then ends unless a subscriber reconnects
+    /// in time.
     pub(super) fn publish_restored(&mut self, restored: &session::messages::RestoredState) {
         let (durable_version, epoch) = (restored.durable_version, restored.epoch);
         self.record(Event::SessionRestored { session: self.id, durable_version, epoch });

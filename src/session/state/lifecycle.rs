@@ -1,19 +1,20 @@
-//! What a session is.
+//! The lifecycle states of a session.
 
 use crate::protocol::frame::EndReason;
 use crate::session::messages::SolutionState;
 use crate::session::solve::Solve;
 use crate::session::state::State;
 
-/// What a session is. Its solve travels and is in exactly one place.
+/// The lifecycle state of a session, which also determines who holds its solve.
 pub enum Lifecycle {
-    /// Its solve is here: it rests, or is about to ask for the next quantum.
+    /// The session holds the solve, and is either idle or about to request a quantum.
     Local(Box<Solve>),
-    /// A worker has its solve.
+    /// A worker holds the solve.
     OnWorker(WorkerTask),
-    /// A limit fell while a worker has its solve: it ends when that is back.
+    /// A worker holds the solve, and the session will end when it returns.
     Ending(EndReason),
-    /// Its solve was lost with a worker, and it is about to end. Also while the solve is handed over.
+    /// The solve was lost in a worker panic, and the session is about to end. Also a placeholder
+    /// while the solve is being handed to a worker.
     Lost,
     Ended {
         reason: EndReason,
@@ -22,26 +23,26 @@ pub enum Lifecycle {
     },
 }
 
-/// What a worker does with a solve.
+/// The kind of work that a worker is doing on a solve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WorkerTask {
-    /// At most one iteration beyond its quantum: it is back soon.
+    /// Iterations, which overrun the quantum by at most one iteration.
     Iterations,
-    /// A set-up of the heavy lane, which may take long.
+    /// A setup in the heavy lane, which may take a long time.
     Setup,
 }
 
-/// What is left of the solve of a session that has ended.
+/// The solve of an ended session.
 pub enum EndedSolve {
-    /// The solution can be checked against its system.
+    /// The solve is retained so that the solution can be verified against its system.
     Retired(Box<Solve>),
-    /// A worker has it still, or has it again for a check.
+    /// A worker holds the solve, either for its last quantum or for a query.
     OnWorker,
     Dropped,
 }
 
 impl Lifecycle {
-    /// The solve, if it is here.
+    /// Returns the solve if the session holds it.
     pub fn solve(&self) -> Option<&Solve> {
         match self {
             Self::Local(solve) | Self::Ended { solve: EndedSolve::Retired(solve), .. } => {
@@ -60,7 +61,8 @@ impl Lifecycle {
         }
     }
 
-    /// Takes the solve out, if it is here. [`mark_on_worker`](Self::mark_on_worker) is to follow.
+    /// Takes the solve if the session holds it. To dispatch it, call
+    /// [`mark_on_worker`](Self::mark_on_worker) next.
     pub fn take_solve(&mut self) -> Option<Box<Solve>> {
         match self {
             Self::Local(_) => match std::mem::replace(self, Self::Lost) {
@@ -79,7 +81,7 @@ impl Lifecycle {
         }
     }
 
-    /// A worker has the solve from now on.
+    /// Records that a worker now holds the solve.
     pub fn mark_on_worker(&mut self, task: WorkerTask) {
         match self {
             Self::Ended { solve: ended, .. } => *ended = EndedSolve::OnWorker,
@@ -89,7 +91,7 @@ impl Lifecycle {
         }
     }
 
-    /// Whether a worker has the solve.
+    /// Returns whether a worker holds the solve.
     pub fn is_on_worker(&self) -> bool {
         matches!(
             self,
@@ -99,7 +101,7 @@ impl Lifecycle {
 }
 
 impl State {
-    /// Whether it has neither ended nor is about to.
+    /// Returns whether the session is neither ending nor ended.
     pub(super) fn is_running(&self) -> bool {
         !matches!(self.lifecycle, Lifecycle::Ending(_) | Lifecycle::Ended { .. })
     }
@@ -108,7 +110,7 @@ impl State {
         matches!(self.lifecycle, Lifecycle::Ended { .. })
     }
 
-    /// Whether it has ended here to go on from the store.
+    /// Returns whether the session ended on this node because it was evicted or taken over.
     pub(super) fn is_evicted(&self) -> bool {
         let Lifecycle::Ended { reason, .. } = &self.lifecycle else { return false };
         matches!(reason, EndReason::Evicted | EndReason::Moved)

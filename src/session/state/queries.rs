@@ -1,5 +1,5 @@
-//! Questions about a state, its entries, its rows and its matrix: they wait until the solve can take them with all
-//! changes that came before, go with its next quantum, and are answered when it is back.
+//! Queueing of queries for entries, row probes and the matrix. A query waits until all earlier
+//! updates have been dispatched, runs in the next quantum, and is answered when that completes.
 
 use std::collections::VecDeque;
 
@@ -13,20 +13,20 @@ use crate::session::solve::{QuantumReport, Solve, WorkerFailure};
 use crate::session::state::State;
 use crate::session::state::lifecycle::{EndedSolve, Lifecycle};
 
-/// Questions that may wait for one session.
+/// Maximum number of pending queries per session.
 const MAX_PENDING_QUERIES: usize = 64;
 
-/// The questions of one session that have no answer yet.
+/// The unanswered queries of one session.
 #[derive(Default)]
 pub struct PendingQueries {
     waiting: VecDeque<PendingQuery>,
-    /// Who asked what is out, in order.
+    /// Reply channels of the queries in the current quantum, in order.
     in_flight: Vec<oneshot::Sender<QueryReply>>,
 }
 
 struct PendingQuery {
     query: Query,
-    /// Batches of changes that came before it.
+    /// Number of update batches received before this query.
     after_batch: u64,
     reply_to: oneshot::Sender<QueryReply>,
 }
@@ -36,14 +36,15 @@ impl PendingQueries {
         self.waiting.is_empty()
     }
 
-    /// Takes out what goes with the next quantum, with which `batches` batches of changes have gone.
+    /// Takes the queries that can run in the next quantum, given the total number of update
+    /// `batches` dispatched so far.
     pub fn take(&mut self, batches: u64) -> Vec<Query> {
         let mut taken = Vec::new();
         while self.waiting.front().is_some_and(|waiting| waiting.after_batch <= batches) {
             let Some(PendingQuery { query, reply_to, .. }) = self.waiting.pop_front() else {
                 break;
             };
-            // Who has gone by now needs no answer.
+            // Skip queries whose caller has disconnected.
             if !reply_to.is_closed() {
                 taken.push(query);
                 self.in_flight.push(reply_to);
@@ -52,7 +53,7 @@ impl PendingQueries {
         taken
     }
 
-    /// Answers everybody that there will be no answer, and why.
+    /// Fails all pending and in-flight queries with `error`.
     pub fn reject_all(&mut self, error: SessionError, effects: &mut Vec<Effect>) {
         let waiting = self.waiting.drain(..).map(|waiting| waiting.reply_to);
         let senders = self.in_flight.drain(..).chain(waiting);
@@ -61,7 +62,8 @@ impl PendingQueries {
 }
 
 impl State {
-    /// Answers those whose questions have come home. A session that is ending mends nothing any more.
+    /// Replies to the queries of a completed quantum. Faulty rows trigger a correction unless the
+    /// session is ending.
     pub(super) fn complete_queries(&mut self, report: &mut QuantumReport, is_ending: bool) {
         let mut results = std::mem::take(&mut report.query_results).into_iter();
         for reply_to in std::mem::take(&mut self.queries.in_flight) {
@@ -69,17 +71,17 @@ impl State {
             if let Some(QueryResult::Probes(probe)) = &mut result {
                 probe.is_being_corrected = !is_ending && self.record_faults(probe);
             }
-            // A quantum that was not begun any more answers nothing.
+            // A quantum that was cancelled before it started has no results.
             let result = result.ok_or(SessionError::Ended.into());
             self.effects.push(Effect::ReplyToQuery(reply_to, result));
         }
     }
 
-    /// Whether an ended session has kept the system that its solution is of.
+    /// Returns whether an ended session still has the system needed to verify its solution.
     fn can_verify(&self) -> bool {
         match &self.lifecycle {
             Lifecycle::Ended { solve: EndedSolve::Retired(_), .. } => true,
-            // A check, if it was kept.
+            // Only a retained solve can be out on a worker for a query.
             Lifecycle::Ended { solve: EndedSolve::OnWorker, .. } => {
                 !self.queries.in_flight.is_empty()
             }
@@ -87,8 +89,8 @@ impl State {
         }
     }
 
-    /// A solve that comes home to an ended session: with answers if it was sent for them, or with nothing
-    /// that anybody still wants.
+    /// Handles a quantum that completes after the session has ended. A retired solve returns query
+    /// results; any other solve is dropped.
     pub(super) fn on_quantum_done_after_end(
         &mut self,
         result: Result<(Box<Solve>, QuantumReport), WorkerFailure>,

@@ -1,8 +1,7 @@
-//! What a session answers when it is asked: its present state, now or when it solves a version, and its
-//! status.
+//! Reads of a session's status and solution, either immediately or once a given version is solved.
 //!
-//! A reader that waits for a version is answered when the solve comes home with it; nothing polls. The time limit
-//! is kept by `Node::read_solved`, not here.
+//! A waiting reader is served when a quantum completes; nothing polls. The timeout is enforced by
+//! `Node::read_solved`.
 
 use std::sync::{Arc, Weak};
 
@@ -19,23 +18,24 @@ use crate::session::state::State;
 use crate::session::state::lifecycle::{Lifecycle, WorkerTask};
 use crate::session::state::summary::milliseconds;
 
-/// Readers that may wait for one session.
+/// Maximum number of waiting readers per session, counted separately for reads with and without a
+/// minimum version.
 const MAX_WAITING_READERS: usize = 256;
 
-/// Somebody who waits for what the session comes to.
+/// A read that is waiting for the solution.
 pub struct PendingRead {
-    /// The version that they wait for, if any.
+    /// The version to wait for, if any.
     min_version: Option<SystemVersion>,
     reply_to: oneshot::Sender<ReadReply>,
 }
 
-/// The `x` that was last handed out, for as long as somebody has it and the solve has not left since:
-/// readers and listeners that come together share one.
+/// A weak reference to the last copy of `x`, so that concurrent readers and subscribers share one
+/// copy. It is valid until the next quantum.
 #[derive(Debug, Default)]
 pub struct XCache(Weak<Vec<f64>>);
 
 impl XCache {
-    /// The solve leaves.
+    /// Clears the cache. Call this whenever the solve goes to a worker.
     pub fn invalidate(&mut self) {
         self.0 = Weak::new();
     }
@@ -64,14 +64,15 @@ impl State {
         })
     }
 
-    /// Whether it waits for a change, and not for what it needs to solve its system.
+    /// Returns whether a live session is waiting only for updates: it has no work left and is not
+    /// blocked on a setup.
     pub(super) fn is_quiescent(&self) -> bool {
         let Lifecycle::Local(solve) = &self.lifecycle else { return false };
         let is_preparing = self.setup.is_running() && !solve.solver().is_settled();
         self.stream.live && !solve.has_work() && !is_preparing
     }
 
-    /// The latest version of its system that the present `x` is known to solve, as far as is known here.
+    /// Returns the latest system version that the current `x` is known to solve.
     fn settled_version(&self) -> Option<SystemVersion> {
         match &self.lifecycle {
             Lifecycle::Ended {
@@ -82,7 +83,7 @@ impl State {
         }
     }
 
-    /// What keeps the present system from being solved before its next change.
+    /// Returns the reason why the current system cannot be solved without another update, if any.
     fn unsolvable_reason(&self) -> Option<&String> {
         let is_idle = self.is_quiescent()
             && self.log.is_empty()
@@ -92,7 +93,7 @@ impl State {
         self.stuck_reason.as_ref().filter(|_| is_idle && !is_solved())
     }
 
-    /// Whether who asked for this can be answered now.
+    /// Returns whether a read with this `min_version` can be served now.
     fn can_serve_read(&self, min_version: Option<SystemVersion>) -> bool {
         match (&self.lifecycle, min_version) {
             (Lifecycle::Ended { .. }, _) => true,
@@ -118,13 +119,13 @@ impl State {
         ReadResult { status: self.status(), state }
     }
 
-    /// Whether anybody still waits to read.
+    /// Returns whether any client is waiting for the solution or for a certificate.
     pub(super) fn has_readers(&self) -> bool {
         self.readers.iter().any(|reader| !reader.reply_to.is_closed())
             || self.certification.as_ref().is_some_and(|it| it.has_waiters())
     }
 
-    /// Answers those who have waited for what it has come to by now.
+    /// Replies to every waiting reader that can now be served.
     pub(super) fn serve_readers(&mut self) {
         let (served, waiting) = std::mem::take(&mut self.readers)
             .into_iter()
@@ -136,7 +137,7 @@ impl State {
         }
     }
 
-    /// Answers everybody: it has ended, with this state.
+    /// Replies to all waiting readers with the final state of an ended session.
     pub(super) fn serve_remaining_readers(&mut self, state: Option<SolutionState>) {
         let reply = match self.is_evicted() {
             true => Err(SolutionError::Evicted),
@@ -153,7 +154,7 @@ impl State {
         );
     }
 
-    /// Somebody reads.
+    /// Serves a read now if possible, and otherwise queues it.
     pub(super) fn on_read(
         &mut self,
         min_version: Option<SystemVersion>,
@@ -171,7 +172,8 @@ impl State {
         if self.readers.len() >= MAX_WAITING_READERS {
             self.readers.retain(|reader| !reader.reply_to.is_closed());
         }
-        // Who waits for a version may wait long, and keeps nobody from reading what there is.
+        // Readers of a version can wait a long time, so they must not use up the slots for reads of
+        // the current state.
         let is_same_kind =
             |reader: &&PendingRead| reader.min_version.is_some() == min_version.is_some();
         let waiting = self.readers.iter().filter(is_same_kind).count();
@@ -182,7 +184,7 @@ impl State {
         self.readers.push(PendingRead { min_version, reply_to });
     }
 
-    /// As it is at this moment.
+    /// Returns the session's status at the time `now`.
     pub fn status_at(&mut self, now: Moment) -> SessionStatus {
         self.now = now;
         self.status()

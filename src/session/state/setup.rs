@@ -1,5 +1,5 @@
-//! A set-up of a live session that is made in the background while its solve goes on: sent out, taken home,
-//! handed to the solve with its next quantum. At most one at a time.
+//! Tracks a live session's background setup, which runs while the solve continues and is installed
+//! in the next quantum after it completes. At most one is in flight at a time.
 
 use weir_solver::advanced::SetupJob;
 
@@ -7,13 +7,13 @@ use crate::session::effect::Effect;
 use crate::session::solve::FinishedSetup;
 use crate::session::state::State;
 
-/// Where the set-up is, and the bytes that count for it until the solve has taken it over.
+/// The state of a background setup, with the bytes charged for it until it is installed.
 pub enum PendingSetup {
     None,
     Running {
         bytes: u64,
     },
-    /// To go with the next quantum.
+    /// The setup has completed and will be installed in the next quantum.
     Finished {
         finished: Box<FinishedSetup>,
         bytes: u64,
@@ -36,7 +36,7 @@ impl PendingSetup {
         matches!(self, Self::Running { .. })
     }
 
-    /// What is back, to be taken over by the solve; it counts as the solve's from then on.
+    /// Takes a finished setup for installation. From then on its memory is charged to the solve.
     pub fn take_finished(&mut self) -> Option<FinishedSetup> {
         match std::mem::replace(self, Self::None) {
             Self::Finished { finished, .. } => Some(*finished),
@@ -51,7 +51,7 @@ impl PendingSetup {
 impl State {
     pub(super) fn start_setup(&mut self, job: Box<SetupJob>) {
         self.setup = PendingSetup::Running { bytes: job.peak_bytes() };
-        // A solve gives none out before the last one is back.
+        // The queue stays bounded: a solve starts no setup until the previous one has returned.
         self.effects.push(Effect::RunSetup(job, self.cancel.clone()));
     }
 
@@ -65,12 +65,14 @@ impl State {
             Some(finished) => PendingSetup::Finished { finished: Box::new(finished), bytes },
             None => PendingSetup::None,
         };
-        // While the solve is out it goes with the next quantum.
+        // If the solve is on a worker, the setup goes with the next quantum.
         self.request_quantum();
     }
 
-    /// Tells the directory what an ended session still holds, once nothing of it is out any more. One that
-    /// goes on from the store may be there again by now, and speaks for itself.
+    /// Reports an ended session's remaining memory once no work is in flight.
+    ///
+    /// An evicted session is skipped, because it may already have been restored and be reporting
+    /// its own usage.
     pub(super) fn report_freed_memory(&mut self) {
         if self.is_evicted() || self.lifecycle.is_on_worker() || self.setup.is_running() {
             return;

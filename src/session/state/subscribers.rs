@@ -1,5 +1,5 @@
-//! Who listens to a session: those who come, late ones, those who go, and what keeps a silent stream
-//! alive.
+//! A session's subscribers: joining, catch-up for late subscribers, leaving, and heartbeats on a
+//! quiet stream.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::session::state::State;
 use crate::session::state::summary::to_solution;
 
 impl State {
-    /// One more listener; one that is late has missed something.
+    /// Adds a subscriber. `is_late` is true if it joins after the session has started.
     pub(super) fn on_subscribe(&mut self, subscribe: Subscribe, is_late: bool) {
         self.effects.push(Effect::CancelTimer(Timer::Linger));
         self.record_activity();
@@ -26,27 +26,27 @@ impl State {
         self.effects.push(Effect::Subscribe { subscription, subscribe, is_late });
     }
 
-    /// A listener that came late is there, and has what could be told without the solve.
+    /// Queues a late subscriber for the part of its catch-up that needs the solve.
     pub(super) fn on_late_join(&mut self, joiner: LateJoiner) {
         self.late_joiners.push(joiner);
         self.serve_late_joiners();
     }
 
-    /// Ends the session when nobody has come to listen until then.
+    /// Schedules the session to end after `linger` unless a subscriber joins.
     pub(super) fn start_linger(&mut self, linger: Duration) {
         self.effects.push(Effect::SetTimer(Timer::Linger, linger));
     }
 
-    /// Gives those that came late the state from which the next updates go on, as soon as the solve is at
-    /// home.
+    /// If the solve is local, sends late subscribers the snapshot on which subsequent iteration
+    /// updates build.
     pub(super) fn serve_late_joiners(&mut self) {
         if self.lifecycle.solve().is_some() {
             self.catch_up_late_joiners(true);
         }
     }
 
-    /// Tells those that came late, `with_state` to those of them that need it: lossless listeners, and
-    /// those that have missed frames.
+    /// Completes the catch-up of late subscribers. If `with_state` is set, lossless subscribers and
+    /// those with a gap also receive a snapshot.
     pub(super) fn catch_up_late_joiners(&mut self, with_state: bool) {
         let is_lossless = self.stream.max_x_partial_entries == PartialXLimit::All;
         for joiner in std::mem::take(&mut self.late_joiners) {

@@ -1,4 +1,4 @@
-//! What a session knows of its system and method, and the frames that say it.
+//! A summary of a session's system and method, and the frames built from it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::protocol::warning::Warning;
 use crate::session::messages::SolutionState;
 use crate::session::solve::{LiveReport, Solve, StateReport};
 
-/// What does not change while the session runs, apart from the method in force.
+/// Properties of a session's system and method, cached for use while a worker holds the solve.
 pub struct Summary {
     pub analysis: Arc<Analysis>,
     pub unknowns: usize,
@@ -48,7 +48,7 @@ impl Summary {
         }
     }
 
-    /// Takes over what changes of the system have made of it.
+    /// Refreshes the fields that an update or a method switch can change.
     pub fn refresh(&mut self, solve: &Solve) {
         self.method = solve.solver().selection().method;
         self.preconditioner = solve.solver().selection().preconditioner;
@@ -57,14 +57,14 @@ impl Summary {
         self.nonzeros = solve.solver().nonzeros();
     }
 
-    /// A residual norm against `‖b‖₂`, or itself where `b = 0`.
+    /// Returns `residual_norm / ‖b‖₂`, or `residual_norm` itself if `b = 0`.
     pub fn relative(&self, residual_norm: f64) -> f64 {
         let scale = if self.rhs_norm > 0.0 { self.rhs_norm } else { 1.0 };
-        // A huge guess against a tiny `b`: the quotient may leave the range of f64.
+        // The quotient can overflow for a huge initial guess and a tiny `b`.
         (residual_norm / scale).min(f64::MAX)
     }
 
-    /// What the first frame says.
+    /// Builds the body of the `session_opened` frame.
     pub fn session_opened(
         &self,
         time_budget: Option<Duration>,
@@ -87,7 +87,7 @@ impl Summary {
         }
     }
 
-    /// What an iteration update says of a state; `rate` as it was observed.
+    /// Builds the iteration update for a state, without its verification and consensus fields.
     pub fn iteration_update(
         &self,
         state: StateReport,
@@ -133,7 +133,7 @@ fn live_status(live: LiveReport) -> LiveStatus {
     }
 }
 
-/// A state as a frame carries it; shares `x`.
+/// Converts a state to a frame body without copying `x`.
 pub fn to_solution(state: &SolutionState) -> Solution {
     Solution {
         iteration: state.iteration,
@@ -146,7 +146,7 @@ pub fn to_solution(state: &SolutionState) -> Solution {
     }
 }
 
-/// A length of time in the unit of the wire.
+/// Converts a duration to fractional milliseconds, the unit used on the wire.
 pub fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }

@@ -1,8 +1,8 @@
-//! How a session ends: when, why, what it leaves behind, and what its stream says of it.
+//! Ending a session: the end reason, the final frames, and the state that is retained.
 //!
-//! A limit that is reached during a step waits for that step, so that its `x` is not lost. Only a long set-up is
-//! left behind. It is told that nobody wants it, which a factorisation notices within milliseconds. Its memory
-//! counts for the session until it is back, unless the session goes on from the store.
+//! If a limit is reached during a step, the session waits for that step so that its `x` is not
+//! lost. Only a long setup is cancelled instead, which a factorization notices within milliseconds.
+//! The setup's memory is charged to the session until it returns, unless the session was evicted.
 
 use tokio::sync::oneshot;
 use weir_solver::CancelToken;
@@ -24,7 +24,8 @@ use crate::session::state::summary::{milliseconds, to_solution};
 use crate::session::state::{CONSECUTIVE_STATES, State};
 
 impl State {
-    /// Ends now if the solve is at home or in a long set-up, else as soon as it is back.
+    /// Ends the session now if the solve is local or in a long setup, and otherwise when the solve
+    /// returns.
     pub(super) fn request_end(&mut self, reason: EndReason) {
         match &self.lifecycle {
             Lifecycle::Ended { .. } => {}
@@ -65,8 +66,10 @@ impl State {
         }
     }
 
-    /// The solve is lost. A session that is kept goes on from the store when it is wanted again, unless it has
-    /// not been solved since it last did: then it would fail for ever.
+    /// Handles a worker panic, in which the solve is lost.
+    ///
+    /// A persisted session is evicted, to be restored on demand. If it has not been solved since it
+    /// was opened or last restored, it ends instead, to avoid a crash loop.
     pub(super) fn end_with_failure(
         &mut self,
         failure: &WorkerFailure,
@@ -74,8 +77,8 @@ impl State {
     ) {
         let will_resume = pending_reason.is_none() && self.has_solved && self.log.is_stored();
         let hint = match will_resume {
-            true => "come back: the session goes on from the store; and report this as a defect",
-            false => "try another method, and report this as a defect",
+            true => "reconnect to restore the session from the store, and report this as a bug",
+            false => "try another method, and report this as a bug",
         };
         self.publish(vec![FrameBody::Error {
             problem: StreamError {
@@ -90,8 +93,8 @@ impl State {
         }
     }
 
-    /// Ends here at once, to go on from the store. A solve that is here is written as a whole: the store may have lost
-    /// something without anybody knowing yet.
+    /// Evicts the session immediately. A local solve is checkpointed first, because the store may
+    /// have lost data without that being detected yet.
     pub(super) fn evict_now(&mut self) {
         self.effects.insert(0, Effect::MarkDeparted);
         self.cancel_eviction();
@@ -101,7 +104,7 @@ impl State {
         }
         let last = self.published.sequence.next();
         self.log.persist_close(last, self.now, &mut self.effects);
-        // Nothing of what was out is written anywhere: it can be sent again.
+        // None of the in-flight updates was persisted, so they can be retried safely.
         self.reject_pending(SessionError::Evicted);
         self.end(EndReason::Evicted);
     }
@@ -119,14 +122,15 @@ impl State {
         if self.has_ended() {
             return;
         }
-        // The solution is about to come.
+        // No snapshot is needed, because the solution follows.
         self.catch_up_late_joiners(false);
         let solution = self.final_state(reason);
         let residual_norm =
             solution.as_ref().map(|state| state.residual_norm).or(self.convergence.residual_norm());
         let mut bodies = Vec::new();
-        // The number of the last frame of one that is parked is kept already: it is this one's end.
-        // One that goes on elsewhere is not to be called unsolved in the middle of a stream.
+        // A session that will resume sends no final signal, which could report it as unsolved
+        // mid-stream. After an eviction, the persisted close marker also requires `end` to be the
+        // next frame.
         let will_resume = self.stream.live
             && matches!(reason, EndReason::Evicted | EndReason::Moved | EndReason::Draining);
         if let Some(residual_norm) = residual_norm.filter(|_| !will_resume) {
@@ -163,10 +167,11 @@ impl State {
             self.persist_after_gap();
         }
         let last_frame = FrameSequence(self.published.sequence.0 + bodies.len() as u64);
-        // The store hears of the last frame before the directory hears of the end.
+        // The store must get the close marker before the directory is notified of the end.
         self.log.close(reason, last_frame, self.now, &mut self.effects);
         self.close(reason, residual_norm, solution);
-        // Who is told the end and asks the node finds that it knows.
+        // Publish last, so that a client that sees `end` and queries the node finds the session
+        // ended.
         self.publish(bodies);
         self.effects.push(Effect::CancelAllTimers);
     }
@@ -181,7 +186,7 @@ impl State {
         self.record(Event::SessionEnded { session, reason, iteration, residual_norm });
         self.cancel.cancel();
         self.ended_after = Some(self.uptime());
-        // What is out holds its memory until it is back.
+        // A running setup holds its memory until it returns.
         if self.setup.is_finished() {
             self.setup = PendingSetup::None;
         }
@@ -190,18 +195,19 @@ impl State {
             let will_resume = reason == EndReason::Draining && self.log.survives_restart();
             self.reject_pending(match will_resume {
                 true => SessionError::Draining,
-                // They are sent again, to where it is by now.
+                // The caller retries at the new owner.
                 false if reason == EndReason::Moved => SessionError::Evicted,
                 false => SessionError::Ended,
             });
         }
         let last_state = match reason {
-            // Nobody can read it any more, except who waits already.
+            // Only readers that are already waiting can still get the state.
             EndReason::Deleted | EndReason::Draining if self.has_readers() => self.current_state(),
             _ => solution.clone(),
         };
         let remaining = match self.lifecycle.take_solve() {
-            // As long as its solution can be read it can be checked.
+            // Retain the system, so that the solution can be verified for as long as it can be
+            // read.
             Some(mut solve) if solution.is_some() => {
                 solve.retire();
                 self.cancel = CancelToken::new();
@@ -225,16 +231,18 @@ impl State {
         self.notify_stop_waiters();
     }
 
-    /// What an ended session holds: the solution, and the system that it can be checked against.
+    /// Returns the memory that an ended session retains: its solution, and the system for verifying
+    /// it.
     pub(super) fn retained_bytes(&self) -> u64 {
         let Lifecycle::Ended { solution, .. } = &self.lifecycle else { return 0 };
         let solve = self.lifecycle.solve().map_or(0, Solve::memory_bytes);
         solve + solution.as_ref().map_or(0, |state| 8 * state.x.len() as u64)
     }
 
-    /// The state to leave behind, if the solve is at home. A session that is deleted and a node that
-    /// drains leave none, because nobody could read it; one whose system was altered, because it is the
-    /// solution of nothing that was asked for.
+    /// Returns the state to retain after the end, if the solve is local.
+    ///
+    /// Returns `None` if the state could no longer be read on this node, or if the system was
+    /// corrupted, so that `x` solves the wrong problem.
     fn final_state(&mut self, reason: EndReason) -> Option<SolutionState> {
         match reason {
             EndReason::Draining
@@ -254,7 +262,8 @@ impl State {
 
     pub(super) fn on_stop(&mut self, reason: EndReason, reply_to: oneshot::Sender<()>) {
         self.stop_waiters.push(reply_to);
-        // What is kept is not given up because this node is full: another one may have room, or this one later.
+        // Evict a persisted session instead of ending it when memory runs out: another node, or
+        // this one later, may have capacity.
         match reason == EndReason::MemoryBudget && self.is_running() && self.log.is_stored() {
             true if matches!(self.lifecycle, Lifecycle::OnWorker(WorkerTask::Iterations)) => {
                 self.must_evict = true
@@ -266,7 +275,7 @@ impl State {
     }
 }
 
-/// What a stop of the engine is called in the stream.
+/// Maps the solver's stop reason to the end reason reported in the stream.
 fn end_reason(stop: &StopReason) -> EndReason {
     match stop {
         StopReason::IterationLimit { .. } => EndReason::MaxIterations,

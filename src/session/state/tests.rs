@@ -19,10 +19,11 @@ use crate::session::prepared::PreparedSession;
 use crate::session::restore::{self, RestoredSession};
 use crate::session::solve::{FinishedSetup, UpdateVerdict};
 
-/// What the node of these sessions leaves to their solvers.
+/// The solver memory limit of the test node.
 const MAX_SOLVER_BYTES: u64 = 1 << 30;
 
-/// A live session with a store, without a runtime. Its quanta are run one after the other, its set-ups are held back.
+/// A persisted live session driven without a runtime. Quanta run synchronously; setups wait until
+/// the test finishes them.
 struct TestSession {
     state: State,
     now: Moment,
@@ -88,16 +89,16 @@ impl TestSession {
         session
     }
 
-    /// The process has ended, and another one has taken up what the store has.
+    /// Simulates a process restart by restoring the session from the store.
     fn restart(self) -> Self {
-        let mut stored = self.stored.expect("it is kept");
+        let mut stored = self.stored.expect("the session is persisted");
         stored.epoch += 1;
         let restored_session = restore::restore(id(), &stored, Timestamp::default()).unwrap();
         let RestoredSession { prepared, restored, checkpoint } = restored_session;
         Self::open(prepared, checkpoint, Some(restored), self.worker_panics)
     }
 
-    /// It rests, leaves for the store and comes back.
+    /// Lets the session go idle, evicts it and restores it.
     fn evict(mut self) -> Self {
         while !self.is_solved() {
             self.finish_setup(false);
@@ -109,7 +110,7 @@ impl TestSession {
         self.dispatch([Input::TimerFired(Timer::IdleCheck), Input::Evict]);
         assert!(
             self.ended.as_ref().is_some_and(|ended| ended.evicted.is_some()),
-            "it has not left"
+            "the session was not evicted"
         );
         self.restart()
     }
@@ -161,9 +162,9 @@ impl TestSession {
         }
     }
 
-    /// Makes the set-up that is out, or loses it.
+    /// Runs the pending setup, or simulates a worker panic if `is_lost` is set.
     fn finish_setup(&mut self, is_lost: bool) {
-        let job = self.setups.pop_front().expect("a set-up is out");
+        let job = self.setups.pop_front().expect("a setup is pending");
         let result = match is_lost {
             true => Err(WorkerFailure { message: "lost".to_owned() }),
             false => Ok(Box::new(job.run())),
@@ -172,7 +173,7 @@ impl TestSession {
         self.dispatch([Input::SetupDone(Some(FinishedSetup { result, elapsed }))]);
     }
 
-    /// Sends these batches before the first of them is back.
+    /// Submits all batches before any of them completes, and returns the replies.
     fn apply(&mut self, batches: &[Vec<SourcedUpdate>]) -> Vec<UpdateReply> {
         let (inputs, replies): (Vec<_>, Vec<_>) = batches
             .iter()
@@ -182,7 +183,10 @@ impl TestSession {
             })
             .unzip();
         self.dispatch(inputs);
-        replies.into_iter().map(|mut reply| reply.try_recv().expect("an answer")).collect()
+        replies
+            .into_iter()
+            .map(|mut reply| reply.try_recv().expect("every batch gets a reply"))
+            .collect()
     }
 
     fn add_to(&mut self, row: usize) {
@@ -199,9 +203,9 @@ impl TestSession {
         self.state.status().relative_residual.is_some_and(|residual| residual <= 1e-8)
     }
 
-    /// All entries of `A` that are not 0, and `b`, to the bit.
+    /// Returns the bit patterns of the nonzero entries of `A` and of all entries of `b`.
     fn system(&mut self) -> (BTreeMap<(usize, u32), u64>, Vec<u64>) {
-        let solve = self.state.lifecycle.solve_mut().expect("it rests");
+        let solve = self.state.lifecycle.solve_mut().expect("the solve is local");
         let Checkpoint { matrix, rhs, .. } = solve.checkpoint();
         let rows = Rows::from_matrix(&matrix);
         let entries = (0..rhs.len())
@@ -225,7 +229,7 @@ fn grid(side: usize) -> LinearSystem {
 #[test]
 fn worker_panic_releases_session_memory() {
     let session = TestSession::with_system(grid(4), true);
-    let ended = session.ended.as_ref().expect("it has ended");
+    let ended = session.ended.as_ref().expect("the session has ended");
     assert_eq!((ended.memory_bytes, ended.is_released), (0, true));
     assert_eq!(session.state.status().end_reason, Some(EndReason::InternalError));
 }
@@ -242,7 +246,7 @@ fn updates_from_disconnected_sender_are_skipped() {
 #[test]
 fn updates_apply_during_and_after_failed_background_setup() {
     let mut session = TestSession::with_system(grid(30), false);
-    assert_eq!(session.setups.len(), 1, "a witness is searched in the background");
+    assert_eq!(session.setups.len(), 1, "the search for a scaling vector runs in the background");
     for row in 0..6 {
         session.add_to(row);
         if row == 2 {
@@ -256,7 +260,7 @@ fn updates_apply_during_and_after_failed_background_setup() {
 #[test]
 fn updates_are_accepted_during_cold_solve_setup() {
     let mut session = TestSession::with_system(grid(70), false);
-    assert_eq!(session.setups.len(), 1, "the first set-up is made in the background");
+    assert_eq!(session.setups.len(), 1, "the first setup runs in the background");
     (0..3).for_each(|row| session.add_to(row));
     assert_eq!(session.version(), 3);
     assert!(!session.is_solved());
@@ -281,7 +285,7 @@ fn ended_session_accounts_for_setup_memory_until_it_completes() {
     let mut session = TestSession::with_system(grid(30), false);
     let (reply_to, _stopped) = oneshot::channel();
     session.dispatch([Input::Stop { reason: EndReason::Deleted, reply_to }]);
-    let ended = session.ended.take().expect("it has ended");
+    let ended = session.ended.take().expect("the session has ended");
     assert!(ended.memory_bytes > 12 * 900 && !ended.is_released, "{ended:?}");
     session.memory_reports.clear();
     session.finish_setup(false);
@@ -290,7 +294,8 @@ fn ended_session_accounts_for_setup_memory_until_it_completes() {
 
 const UNKNOWNS: usize = 12;
 
-/// Sets and adds to costs, sets, adds and deletes entries; some of it expects what may not be there, or comes again.
+/// Generates a batch of random edits to `A` and `b`, including failing preconditions and reused
+/// idempotency keys.
 fn random_updates(rng: &mut ChaCha8Rng) -> Vec<SourcedUpdate> {
     let random_update = |rng: &mut ChaCha8Rng| {
         let mut update = Update::default();
@@ -327,7 +332,7 @@ fn same_update_log_gives_bitwise_identical_system() {
         while !rest.is_empty() {
             let (next, later) = rest.split_at(rng.random_range(1..=rest.len().min(9)));
             rest = later;
-            // One after the other, and all that are there at once.
+            // One session gets the batches one at a time, the other all at once.
             let sequential_replies: Vec<_> = next
                 .iter()
                 .flat_map(|updates| sequential.apply(std::slice::from_ref(updates)))
@@ -345,11 +350,11 @@ fn same_update_log_gives_bitwise_identical_system() {
                 1 => batched.evict(),
                 _ => batched,
             };
-            assert_eq!(sequential.system(), batched.system(), "seed {seed}, after it was kept");
+            assert_eq!(sequential.system(), batched.system(), "seed {seed}, after a restore");
         }
         assert!(
             sequential.version() > 40,
-            "seed {seed}: {} of the changes count",
+            "seed {seed}: too few updates were applied ({})",
             sequential.version()
         );
     }

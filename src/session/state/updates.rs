@@ -1,4 +1,4 @@
-//! Changes and the store, as a session sees them; what is known of them is in `log`.
+//! The session's handlers for updates and store results. The bookkeeping is in `update_log`.
 
 use tokio::sync::oneshot;
 
@@ -20,7 +20,7 @@ impl State {
         reply_to: oneshot::Sender<UpdateReply>,
     ) {
         if reply_to.is_closed() {
-            // Who sent them has gone before their turn, and would not learn that they count.
+            // The sender has disconnected and would never learn that the updates were applied.
             return;
         }
         if let Some(error) = self.update_rejection() {
@@ -28,12 +28,12 @@ impl State {
         }
         if self.log.enqueue(updates, reply_to, self.now, &mut self.effects) {
             self.record_activity();
-            // While the solve is out they go with its next quantum.
+            // If the solve is on a worker, the updates go with the next quantum.
             self.request_quantum();
         }
     }
 
-    /// Why it takes no changes.
+    /// Returns the error with which the session currently rejects updates, if any.
     pub fn update_rejection(&self) -> Option<SessionError> {
         match &self.lifecycle {
             _ if !self.stream.live => Some(SessionError::NotLive),
@@ -51,7 +51,8 @@ impl State {
         }
     }
 
-    /// Changes are back, decided: their senders are answered, and listeners told what was accepted.
+    /// Passes a quantum's verdicts on to the senders. Returns a `costs_accepted` frame if any
+    /// update was applied.
     pub(super) fn complete_updates(&mut self, report: &mut QuantumReport) -> Option<FrameBody> {
         self.log.on_verdicts(std::mem::take(&mut report.verdicts), self.now, &mut self.effects);
         let accepted = report.accepted;
@@ -73,12 +74,12 @@ impl State {
         }))
     }
 
-    /// Gives the store what a quantum has written down.
+    /// Sends the checkpoint or the update records of a quantum to the store.
     pub(super) fn persist(&mut self, report: &mut QuantumReport) {
         let updates = std::mem::take(&mut report.updates);
         let cursors = self.advance_cursor(&report.verdicts);
         match report.checkpoint.take() {
-            // The updates are in it.
+            // The checkpoint already includes the updates.
             Some(checkpoint) => self.persist_checkpoint(*checkpoint),
             None => self.log.persist_updates(updates, cursors, self.now, &mut self.effects),
         }
@@ -99,7 +100,8 @@ impl State {
         self.log.persist_checkpoint(record, self.now, &mut self.effects);
     }
 
-    /// Gives the whole session to a store that had failed: it may be back, and nobody asks later.
+    /// Writes a final checkpoint if the store has missed records. The store may have recovered, and
+    /// there will be no later retry.
     pub(super) fn persist_after_gap(&mut self) {
         if let Lifecycle::Local(solve) = &mut self.lifecycle
             && self.log.has_gap()
@@ -114,7 +116,7 @@ impl State {
         if let StoreEvent::Failed(_) = event {
             self.cancel_eviction();
         }
-        // No frame follows an end.
+        // No frame may follow `end`.
         if self.has_ended() {
             return self.log.fail_stranded(self.now, &mut self.effects);
         }
@@ -132,7 +134,8 @@ impl State {
         self.advance_eviction();
     }
 
-    /// Another node goes on with it: nothing more is written, and whoever wants it is sent there.
+    /// Ends the session because another node has taken it over. Nothing more is written, and
+    /// requests go to the new owner.
     fn on_fenced(&mut self) {
         self.effects.insert(0, Effect::MarkDeparted);
         self.end(EndReason::Moved);
@@ -142,7 +145,7 @@ impl State {
         let (is_new, retry) = self.log.record_failure();
         if is_new {
             self.record(Event::DurabilityLost { session: self.id, error: error.to_string() });
-            let detail = Some(format!("the store has failed: {error}"));
+            let detail = Some(format!("writing to the store failed and will be retried: {error}"));
             let changed = DurabilityChanged { durable: false, detail };
             self.publish(vec![FrameBody::Durability(changed)]);
         }

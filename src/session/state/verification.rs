@@ -1,8 +1,8 @@
-//! Checks of a session's states that nobody has asked for: when one is due, that it stays within its part
-//! of the session's work, and what the stream says of it.
+//! Periodic verification of a session's state: its schedule, its share of the session's work, and
+//! its frames.
 //!
-//! The state that a solve ends with needs no check of this kind. The solve looks at all its rows in the quantum
-//! that ends it, which no draw of rows could better.
+//! The final state of a solve needs no periodic verification. All of its rows are checked in the
+//! last quantum, which is stronger than any sample.
 
 use std::time::Duration;
 
@@ -20,17 +20,18 @@ use crate::session::messages::{Challenge, Verification};
 use crate::session::query::ProbeResult;
 use crate::session::state::State;
 
-/// The checks of one session.
+/// The periodic verification state of one session.
 pub struct VerificationState {
-    /// None where the session asked for none.
+    /// `None` if verification is disabled.
     schedule: Option<Schedule>,
     budget: CheckBudget,
-    /// States of a live session, each of which stands for an iteration: most of its work is none.
+    /// Number of states that a live session has published. Each counts as an iteration in the
+    /// schedule, because most live work is not iterative.
     states: u64,
-    /// Whether one is under way.
+    /// Whether a verification is in flight.
     is_in_flight: bool,
     last: Option<LastVerification>,
-    /// Names the look at all rows that ends a solve.
+    /// The probe ID of the exhaustive verification at the end of a solve.
     final_probe_id: ProbeId,
 }
 
@@ -48,17 +49,18 @@ impl VerificationState {
         }
     }
 
-    /// What the last check found, for a state that meets its tolerance or not.
+    /// Returns the last verification result, with `verified` cleared unless the current state is
+    /// settled.
     pub fn last(&self, is_settled: bool) -> Option<LastVerification> {
         self.last.map(|last| LastVerification { verified: last.verified && is_settled, ..last })
     }
 
-    /// One more state of a live session is announced.
+    /// Counts one published state of a live session toward the schedule.
     pub fn count_state(&mut self) {
         self.states += 1;
     }
 
-    /// Whether the session asks itself.
+    /// Returns whether a periodic verification is in flight.
     pub fn is_in_flight(&self) -> bool {
         self.is_in_flight
     }
@@ -84,7 +86,7 @@ impl VerificationState {
 }
 
 impl State {
-    /// The session has worked for so long: whether its state is to be checked by now.
+    /// Adds `work_time` to the verification budget and starts a verification if one is due.
     pub(super) fn verify_if_due(&mut self, work_time: Duration) {
         self.verification.budget.record_work(work_time);
         if self.verification.is_due(self.progress.iteration) {
@@ -92,8 +94,8 @@ impl State {
         }
     }
 
-    /// A live session that rests has its state checked with every heartbeat, in full where that is a small
-    /// part of the time: what happens to memory happens to that of the idle, too.
+    /// Verifies an idle live session on each heartbeat, because memory corruption affects idle
+    /// sessions too. Checks every row if that takes a small fraction of the heartbeat interval.
     pub(super) fn verify_while_idle(&mut self) {
         let is_enabled = self.verification.schedule.is_some() && !self.verification.is_in_flight;
         if is_enabled && self.is_quiescent() {
@@ -113,7 +115,8 @@ impl State {
         self.effects.push(Effect::Verify { challenge, unknowns: self.summary.unknowns });
     }
 
-    /// Without an answer, because the session is ending or too much is asked of it, it is due again.
+    /// Records and publishes a verification result. If there is none, because the session is ending
+    /// or overloaded, the verification remains due.
     pub(super) fn on_verified(&mut self, verification: Option<Verification>) {
         self.verification.is_in_flight = false;
         let Some(verification) = verification else { return };
@@ -126,7 +129,7 @@ impl State {
         self.publish(vec![FrameBody::VerificationResult(Box::new(result))]);
     }
 
-    /// The frame that says what a look at all rows of the state came to that the solve has come to.
+    /// Builds the frame for the exhaustive verification of a solve's final state.
     pub(super) fn verification_frame(&mut self, probe: ProbeResult) -> FrameBody {
         self.verification.record(&probe);
         let verification = Verification {
@@ -156,9 +159,9 @@ mod tests {
             let mut checks = VerificationState::new(&StreamOptions::default(), rng);
             checks.budget.record_work(Duration::from_secs(1));
             let first = (0..).find(|&iteration| checks.is_due(iteration));
-            *due.entry(first.expect("it is checked")).or_default() += 1;
+            *due.entry(first.expect("a verification eventually becomes due")).or_default() += 1;
         }
-        // Evenly over 40 iterations: 25 each, and five standard deviations.
+        // Uniform over 40 iterations gives 25 each; allow five standard deviations.
         assert!(due.keys().all(|first| (80..=120).contains(first)), "{due:?}");
         assert!(due.values().all(|count| *count <= 50), "{due:?}");
     }

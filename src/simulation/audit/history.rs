@@ -1,4 +1,5 @@
-//! Which system a session has at each version, by what its client has sent and was told.
+//! Reconstructs a session's system at each version from the updates that its client sent and the
+//! acknowledgements that it received.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +13,9 @@ use crate::simulation::checker::ReferenceModel;
 pub struct SystemHistory {
     initial: ReferenceModel,
     sent: Vec<Update>,
-    /// The update that has made a version, where its sender has learnt that.
+    /// Index in `sent` of the update that produced each version, for acknowledged updates.
     applied: BTreeMap<u64, usize>,
-    /// The version from which each later life has gone on.
+    /// The durable version from which each epoch after the first was restored.
     epoch_bases: BTreeMap<u64, SystemVersion>,
 }
 
@@ -27,7 +28,7 @@ impl SystemHistory {
         self.sent.push(update.clone());
     }
 
-    /// `update` is an index among those that were sent.
+    /// Records that the update at `index`, in sending order, produced `version`.
     pub fn record_applied(&mut self, index: usize, version: SystemVersion) {
         self.applied.insert(version.0, index);
     }
@@ -36,11 +37,12 @@ impl SystemHistory {
         self.epoch_bases.insert(epoch, durable_version);
     }
 
-    /// One system, as a rule. Where an answer was lost with its life, any update may have made that version.
+    /// Returns the candidate systems at `version`, usually exactly one. If an acknowledgement was
+    /// lost at the end of an epoch, any sent update may have produced its version.
     pub fn systems_at(&self, version: SystemVersion) -> Vec<ReferenceModel> {
         let epoch = epoch_of(version.0);
         let mut systems = match self.epoch_bases.get(&epoch) {
-            // No update counts twice in one life.
+            // An update is applied at most once per epoch.
             _ if version.0 - epoch_start(epoch) > self.sent.len() as u64 => return vec![],
             Some(durable_version) if epoch_of(durable_version.0) < epoch => {
                 self.systems_at(*durable_version)

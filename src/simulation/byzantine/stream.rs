@@ -1,4 +1,5 @@
-//! A connection of a liar: turns bytes into messages for it, and what it says back into bytes.
+//! The byte stream of a Byzantine node: decodes messages for the interceptor and encodes the
+//! rewritten ones.
 
 use std::io;
 use std::pin::Pin;
@@ -15,10 +16,11 @@ use crate::swarm::message::Message;
 
 use super::Interceptor;
 
-/// A version and a lease come before the first piece.
+/// Length of the handshake (protocol version and lease duration) that precedes the first chunk.
 const HANDSHAKE_BYTES: usize = 8;
 
-/// What is written leaves with the next flush.
+/// A connection whose messages pass through an interceptor. Writes are buffered until the next
+/// flush.
 pub struct ByzantineStream {
     inner: Box<dyn ByteStream>,
     interceptor: Interceptor,
@@ -27,7 +29,7 @@ pub struct ByzantineStream {
     unsent: Vec<u8>,
 }
 
-/// Reads one direction.
+/// Decodes the messages of one direction of a connection.
 struct Decoder {
     handshake_bytes_left: usize,
     buffer: BytesMut,
@@ -46,7 +48,9 @@ impl ByzantineStream {
     }
 
     fn enqueue(&mut self, message: &Message) {
-        let bytes = message.to_bytes(MAX_MESSAGE_BYTES).expect("worlds are small");
+        let bytes = message
+            .to_bytes(MAX_MESSAGE_BYTES)
+            .expect("simulated messages are below the size limit");
         let mut chunks = bytes.chunks(MAX_CHUNK_BYTES);
         while let Some(chunk) = chunks.next() {
             let kind = if chunks.len() == 0 { ChunkKind::LastPart } else { ChunkKind::Part };
@@ -61,7 +65,7 @@ impl Decoder {
         Self { handshake_bytes_left: HANDSHAKE_BYTES, buffer: BytesMut::new(), chunks }
     }
 
-    /// Gives back those of the bytes that belong to the greeting.
+    /// Buffers `bytes`, and returns the prefix that still belongs to the handshake.
     fn feed<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let (handshake, rest) = bytes.split_at(self.handshake_bytes_left.min(bytes.len()));
         self.handshake_bytes_left -= handshake.len();
@@ -70,8 +74,9 @@ impl Decoder {
     }
 
     fn next(&mut self) -> Option<Message> {
-        let bytes = self.chunks.next_message(&mut self.buffer).expect("a node has written it")?;
-        Some(Message::from_bytes(&bytes).expect("a node has written it"))
+        let bytes =
+            self.chunks.next_message(&mut self.buffer).expect("nodes write well-formed chunks")?;
+        Some(Message::from_bytes(&bytes).expect("nodes write well-formed messages"))
     }
 }
 
@@ -107,7 +112,8 @@ impl AsyncWrite for ByzantineStream {
                 .for_each(|message| stream.enqueue(message));
         }
         if stream.unsent.is_empty() {
-            // The decoder drops signs of life. A silent liar, too, keeps its connection.
+            // The decoder drops pings, so send one to keep the connection alive even while votes
+            // are withheld.
             write_chunk(&mut stream.unsent, ChunkKind::Ping, &[]);
         }
         Poll::Ready(Ok(bytes.len()))

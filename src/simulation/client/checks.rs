@@ -1,4 +1,5 @@
-//! What a listener holds against its frames, the end of its stream, and its node.
+//! The invariants that a subscriber checks on its frames, the end of its stream and its node's
+//! memory usage.
 
 use std::time::Duration;
 
@@ -14,11 +15,12 @@ use crate::simulation::checker::{ReferenceModel, SequenceChecker, corruption_cla
 use crate::simulation::machine::Process;
 use crate::stream::outbound_queue::FrameBatch;
 
-/// A node that has grown beyond its limit is within it again after this long.
+/// Time that a node has to get back under its memory limit.
 const MEMORY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Compares a frame with what it must be.
+    /// Checks a frame's sequence number, and checks a solution of the initial system against the
+    /// model.
     pub(super) fn check_frame(
         &self,
         frame: &Frame,
@@ -28,7 +30,7 @@ impl Client {
         if frame.sequence.0 < checker.next_sequence()
             && self.machines.may_have_lost(frame.session_id)
         {
-            // Nobody knows any more how often it had been restored.
+            // The store may have lost the epoch, so sequence numbers may start over.
             *checker = SequenceChecker::default();
         }
         self.record_check(&[Invariant::FramesAreNumbered], checker.check_frame(frame));
@@ -40,7 +42,7 @@ impl Client {
         }
     }
 
-    /// Numbers may be suspected to be altered only where some were.
+    /// Checks that corruption is reported only if a memory fault was injected.
     pub(super) fn check_no_false_alarm(&mut self, frame: &Frame) {
         self.was_warned |= is_warning(frame);
         if let FrameBody::VerificationResult(_) | FrameBody::End(_) = frame.body {
@@ -51,16 +53,16 @@ impl Client {
         }
     }
 
-    /// The client needs nothing more: numbers that were altered must have been noticed.
+    /// Checks, when the client is done, that any injected memory fault was detected.
     pub(super) fn check_corruption_detected(&self, last: &FrameBatch) {
         let session = last.frames().next().map(|frame| frame.session_id);
         let corrupted_for = session.and_then(|session| self.corrupted_for(session));
         let Some(corrupted_for) = corrupted_for else { return };
-        // A solve is looked at in full when it ends, who rests from time to time.
+        // A one-shot solve is fully verified when it ends; an idle live session only periodically.
         let is_overdue =
             self.plan.costs.is_none() || corrupted_for > 2 * self.machines.memory_check_interval();
         let failure = (is_overdue && !self.was_warned).then(|| {
-            let detail = "numbers in its memory were altered, and nobody said so".to_owned();
+            let detail = "the session's memory was corrupted, but no frame reported it".to_owned();
             (Invariant::DriftIsDetected, detail)
         });
         self.record_check(&[Invariant::DriftIsDetected], failure);
@@ -70,7 +72,8 @@ impl Client {
         self.machines.corrupted_for(session)
     }
 
-    /// What a node holds is within its limit, or soon is again.
+    /// Checks that the node's memory usage is within its limit, or returns there within the grace
+    /// period.
     pub(super) async fn check_memory(&self, process: &Process) {
         for is_last in [false, true] {
             let request = self.machines.call(process, process.node.health());
@@ -80,7 +83,7 @@ impl Client {
                 return self.record_check(&[Invariant::MemoryIsBounded], None);
             }
             if is_last {
-                let detail = format!("it holds {used} MB, its limit is {limit} MB");
+                let detail = format!("memory usage of {used} MB exceeds the limit of {limit} MB");
                 let failure = Some((Invariant::MemoryIsBounded, detail));
                 return self.record_check(&[Invariant::MemoryIsBounded], failure);
             }
@@ -88,7 +91,8 @@ impl Client {
         }
     }
 
-    /// A node that lives has ended a stream, for this reason or without an end frame.
+    /// Checks that a running cluster node had a valid reason to end a stream. `end` is `None` if
+    /// there was no end frame.
     pub(super) fn check_stream_end(
         &self,
         process: &Process,
@@ -111,7 +115,10 @@ impl Client {
         let failure = (!may_end).then(|| {
             let node = self.machines.machine(process).name();
             let reason = end.map_or("no end frame", EndReason::as_str);
-            (Invariant::StreamsContinue, format!("its stream at {node} ends: {reason}"))
+            (
+                Invariant::StreamsContinue,
+                format!("the stream at {node} ended unexpectedly: {reason}"),
+            )
         });
         self.record_check(&[Invariant::StreamsContinue], failure);
     }

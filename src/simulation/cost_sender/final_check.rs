@@ -1,4 +1,4 @@
-//! How a sender makes sure in the end that each of its updates counts once.
+//! The sender's final check that each of its updates was applied exactly once.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use crate::simulation::checker::ReferenceModel;
 use crate::simulation::findings::CheckFailure;
 use crate::simulation::machine::Process;
 
-/// How often a client looks whether its system is solved.
+/// Interval at which the client polls for the solved state.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 impl CostSender {
-    /// Sends again what may have been lost with a process or a worker, waits until the session has solved all of
-    /// it, and compares.
+    /// Resends the updates that a crash or a worker panic may have lost, waits for the session to
+    /// converge, and checks its state against the model.
     pub(super) async fn final_check(&mut self) {
         loop {
             let process = self.machines.process().await;
@@ -47,7 +47,7 @@ impl CostSender {
             }
         }
         let version = match self.epoch_and_version(process).await? {
-            // What was confirmed was so for an earlier life.
+            // The epoch changed, so the confirmations above no longer hold.
             Ok((current_epoch, _)) if current_epoch != epoch => return None,
             Ok((_, version)) => version,
             Err(reason) => return Some(Err(reason)),
@@ -59,7 +59,7 @@ impl CostSender {
                 Ok(state) if state.system_version.0 < version => {
                     let state_version = state.system_version.0;
                     let detail = format!(
-                        "version {state_version} is shown after version {version} was told"
+                        "a read returned version {state_version} after version {version} was reported"
                     );
                     let failure = (Invariant::StatesAreNotStale, detail);
                     self.record_check(&[Invariant::StatesAreNotStale], Some(failure));
@@ -78,7 +78,7 @@ impl CostSender {
         }
     }
 
-    /// The life that the session is in, and the version of its system.
+    /// Returns the session's current epoch and system version.
     async fn epoch_and_version(&self, process: &Process) -> Option<Result<(u64, u64), SendError>> {
         match self.machines.call(process, process.node.status(self.session)).await? {
             Ok(status) => {
@@ -90,7 +90,7 @@ impl CostSender {
         }
     }
 
-    /// What is wrong with the last state, in which all named updates count.
+    /// Checks the final state, which must include all keyed updates.
     fn check_final_state(&mut self, state: &SolutionState, epoch: u64) -> Option<CheckFailure> {
         if self.may_have_lost() {
             self.unkeyed.allow_losses();
@@ -104,13 +104,13 @@ impl CostSender {
         self.model.check(state).map(|failure| self.diagnose(state).unwrap_or(failure))
     }
 
-    /// The one update that is missing from a state, or counts twice in it, if that is what is wrong.
+    /// Tries to explain a wrong state by a single update that is missing or was applied twice.
     fn diagnose(&self, state: &SolutionState) -> Option<CheckFailure> {
         (0..self.sent.len()).find_map(|index| {
             let mut twice = self.model.clone();
             twice.apply(&self.sent[index].update);
             if twice.check(state).is_none() {
-                let detail = format!("update {} counts twice", index + 1);
+                let detail = format!("update {} was applied twice", index + 1);
                 return Some((Invariant::UpdatesApplyOnce, detail));
             }
             let mut without = self.initial.clone();

@@ -1,4 +1,4 @@
-//! What each kind of fault does to a machine, and how its node comes back.
+//! The effect of each kind of fault on a machine, and the reboot that follows a crash or restart.
 
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -10,14 +10,14 @@ use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::faults::{CLOCK_SKEW_MICROS, FaultKind, NodeFault, SLOW_COMMIT_DELAY};
 use crate::simulation::store::{Damage, Store};
 
-/// How soon a node that does not start is started again.
+/// Delay before retrying a failed startup.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 
-/// How long what a fault has held up may take to be made up for.
+/// Time that a node has to catch up after a fault ends.
 const RECOVERY_MARGIN: Duration = Duration::from_millis(500);
 
 impl Machine {
-    /// Has all of these strike, each when it is time.
+    /// Injects each of `faults` at its scheduled time.
     pub async fn run_faults(&self, faults: Vec<NodeFault>) {
         for fault in faults {
             let now = self.clock().now().since(Default::default());
@@ -31,12 +31,12 @@ impl Machine {
         let peer = peer.map(NodeId);
         let (clock, duration) = (self.clock().clone(), planned.0);
         let node_suffix =
-            if self.0.is_single_node { String::new() } else { format!(" of {}", self.name()) };
+            if self.0.is_single_node { String::new() } else { format!(" on {}", self.name()) };
         let duration_suffix = match duration.is_zero() {
             true => String::new(),
             false => format!(" for {}", ScenarioDuration(duration)),
         };
-        let peer_suffix = peer.map_or(String::new(), |peer| format!(" towards {peer}"));
+        let peer_suffix = peer.map_or(String::new(), |peer| format!(" toward {peer}"));
         let message = format!("{}{node_suffix}{peer_suffix}{duration_suffix}", kind.as_str());
         self.0.trace.log(clock.now(), "fault", message);
         self.0
@@ -80,9 +80,9 @@ impl Machine {
             (FaultKind::StoreLosesAll, Some(store)) => store.lose_all(),
             (FaultKind::BitFlip, Some(store)) if store.damage(Damage::BitFlip) => {}
             (FaultKind::TornRecord, Some(store)) if store.damage(Damage::Truncation) => {}
-            // Nothing is kept that could fail.
+            // There is no store, or no record to damage.
             (kind, _) if kind.needs_store() => return,
-            (kind, _) => unreachable!("{} needs no store", kind.as_str()),
+            (kind, _) => unreachable!("the injector does not handle {}", kind.as_str()),
         }
         self.mark_unhealthy_for(duration);
         let mut stats = self.0.fault_stats.borrow_mut();
@@ -91,9 +91,9 @@ impl Machine {
         current_phases.into_iter().for_each(|phase| *phases.entry(phase).or_default() += 1);
     }
 
-    /// It may take so long, and a while more, until all is well again.
+    /// Marks the machine as unhealthy for `duration` plus a recovery margin.
     fn mark_unhealthy_for(&self, duration: Duration) {
-        // Where nodes share a store, some wait for the leases of others.
+        // With a shared store, recovery may have to wait for other nodes' leases to expire.
         let lease = self.0.store.as_ref().and_then(Store::lease).unwrap_or_default();
         let until = self.clock().now().after(duration + RECOVERY_MARGIN + 3 * lease);
         self.0.healthy_from.set(until.max(self.0.healthy_from.get()));
@@ -112,7 +112,7 @@ impl Machine {
         let Some(process) = self.0.running.replace(None) else { return };
         process.is_alive.store(false, Ordering::Relaxed);
         self.0.store.iter().for_each(|store| store.unmount(self.0.environment.node));
-        // The dead need not work on.
+        // Stop the crashed process, whose work no longer matters.
         actix_rt::spawn(async move { process.node.drain().await });
         self.reboot(duration).await;
     }
@@ -133,18 +133,18 @@ impl Machine {
         let restored = loop {
             match process.node.restore().await {
                 Ok(restored) => break restored,
-                // A service is started until it starts.
+                // Retry until startup succeeds, as a service manager would.
                 Err(_) => self.clock().sleep(RESTART_DELAY).await,
             }
         };
         let message = format!(
-            "is back with {} sessions, {} expired, {} unreadable",
+            "restarted with {} sessions, {} expired, {} unreadable",
             restored.restored,
             restored.expired,
             restored.failed.len()
         );
         self.0.trace.log(self.clock().now(), &self.name(), message);
-        // A server, too, refuses connections until it has restored its sessions.
+        // Like a real server, refuse connections until the sessions are restored.
         process.listen(self);
         self.0.running.replace(Some(process));
     }

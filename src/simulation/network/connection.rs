@@ -1,4 +1,5 @@
-//! One connection of a simulated network: two bounded queues of bytes, each byte with the moment of its arrival.
+//! One connection of the simulated network: two bounded byte queues in which each packet has an
+//! arrival time.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -13,17 +14,18 @@ use crate::ids::NodeId;
 use crate::runtime::clock::{Clock, Sleep};
 use crate::runtime::moment::Moment;
 
-/// What may be written and not yet read, in each direction. It is little, so that small worlds fill it.
+/// Maximum number of unread bytes per direction. It is small so that small scenarios exercise
+/// backpressure.
 const MAX_UNREAD_BYTES: usize = 16 << 10;
 
-/// A slow reader takes so many bytes, and then pauses for so long.
+/// Number of bytes that a slow reader consumes between pauses.
 const SLOW_READ_BYTES: usize = 64;
 const SLOW_READ_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub struct Connection {
     nodes: [NodeId; 2],
-    /// What each of the nodes has sent.
+    /// The data sent by each of `nodes`.
     pipes: [Pipe; 2],
     reset_at: Option<Moment>,
     open_ends: u8,
@@ -31,10 +33,10 @@ pub struct Connection {
 
 #[derive(Debug, Default)]
 struct Pipe {
-    /// An empty packet ends the stream.
+    /// Packets with their arrival times. An empty packet marks the end of the stream.
     packets: VecDeque<(Moment, Vec<u8>)>,
     unread_bytes: usize,
-    /// What is written from now on is lost.
+    /// Whether further writes are discarded.
     drops_writes: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -45,14 +47,14 @@ struct Pipe {
 pub struct Socket {
     network: Network,
     connection: u64,
-    /// Its index in the connection's nodes.
+    /// Index of this end in the connection's `nodes`.
     side: usize,
     next_read_at: Moment,
     read_timer: Timer,
     write_timer: Timer,
 }
 
-/// Wakes a task at a moment.
+/// Wakes a task at a given time.
 #[derive(Debug, Default)]
 struct Timer(Option<Pin<Box<Sleep>>>);
 
@@ -66,7 +68,8 @@ impl Timer {
 }
 
 impl Connection {
-    /// If it joins these two, it loses what `node` sends from now on, and breaks `at` that moment.
+    /// Discards further writes by `node` and resets the connection at `at`. Does nothing unless the
+    /// connection is between `node` and `peer`.
     pub fn schedule_reset(&mut self, node: NodeId, peer: NodeId, at: Moment) {
         let sides = [[node, peer], [peer, node]];
         let Some(side) = sides.iter().position(|nodes| *nodes == self.nodes) else { return };
@@ -86,7 +89,7 @@ impl Connection {
 }
 
 impl Pipe {
-    /// Reads of the first packet.
+    /// Reads up to `max_bytes` from the first packet.
     fn read(&mut self, buffer: &mut ReadBuf<'_>, max_bytes: usize) {
         let Some((_, packet)) = self.packets.front_mut() else { return };
         let length = packet.len().min(buffer.remaining()).min(max_bytes);
@@ -100,7 +103,7 @@ impl Pipe {
 }
 
 impl Socket {
-    /// Connects two nodes.
+    /// Connects two nodes and returns both ends.
     pub fn pair(network: &Network, nodes: [NodeId; 2]) -> [Self; 2] {
         let mut state = network.state();
         state.connection_count += 1;
@@ -118,7 +121,10 @@ impl Socket {
     }
 
     fn connection<'s>(&self, state: &'s mut State) -> &'s mut Connection {
-        state.connections.get_mut(&self.connection).expect("it stays while it has an end")
+        state
+            .connections
+            .get_mut(&self.connection)
+            .expect("a connection exists until both ends are dropped")
     }
 
     fn send(&self, state: &mut State, packet: &[u8]) {

@@ -1,16 +1,19 @@
-//! Finds the entries of `x` that changed most since they were last published, so that a stream can
-//! carry few numbers and still follow the whole vector.
+//! Tracks which entries of `x` changed most since they were last published, so that a stream can
+//! follow the whole vector while sending only a few values at a time.
 
-/// How many entries a publication may carry.
+/// The maximum number of entries of `x` to publish at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartialXLimit {
-    /// Every entry that changed: whoever applies all publications holds exactly `x`.
+    /// Every entry that changed. A subscriber that applies all published entries has an exact copy
+    /// of `x`.
     All,
+    /// At most this many entries, chosen by largest absolute change.
     AtMost(u32),
 }
 
 impl PartialXLimit {
-    /// What the limit comes to for an `x` of length `n`: one that never binds is none.
+    /// Returns the effective limit for an `x` of length `n`: a limit of `n` or more becomes
+    /// [`All`](Self::All).
     pub fn for_order(self, n: usize) -> Self {
         match self {
             Self::AtMost(count) if count as usize >= n => Self::All,
@@ -19,29 +22,31 @@ impl PartialXLimit {
     }
 }
 
-/// Chosen entries of `x`, indices ascending.
+/// The changed entries of `x`, in ascending order of index.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ChangedEntries {
     pub indices: Vec<u32>,
     pub values: Vec<f64>,
-    /// What was published of these entries before. Empty where all changes are published, because
-    /// then nobody has to choose among them.
+    /// The previously published values of these entries. Empty under [`PartialXLimit::All`], where
+    /// entries are never ranked by the size of their change.
     pub previous: Vec<f64>,
 }
 
-/// Remembers what was published of one `x` of length n; holds a copy of n values.
+/// Finds the entries of `x` that changed since they were last published. Stores a copy of the n
+/// published values.
 #[derive(Debug, Clone)]
 pub struct ChangeTracker {
     published: Vec<f64>,
     limit: PartialXLimit,
-    /// How much each changed, where it is and what it is now.
+    /// Scratch buffer for selecting the entries to publish.
     candidates: Vec<Candidate>,
 }
 
+/// The absolute change, index and current value of an entry.
 type Candidate = (f64, u32, f64);
 
 impl ChangeTracker {
-    /// Starts from an `x` that every reader knows.
+    /// Creates a tracker that treats `x` as already published.
     pub fn new(x: Vec<f64>, limit: PartialXLimit) -> Self {
         let published = if limit == PartialXLimit::AtMost(0) { Vec::new() } else { x };
         Self { published, limit, candidates: Vec::new() }
@@ -55,8 +60,8 @@ impl ChangeTracker {
         8 * self.published.len() as u64
     }
 
-    /// The entries of `x`, of which there are n, that differ most from what was published, indices ascending;
-    /// they count as published from now on. One pass.
+    /// Returns the entries of `x` (length n) that differ most from their published values, and
+    /// marks them as published. Makes one pass over `x`.
     pub fn take(&mut self, x: impl Iterator<Item = f64>) -> ChangedEntries {
         match self.limit {
             PartialXLimit::All => self.collect_changed(x),
@@ -87,8 +92,11 @@ impl ChangeTracker {
         }
     }
 
-    /// Gathers candidates above a rising bar; when twice too many are held, the smaller half goes
-    /// and the bar rises to what is left. O(n) in all.
+    /// Collects the `count` largest changes in O(n).
+    ///
+    /// Only changes above a threshold become candidates. Whenever there are about twice as many
+    /// candidates as needed, the smaller half is dropped and the threshold rises to the smallest
+    /// remaining change.
     fn collect_largest(&mut self, x: impl Iterator<Item = f64>, count: usize) {
         self.candidates.clear();
         let mut threshold = 0.0;
@@ -107,8 +115,8 @@ impl ChangeTracker {
     }
 }
 
-/// Keeps the `count` largest changes and returns the smallest of them. Equal changes are taken in
-/// order of their index, so that the choice is reproducible.
+/// Retains the `count` largest changes and returns the smallest of them. Ties are broken by index,
+/// so the result is deterministic.
 fn retain_largest(changes: &mut Vec<Candidate>, count: usize) -> f64 {
     changes.select_nth_unstable_by(count - 1, |a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
     changes.truncate(count);

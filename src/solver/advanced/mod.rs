@@ -1,8 +1,8 @@
-//! What a server needs beyond the everyday API. Most programs do not need this module.
+//! Low-level APIs for embedding the solver in a server. Most programs do not need this module.
 //!
 //! | task | use |
 //! |---|---|
-//! | run the solver piece by piece, report progress, and run setups on other threads | [`SolverExt`], [`StepReport`], [`SetupJob`] |
+//! | run the solver step by step, report progress, and run setups on other threads | [`SolverExt`], [`StepReport`], [`SetupJob`] |
 //! | assemble and analyze a system before solving it | [`LinearSystem`], [`analysis`] |
 //! | inspect an error | [`Diagnosis`] |
 //! | compute single entries of `x` without a full solve | [`entries`] |
@@ -43,7 +43,7 @@ pub use crate::types::update::{
     Edit, EditError, EntryIndex, MAX_VALUE, RhsIndex, UpdateError, UpdateField,
 };
 
-/// The structure of a matrix: symmetry, diagonal dominance, definiteness, and which methods will converge.
+/// Matrix analysis: symmetry, diagonal dominance, definiteness, and which methods will converge.
 pub mod analysis {
     pub use crate::analysis::{
         Analysis, Asymmetry, Bandwidth, Components, Definiteness, Diagonal, Dominance,
@@ -52,7 +52,7 @@ pub mod analysis {
     };
 }
 
-/// Single entries of `x`, with error bounds, by local push and random walks.
+/// Computes single entries of `x`, with error bounds, by local push and random walks.
 pub mod entries {
     pub use crate::entries::{
         AccuracyTarget, BoundKind, Deadline, EntryMethod, EntryOptions, EntryOutcome,
@@ -61,7 +61,8 @@ pub mod entries {
     pub use crate::live::state::LiveEntrySolver;
 }
 
-/// The random numbers behind [`gallery`](crate::gallery). A seed gives the same numbers in every version.
+/// The random number helpers that [`gallery`](crate::gallery) uses. A given seed produces the same
+/// numbers in every release.
 pub mod random {
     pub use crate::sparse::random::{uniform, uniform_index, uniform_signed, uniform_vector};
 }

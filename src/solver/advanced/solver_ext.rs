@@ -1,4 +1,5 @@
-//! Methods of [`Solver`] for a caller that schedules, reports and verifies its work.
+//! The [`SolverExt`] trait: methods of [`Solver`] for callers that schedule, report and verify its
+//! work.
 
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ use crate::types::outcome::{Outcome, StopReason, Work};
 use crate::types::probe::RowProbe;
 use crate::types::timer::Timer;
 
-/// Evaluates the same expression for the engine of either phase.
+/// Evaluates the same expression on the cold solve or on the live state, depending on the current
+/// phase.
 macro_rules! either {
     (mut $solver:ident, $phase:ident => $value:expr) => {
         match $solver.phases.get_mut() {
@@ -46,15 +48,15 @@ macro_rules! either {
 
 /// Fine-grained control of a [`Solver`].
 ///
-/// A solver begins with a cold solve and becomes *live* with its first update or with [`go_live`](Self::go_live).
-/// [`Solver::step`] is a loop over [`next`](Self::next), [`advance`](Self::advance) and
-/// [`install_setup`](Self::install_setup). A server runs that loop itself, to report progress and to run setups on other
-/// threads.
+/// A solver begins with a cold solve and becomes *live* with its first update or with
+/// [`go_live`](Self::go_live). [`Solver::step`] is a loop over [`next`](Self::next),
+/// [`advance`](Self::advance) and [`install_setup`](Self::install_setup). A server runs that loop
+/// itself, to report progress and to run setups on other threads.
 pub trait SolverExt: Sized {
     /// Creates a solver for a system that the caller has already analyzed.
     ///
     /// # Errors
-    /// As [`Solver::with_initial_guess`].
+    /// Same as [`Solver::with_initial_guess`].
     fn with_analysis(
         system: LinearSystem,
         analysis: Analysis,
@@ -63,33 +65,36 @@ pub trait SolverExt: Sized {
         mode: Mode,
     ) -> Result<Self, Error>;
 
-    /// Returns what the solver was created for.
+    /// Returns the mode that the solver was created with.
     fn mode(&self) -> Mode;
 
     /// Counts versions from `version` instead of 0. Call it before the first step or update.
     fn set_initial_version(&mut self, version: u64);
 
-    /// Lowers the memory that factors may take. Call it before the first step.
+    /// Lowers the memory limit for factorizations to `max_bytes`. Call it before the first step.
     fn limit_memory(&mut self, max_bytes: u64);
 
-    /// Returns the initial guess if the solver discarded it for zero. Later calls return `None`.
+    /// Returns the initial guess if the solver discarded it and started from zero instead. Later
+    /// calls return `None`.
     fn take_replaced_guess(&mut self) -> Option<Vec<f64>>;
 
     /// Returns `A` and `b`. Before the solver is live, they are not copied.
     fn into_parts(self) -> (CsrMatrix, Vec<f64>);
 
-    /// Returns the predicted next piece of work, or `None` if there is none before the next update or the next
-    /// [`install_setup`](Self::install_setup).
+    /// Returns the predicted next unit of work, or `None` if there is nothing to do until the next
+    /// update or the next [`install_setup`](Self::install_setup).
     fn next(&self) -> Option<NextStep>;
 
-    /// Refreshes [`next`](Self::next). Call it after a batch of updates or after measuring the residual.
+    /// Refreshes [`next`](Self::next). Call it after a batch of updates or after measuring the
+    /// residual.
     fn replan(&mut self);
 
-    /// Does one piece of work, and reports it to `timer`. Does not check the cancel token between pieces.
+    /// Performs one unit of work and reports it to `timer`. The caller must check the cancel token
+    /// between calls.
     fn advance(&mut self, timer: &mut dyn Timer) -> StepReport;
 
-    /// Installs the result of the job from [`StepReport::Detached`], or records with a message that the job was lost.
-    /// `took` is how long it ran.
+    /// Installs the result of the job from [`StepReport::Detached`]. If the job was lost, pass
+    /// `Err` with the reason. `elapsed` is how long the job ran.
     ///
     /// # Panics
     /// May panic if `setup` is not the result of the outstanding job.
@@ -103,57 +108,60 @@ pub trait SolverExt: Sized {
     /// Returns whether a cold solve is about to detach a setup or is waiting for one.
     fn is_detaching(&self) -> bool;
 
-    /// Hands the cold solve over to a live one, in whatever state it is. O(nnz), once.
+    /// Converts the cold solve, finished or not, into a live solve. The first call takes O(nnz).
     ///
     /// # Errors
-    /// Only in [`Mode::Once`], for a system that had to be scaled.
+    /// Fails only in [`Mode::Once`], for a system that had to be scaled.
     fn go_live(&mut self) -> Result<(), Error>;
 
     /// Returns whether the solver is live.
     fn is_live(&self) -> bool;
 
-    /// Returns whether `edits` pending edits should wait until the current run has settled the system. Otherwise a
-    /// steady stream of updates could keep every run from finishing.
+    /// Returns whether the given number of pending edits should wait until the current run has
+    /// settled the system. Otherwise a steady stream of updates could prevent every run from
+    /// finishing.
     fn should_defer(&self, edits: usize) -> bool;
 
-    /// Frees everything that only further work needs. The solver can still be read, but must not be stepped.
+    /// Frees the memory that is needed only for further solving. The solver can still be read, but
+    /// must not be stepped.
     fn release_workspace(&mut self);
 
-    /// Returns why the current system was not solved, once the solver has given up on it. For the hint of a cold solve
-    /// it tries other methods, for up to about 10 ms.
+    /// Returns the error if the solver has given up on the current system. After a cold solve, this
+    /// may spend up to about 10 ms trying other methods to produce a hint.
     fn error(&self) -> Option<Error>;
 
-    /// Returns the error, with its hint, for a [`StepReport::Stuck`].
+    /// Converts the failure in a [`StepReport::Stuck`] into an [`Error`] with a hint.
     fn error_for(&self, stop: &StrategyError) -> Error;
 
     /// Returns the accuracy of `x`, or `None` while a cold solve is running.
     fn accuracy(&mut self) -> Option<Accuracy>;
 
-    /// Returns the latest version that the `x` of a live solver is known to solve.
+    /// Returns the latest version of the system that `x` is known to solve. Always `None` before
+    /// the solver is live.
     fn settlement(&self) -> Option<Settlement>;
 
     /// Returns whether an iterative run of a live solver has replaced `x` since the last call.
     fn take_run_ended(&mut self) -> bool;
 
-    /// Returns the counts of the updates since the last call.
+    /// Returns the update statistics accumulated since the last call.
     fn take_update_stats(&mut self) -> UpdateStats;
 
-    /// Returns the work of a live solver since the last call.
+    /// Returns the work statistics that a live solver has accumulated since the last call.
     fn take_work_stats(&mut self) -> WorkStats;
 
     /// Returns the entries of `x` that changed most since `tracker` last saw it. O(n).
     fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries;
 
-    /// Returns the predicted work of [`Solver::residual_norm`] and [`Solver::error_bound`].
+    /// Returns the predicted work of calling [`Solver::residual_norm`] and [`Solver::error_bound`].
     fn publish_work(&self) -> Work;
 
-    /// Returns the analysis of `A`, until the solver is live.
+    /// Returns the analysis of `A`, or `None` once the solver is live.
     fn analysis(&self) -> Option<&Analysis>;
 
     /// Returns the current method and preconditioner, with the reasons for the choice.
     fn selection(&self) -> &Selection;
 
-    /// Returns the iterations of all methods so far.
+    /// Returns the total number of iterations so far, over all methods.
     fn iteration(&self) -> u64;
 
     /// Returns the number of stored entries of `A`.
@@ -162,36 +170,39 @@ pub trait SolverExt: Sized {
     /// Returns `‖b‖₂`.
     fn rhs_norm(&self) -> f64;
 
-    /// Returns the residual norm at or below which the system counts as solved.
+    /// Returns the largest residual norm at which the system is considered solved.
     fn residual_threshold(&self) -> f64;
 
-    /// Returns the `‖x‖∞` by which rows are judged. O(n) before the solver is live, then O(1).
+    /// Returns the value of `‖x‖∞` that scales the per-row convergence test. O(n) before the solver
+    /// is live, then O(1).
     fn x_max(&mut self) -> f64;
 
-    /// Returns the bytes that the solver holds.
+    /// Returns the solver's memory usage in bytes.
     fn memory_bytes(&self) -> u64;
 
-    /// Returns the bytes that the next piece of work is predicted to need in addition.
+    /// Returns the additional memory, in bytes, that the next unit of work is predicted to need.
     fn next_step_bytes(&self) -> u64;
 
-    /// Starts an inquiry that computes single entries more accurately than `x` has them. Makes the solver live.
+    /// Returns a solver that computes single entries more accurately than the current `x`. Makes
+    /// this solver live.
     ///
     /// # Errors
-    /// As [`go_live`](Self::go_live).
+    /// Same as [`go_live`](Self::go_live).
     fn entry_solver<'a>(
         &'a mut self,
         options: EntryOptions,
         deadline: Deadline<'a>,
     ) -> Result<LiveEntrySolver<'a>, Error>;
 
-    /// Returns the predicted work of an inquiry into this many entries.
+    /// Returns the predicted work of a query for the given number of entries of `x`.
     fn entry_query_work(&self, entries: usize) -> Work;
 
-    /// Returns a function that recomputes the residual of one row from the stored system, independently of any cached
-    /// value. The function panics for a row that is out of range.
+    /// Returns a function that recomputes the residual of one row from the stored system,
+    /// independently of any cached value. The function panics for a row that is out of range.
     fn probe(&mut self) -> Box<dyn Fn(usize) -> RowProbe + '_>;
 
-    /// Returns the largest relative gap between the tracked and the measured residual since the last call.
+    /// Returns the largest relative gap between the tracked and the measured residual since the
+    /// last call.
     fn take_gap(&mut self) -> f64;
 
     /// Returns whether a growing residual norm means that the current method diverges.
@@ -200,20 +211,21 @@ pub trait SolverExt: Sized {
     /// Returns which corrections would have an effect.
     fn available_corrections(&self) -> AvailableCorrections;
 
-    /// Applies a correction for drift. Returns `None` if a cold solve has already finished.
+    /// Applies a drift correction. Returns `None` if a cold solve has already finished.
     ///
     /// # Errors
-    /// [`StopReason::Corrupted`] if the stored system was altered and cannot be repaired.
+    /// Returns [`StopReason::Corrupted`] if the stored system is corrupted and cannot be repaired.
     fn correct(&mut self, correction: Correction) -> Result<Option<CorrectionReport>, StopReason>;
 
-    /// Replaces the outcome of a cold solve whose verification failed, and returns the new one.
+    /// Marks a cold solve that failed verification as stopped with `reason`, and returns the new
+    /// outcome.
     fn revoke(&mut self, reason: StopReason) -> Outcome;
 
     /// Injects a memory fault, for simulation.
     fn inject_fault(&mut self, fault: MemoryFault);
 }
 
-// Hidden, so that the page of `Solver` lists only the everyday API.
+// Hidden so that the documentation of `Solver` lists only the high-level API.
 #[doc(hidden)]
 impl SolverExt for Solver {
     fn with_analysis(
@@ -235,7 +247,7 @@ impl SolverExt for Solver {
     }
 
     fn limit_memory(&mut self, max_bytes: u64) {
-        either!(mut self, engine => engine.limit_memory(max_bytes));
+        either!(mut self, phase => phase.limit_memory(max_bytes));
     }
 
     fn take_replaced_guess(&mut self) -> Option<Vec<f64>> {
@@ -335,7 +347,7 @@ impl SolverExt for Solver {
     }
 
     fn publish_work(&self) -> Work {
-        either!(self, engine => engine.publish_work())
+        either!(self, phase => phase.publish_work())
     }
 
     fn analysis(&self) -> Option<&Analysis> {
@@ -359,11 +371,11 @@ impl SolverExt for Solver {
     }
 
     fn rhs_norm(&self) -> f64 {
-        either!(self, engine => engine.rhs_norm())
+        either!(self, phase => phase.rhs_norm())
     }
 
     fn residual_threshold(&self) -> f64 {
-        either!(self, engine => engine.residual_threshold())
+        either!(self, phase => phase.residual_threshold())
     }
 
     fn x_max(&mut self) -> f64 {
@@ -374,7 +386,7 @@ impl SolverExt for Solver {
     }
 
     fn memory_bytes(&self) -> u64 {
-        either!(self, engine => engine.memory_bytes())
+        either!(self, phase => phase.memory_bytes())
     }
 
     fn next_step_bytes(&self) -> u64 {
@@ -397,7 +409,7 @@ impl SolverExt for Solver {
 
     fn entry_query_work(&self, entries: usize) -> Work {
         match self.phases.get() {
-            // The handover dominates.
+            // The cost is dominated by the conversion to a live solve.
             Phase::Cold(_) => Work { nonzeros: 4 * self.nonzeros() as u64, flops: 0 },
             Phase::Live(live) => live.state().entry_query_work(entries),
         }
@@ -411,7 +423,7 @@ impl SolverExt for Solver {
     }
 
     fn take_gap(&mut self) -> f64 {
-        either!(mut self, engine => engine.take_gap())
+        either!(mut self, phase => phase.take_gap())
     }
 
     fn growth_means_divergence(&self) -> bool {
@@ -420,7 +432,7 @@ impl SolverExt for Solver {
     }
 
     fn available_corrections(&self) -> AvailableCorrections {
-        either!(self, engine => engine.available())
+        either!(self, phase => phase.available_corrections())
     }
 
     fn correct(&mut self, correction: Correction) -> Result<Option<CorrectionReport>, StopReason> {
@@ -442,6 +454,6 @@ impl SolverExt for Solver {
     }
 
     fn inject_fault(&mut self, fault: MemoryFault) {
-        either!(mut self, engine => engine.inject_fault(fault));
+        either!(mut self, phase => phase.inject_fault(fault));
     }
 }

@@ -1,20 +1,20 @@
-//! Sums over columns of a matrix that is stored by rows, without a transpose.
+//! Column sums of a CSR matrix, computed without a transpose.
 
 use super::dominance::LineSum;
 use crate::sparse::kernel::prefetch;
 use crate::sparse::system::Rows;
 
-/// Matrices with fewer columns keep their sums in cache.
+/// Minimum number of columns for prefetching. With fewer, the sums stay in cache.
 const MIN_PREFETCHED_COLUMNS: usize = 1 << 15;
-/// How many entries ahead the sum of a column is asked for.
+/// Prefetch distance for the column sums, in entries.
 const PREFETCH_DISTANCE: usize = 32;
 
-/// What stands in one column, gathered from the first row to the last.
+/// Totals for one column, accumulated in row order.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ColumnSum {
-    /// Of the absolute values beside the diagonal.
+    /// Sum of the absolute values of the off-diagonal entries.
     off_diagonal: f64,
-    /// Stored entries, the diagonal included.
+    /// Number of stored entries, including the diagonal.
     entries: u32,
 }
 
@@ -34,7 +34,8 @@ impl ColumnSum {
     }
 }
 
-/// One for each column. One pass over the entries with 16 bytes of random access for each; 16 n bytes.
+/// Returns the totals of every column. One pass with a 16-byte random access per entry; allocates
+/// 16 n bytes.
 pub(crate) fn sums(rows: Rows<'_>) -> Vec<ColumnSum> {
     let mut sums = vec![ColumnSum::default(); rows.count()];
     match rows.count() >= MIN_PREFETCHED_COLUMNS {

@@ -1,28 +1,28 @@
-//! Is a symmetric `A` positive definite? Proven, refuted by evidence, or left open: only a
-//! factorisation would decide the rest.
+//! Inexpensive tests that prove or refute that a symmetric `A` is positive definite. Cases that
+//! only a factorization could decide are reported as unknown.
 
 use super::stats::MatrixStats;
 use super::{Entry, HMatrixProof, SYMMETRY_ROUNDING, Symmetry};
 use crate::sparse::system::Rows;
 
-/// What is known about `xᵀ A x > 0`.
+/// What the analysis established about the definiteness of `A`.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case", tag = "kind"))]
 pub enum Definiteness {
-    /// `A` is not symmetric (see [`super::Symmetry`]), not even up to rounding.
+    /// `A` is not symmetric, even up to rounding.
     NotSymmetric,
-    /// Symmetric H-matrix with positive diagonal.
+    /// `A` is positive definite, because it is a symmetric H-matrix with a positive diagonal.
     Positive,
-    /// `−A` is positive definite.
+    /// `A` is negative definite.
     Negative,
-    /// `a_ii ≤ 0` while not all of the diagonal is negative.
+    /// `A` is not definite, because some `a_ii ≤ 0` but the diagonal is not entirely negative.
     RefutedByDiagonal {
         row: usize,
         value: f64,
     },
-    /// `a_ij² > a_ii a_jj`: the 2 by 2 minor is indefinite, so `A` is.
+    /// `A` is indefinite, because `a_ij² > a_ii a_jj` makes a 2 × 2 principal minor negative.
     RefutedByMinor {
         entry: Entry,
         row_diagonal: f64,
@@ -60,7 +60,7 @@ impl Definiteness {
         indefinite_minor(rows, &stats.diagonals).unwrap_or(Self::Unknown)
     }
 
-    /// Neither `A` nor `−A` is positive definite.
+    /// Returns whether it is proven that neither `A` nor `−A` is positive definite.
     pub fn is_refuted(&self) -> bool {
         match self {
             Self::RefutedByDiagonal { .. } | Self::RefutedByMinor { .. } => true,
@@ -69,7 +69,8 @@ impl Definiteness {
     }
 }
 
-/// The first `(i, j)` with `|a_ij| > √|a_ii| √|a_jj|`, with room for rounding. The diagonal has one sign.
+/// Finds the first `(i, j)` for which `|a_ij|` exceeds `√|a_ii| √|a_jj|` by more than rounding. All
+/// diagonal entries must have the same sign.
 fn indefinite_minor(rows: Rows<'_>, diagonals: &[f64]) -> Option<Definiteness> {
     let roots: Vec<f64> = diagonals.iter().map(|value| value.abs().sqrt()).collect();
     for row in 0..rows.count() {

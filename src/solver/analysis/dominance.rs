@@ -1,14 +1,19 @@
-//! Diagonal dominance of rows or columns ("lines"). A gap between diagonal and the rest that rounding of
-//! the sender's sums explains counts as 0, whichever side of 0 it is on: a network's diagonals are sums, and
-//! their last bit must not decide whether the network has a ground.
-//! Proofs of error bounds do not round a gap to 0: they take the stored numbers as they are.
+//! Diagonal dominance by rows or by columns. A "line" is a row or a column, and its "gap" is
+//! `|a_ii| − Σ_{j≠i} |a_ij|`.
 //!
-//! Strict: every line has `|a_ii| > Σ_{j≠i} |a_ij|`. Irreducible: every line has `≥`, one has `>`, and
-//! the graph is strongly connected (Taussky). Weakly chained: every line has `≥` and leads, along
-//! nonzeros, to one with `>` (Shivakumar and Chew 1974; Azimzadeh, Math. Comp. 2019). Each of the three
-//! makes `A` a nonsingular H-matrix.
+//! A gap of either sign that is within rounding error is treated as 0. The diagonal entries of a
+//! network are themselves sums, and their last bit must not decide whether the network is grounded.
+//! Proven error bounds do not use this rule; they take the stored values as exact.
+//!
+//! - Strict: every gap is positive.
+//! - Irreducible: no gap is negative, at least one is positive, and the graph is strongly connected
+//!   (Taussky).
+//! - Weakly chained: no gap is negative, and every line has a path of nonzeros to a line with a
+//!   positive gap (Shivakumar and Chew 1974; Azimzadeh, Math. Comp. 2019).
+//!
+//! Each of the three makes `A` a nonsingular H-matrix.
 
-/// How dominant the diagonal is, strongest first.
+/// The kind of diagonal dominance, from strongest to weakest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -21,30 +26,33 @@ pub enum DominanceKind {
     None,
 }
 
-/// Dominance over all rows, or over all columns.
+/// Diagonal dominance by rows or by columns. A line is a row or a column, respectively.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Dominance {
     pub kind: DominanceKind,
-    /// Smallest `g_i = |a_ii| − Σ_{j≠i} |a_ij|`. When positive and taken over rows, every `x` has
-    /// `‖x* − x‖∞ ≤ max |r_i| / g_i ≤ ‖r‖∞ / min_gap` up to rounding (Ahlberg and Nilson; Varah).
+    /// Smallest gap `g_i = |a_ii| − Σ_{j≠i} |a_ij|`. If it is positive for rows, every `x`
+    /// satisfies `‖x* − x‖∞ ≤ max |r_i| / g_i ≤ ‖r‖∞ / min_gap` up to rounding (Ahlberg and Nilson;
+    /// Varah).
     pub min_gap: f64,
-    /// The line of `min_gap`.
+    /// Index of the row or column with the smallest gap.
     pub min_gap_line: usize,
-    /// Smallest `g_i / max(|a_ii|, Σ)`, between −1 and 1. When positive and taken over rows, one Jacobi
-    /// iteration shrinks the error by the factor `1 − min_relative_gap` or more.
+    /// Smallest relative gap `g_i / max(|a_ii|, Σ_{j≠i} |a_ij|)`, between −1 and 1. If it is
+    /// positive for rows, each Jacobi iteration multiplies the error by at most
+    /// `1 − min_relative_gap`.
     pub min_relative_gap: f64,
-    /// Lines with `g_i > 0`.
+    /// Number of strictly dominant lines (`g_i > 0`).
     pub strict_lines: usize,
-    /// Lines with `g_i < 0`.
+    /// Number of lines that are not dominant (`g_i < 0`).
     pub violated_lines: usize,
-    /// Lines that rounding explains: their stored numbers leave a gap, above 0 or below, which counts as 0.
+    /// Number of lines whose gap is nonzero but within rounding error, and is therefore treated as
+    /// 0.
     pub rounding_lines: usize,
     pub first_violation: Option<Violation>,
 }
 
-/// A line whose diagonal is smaller than what else it holds.
+/// A row or column that is not diagonally dominant.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -54,21 +62,23 @@ pub struct Violation {
     pub off_diagonal_sum: f64,
 }
 
-/// Dominance of one line.
+/// The diagonal dominance of one row or column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LineDominance {
     Strict,
-    /// Up to rounding.
+    /// The gap is 0 up to rounding.
     Equal,
     Violated,
 }
 
-/// One line's diagonal and the sum of the absolute values beside it.
+/// The diagonal entry of a row or column, and the sum of the absolute values of its off-diagonal
+/// entries.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LineSum {
     pub diagonal: f64,
     pub off_diagonal: f64,
-    /// What rounding can make of a gap of 0, here and where the line was made.
+    /// Largest gap that rounding can explain, including rounding in the code that produced the
+    /// matrix.
     pub rounding: f64,
 }
 
@@ -82,19 +92,22 @@ impl LineSum {
         Self::from_parts(diagonal, sum, indices.len())
     }
 
-    /// From a sum of `entries` stored ones that was taken elsewhere.
+    /// Creates a `LineSum` from a precomputed off-diagonal sum of a line with `entries` stored
+    /// entries.
     ///
-    /// A sum of k numbers in any order is off by at most `(k − 1) u Σ |a_ij|` to first order (Higham 2002,
-    /// §4.2), with `u` half of [`f64::EPSILON`]. Four times that leaves room for our own sum, for a sender
-    /// who scaled the entries afterwards, and for entries that were themselves sums.
+    /// To first order, the error of a sum of k numbers in any order is at most `(k − 1) u Σ |a_ij|`
+    /// (Higham 2002, §4.2), where `u` is half of [`f64::EPSILON`]. Four times that bound also
+    /// covers our own summation, later scaling of the entries by the caller, and entries that were
+    /// themselves sums.
     pub fn from_parts(diagonal: f64, sum: f64, entries: usize) -> Self {
-        // Scaled before they are added: their sum may overflow where neither does.
+        // Scale each term before adding, because their unscaled sum may overflow.
         let unit = (entries as f64 + 2.0) * f64::EPSILON;
         let rounding = unit * f64::abs(diagonal) + unit * sum;
         Self { diagonal, off_diagonal: sum, rounding }
     }
 
-    /// `|a_ii| − Σ`, rounded; never NaN, finite also where the sum overflows.
+    /// Returns the rounded gap `|a_ii| − Σ_{j≠i} |a_ij|`. It is always finite, even if the sum
+    /// overflowed.
     pub fn gap(&self) -> f64 {
         (self.diagonal.abs() - self.off_diagonal).max(-f64::MAX)
     }
@@ -109,15 +122,15 @@ impl LineSum {
     }
 }
 
-/// Adds `|value|` to what stands beside a diagonal, unless it is the diagonal. Without a branch: in most
-/// systems nobody can predict where the diagonal comes.
+/// Adds `|value|` to `sum` unless it is the diagonal entry. Branch-free, because the position of
+/// the diagonal is unpredictable in most systems.
 #[inline(always)]
 pub(crate) fn add_off_diagonal(sum: &mut f64, is_diagonal: bool, value: f64) {
     let mask = u64::from(is_diagonal).wrapping_sub(1);
     *sum += f64::from_bits(value.abs().to_bits() & mask);
 }
 
-/// What a pass counts about lines; merged in order.
+/// Dominance statistics for a block of lines. Blocks must be merged in order.
 #[derive(Debug, Clone)]
 pub(crate) struct DominanceCounts {
     min_gap: f64,
@@ -184,7 +197,8 @@ impl DominanceCounts {
         self.first_violation = self.first_violation.or(later.first_violation);
     }
 
-    /// `reach` is asked only where the sums do not decide.
+    /// Returns the final result. Calls `connectivity` only if the gaps alone do not determine the
+    /// kind of dominance.
     pub fn finish(&self, connectivity: impl FnOnce() -> Connectivity) -> Dominance {
         Dominance {
             kind: self.kind(connectivity),
@@ -216,7 +230,7 @@ impl DominanceCounts {
     }
 }
 
-/// Where the nonzeros of weakly dominant lines lead.
+/// The connectivity of a weakly dominant matrix, which determines its [`DominanceKind`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Connectivity {
     StronglyConnected,
@@ -235,7 +249,7 @@ mod tests {
 
     #[test]
     fn gap_within_rounding_is_zero() {
-        // 0.1 + 0.2 + 0.3 is 0.6 or 0.6000000000000001, by the order in which they are added.
+        // 0.1 + 0.2 + 0.3 is 0.6 or 0.6000000000000001, depending on the summation order.
         for diagonal in [0.6, 0.6000000000000001] {
             assert_eq!(classify(&[diagonal, -0.1, -0.2, -0.3]), LineDominance::Equal);
         }

@@ -1,15 +1,15 @@
-//! The graph of a matrix, whose arrows are its nonzeros: the arrows turned around, and where weakly
-//! dominant lines lead.
+//! The directed graph of a matrix, with one edge per nonzero, and the reachability tests that
+//! classify weak diagonal dominance.
 
 use super::dominance::{Connectivity, LineDominance};
 use crate::sparse::system::Rows;
 
-/// Arrows between lines. A stored zero is none.
+/// The directed graph of `A` or of `Aᵀ`. Explicit zeros are not edges.
 #[derive(Clone, Copy)]
 pub(crate) enum Digraph<'a> {
-    /// From a row to the columns of its nonzeros.
+    /// Edges lead from a row to the columns of its nonzeros.
     Rows(Rows<'a>),
-    /// From a column to the rows of its nonzeros.
+    /// Edges lead from a column to the rows of its nonzeros.
     Columns(&'a ColumnPattern),
 }
 
@@ -21,7 +21,7 @@ impl Digraph<'_> {
         }
     }
 
-    /// Pushes the neighbours not seen before.
+    /// Marks the unvisited neighbors of `node` and pushes them onto `stack`.
     fn visit(&self, node: usize, seen: &mut [bool], stack: &mut Vec<usize>) {
         let mut discover = |neighbor: u32| {
             let neighbor = neighbor as usize;
@@ -41,14 +41,14 @@ impl Digraph<'_> {
     }
 }
 
-/// In which rows the nonzeros of each column stand: a transpose without values, 4 bytes an entry.
+/// The nonzero pattern of a matrix in CSC form, without values. Takes 4 bytes per entry.
 pub(crate) struct ColumnPattern {
     pointers: Vec<u32>,
     rows: Vec<u32>,
 }
 
 impl ColumnPattern {
-    /// O(nnz).
+    /// Builds the pattern in O(nnz) time.
     pub fn new(matrix: Rows<'_>) -> Self {
         let nonzeros = || {
             (0..matrix.count()).flat_map(move |row| {
@@ -68,27 +68,28 @@ impl ColumnPattern {
             rows[pointers[col] as usize] = row;
             pointers[col] += 1;
         }
-        // Each start has moved to its column's end.
+        // Each pointer has advanced to the end of its column, so shift them back.
         pointers.rotate_right(1);
         pointers[0] = 0;
         Self { pointers, rows }
     }
 
-    /// Rows of the nonzeros of one column, ascending.
+    /// Returns the row indices of the nonzeros in a column, in ascending order.
     pub fn rows_in(&self, column: usize) -> &[u32] {
         &self.rows[self.pointers[column] as usize..self.pointers[column + 1] as usize]
     }
 }
 
-/// Where lines with `≥` lead. `lines` are the arrows of the dominant ones, `across` the same turned
-/// around. O(nnz).
+/// Determines whether every line has a path to a strictly dominant line, and whether the graph is
+/// strongly connected. `reverse` is `forward` with its edges reversed. O(nnz).
 pub(crate) fn connectivity(
     forward: Digraph<'_>,
     reverse: Digraph<'_>,
     dominances: &[LineDominance],
 ) -> Connectivity {
     let strict = dominances.iter().map(|dominance| *dominance == LineDominance::Strict);
-    // A line leads to a strict one when the strict one is left against the arrows and meets it.
+    // A line reaches a strict line if and only if a search from the strict lines in the reversed
+    // graph finds it.
     if !all_reached(reverse, strict.collect()) {
         return Connectivity::NotAllReachStrict;
     }

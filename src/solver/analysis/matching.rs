@@ -1,30 +1,31 @@
-//! Structural rank: the largest number of nonzeros no two of which share a row or a column. Below n the
-//! matrix is singular whatever its values are.
+//! Structural rank: the maximum number of nonzeros of which no two share a row or a column. If it
+//! is less than n, the matrix is singular regardless of its values.
 //!
-//! Hopcroft and Karp, SIAM J. Comput. 1973, started from the diagonal: O(nnz √n) at worst, one look at
-//! the diagonal for most systems, and stopped at a multiple of nnz.
+//! Uses maximum bipartite matching (Hopcroft and Karp, SIAM J. Comput. 1973), initialized with the
+//! diagonal. The worst case is O(nnz √n), but the search is cut off at a multiple of nnz, and most
+//! systems need only a scan of the diagonal.
 
 use crate::sparse::system::Rows;
 
-/// Entries looked at, per stored entry, before the search gives up.
+/// Work limit of the search, in entry visits per stored entry or row.
 const BUDGET_PER_ENTRY: usize = 50;
 const NONE: u32 = u32::MAX;
 
-/// How many rows can be matched with columns.
+/// The structural rank: the size of a maximum matching of rows to columns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case", tag = "kind"))]
 pub enum StructuralRank {
     Full,
-    /// `rows` rows, `row` among them, have their nonzeros in `rows − 1` columns (Hall), so `A` is
-    /// singular.
+    /// `A` is structurally singular: a set of `rows` rows, including `row`, has nonzeros in only
+    /// `rows − 1` columns (Hall's theorem).
     Deficient {
         rank: usize,
         row: usize,
         rows: usize,
     },
-    /// The search was stopped; at least this many can be matched.
+    /// The search reached its work limit. The structural rank is at least `rank`.
     AtLeast {
         rank: usize,
     },
@@ -38,8 +39,9 @@ pub(crate) fn structural_rank(rows: Rows<'_>, diagonals: &[f64]) -> StructuralRa
     matching.maximize()
 }
 
-/// Places that have to be filled for `A` to have full structural rank: each a row and a column that a largest
-/// matching leaves out, of one number where that can be.
+/// Returns positions `(row, col)` at which added entries would give `A` full structural rank. Each
+/// pairs a row and a column that a maximum matching leaves unmatched, on the diagonal where
+/// possible.
 pub(crate) fn missing_entries(rows: Rows<'_>) -> Vec<(usize, usize)> {
     let diagonals: Vec<f64> = (0..rows.count()).map(|row| rows.value_at(row, row as u32)).collect();
     let mut matching = Matching::from_diagonal(rows, &diagonals);
@@ -59,9 +61,9 @@ struct Matching<'a> {
     rows: Rows<'a>,
     row_to_column: Vec<u32>,
     column_to_row: Vec<u32>,
-    /// Distance of a row from the unmatched ones along alternating paths.
+    /// Distance of each row from the unmatched rows along alternating paths.
     layer: Vec<u32>,
-    /// Where the search in a row goes on.
+    /// For each row, the entry at which the depth-first search resumes.
     next_entry: Vec<u32>,
     matched: usize,
     budget: usize,
@@ -112,7 +114,8 @@ impl<'a> Matching<'a> {
         StructuralRank::Full
     }
 
-    /// Breadth-first layers from all unmatched rows; false when no unmatched column can be reached.
+    /// Builds breadth-first layers from all unmatched rows. Returns false if no unmatched column is
+    /// reachable.
     fn build_layers(&mut self) -> bool {
         self.layer.fill(NONE);
         let mut frontier: Vec<u32> = (0..)
@@ -149,7 +152,8 @@ impl<'a> Matching<'a> {
         false
     }
 
-    /// Depth-first along the layers, with an explicit stack; flips the path it finds.
+    /// Searches the layers depth-first for an augmenting path from `start` and applies it. Returns
+    /// whether a path was found.
     fn augment(&mut self, start: usize) -> bool {
         let mut path: Vec<(usize, usize)> = vec![];
         let mut row = start;
@@ -174,7 +178,7 @@ impl<'a> Matching<'a> {
         }
     }
 
-    /// The next column of `row` that is free or leads one layer on.
+    /// Returns the next column of `row` that is unmatched or leads to the next layer.
     fn next_column(&mut self, row: usize) -> Option<usize> {
         while self.next_entry[row] < self.rows.pointers[row + 1] {
             if self.budget == 0 {
@@ -201,8 +205,9 @@ impl<'a> Matching<'a> {
         self.budget = self.budget.saturating_sub(work);
     }
 
-    /// No unmatched column can be reached from the first unmatched row: the rows reached from it hold
-    /// nonzeros only in the columns that the others among them are matched with.
+    /// Builds the evidence for a structural rank deficiency. No augmenting path exists, so the rows
+    /// reachable from the first unmatched row have nonzeros only in the columns matched to the
+    /// other rows of that set.
     fn deficiency(&mut self) -> StructuralRank {
         let unmatched = self.row_to_column.iter().position(|&column| column == NONE);
         let row = unmatched.expect("the matching is not perfect");
@@ -247,7 +252,7 @@ mod tests {
         structural_rank(Rows::from_matrix(&matrix), &diagonals)
     }
 
-    /// Largest matching of rows `row..`, by trying everything.
+    /// Returns the size of a maximum matching of rows `row..`, by exhaustive search.
     fn brute_force(n: usize, dense: &[f64], row: usize, used: &mut [bool]) -> usize {
         if row == n {
             return 0;
@@ -286,7 +291,7 @@ mod tests {
                     prop_assert_eq!(rank, expected);
                     prop_assert!(expected < n && rows <= n);
                 }
-                StructuralRank::AtLeast { .. } => prop_assert!(false, "gave up on a tiny matrix"),
+                StructuralRank::AtLeast { .. } => prop_assert!(false, "the search hit its work limit on a tiny matrix"),
             }
         }
     }

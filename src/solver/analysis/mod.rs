@@ -1,9 +1,10 @@
-//! One pass over a system that finds out what its methods can rely on: symmetry, dominance, signs,
-//! bandwidth, components, structural rank. [`suitability`] turns the findings into a verdict per method.
+//! Analysis of the matrix properties that methods rely on: symmetry, diagonal dominance, signs,
+//! bandwidth, connected components and structural rank. [`suitability`] turns the results into a
+//! verdict for each method.
 //!
-//! Pattern symmetry, bandwidth and counts speak of stored entries; everything else speaks of values, and
-//! a stored zero is then no entry. Where the diagonal outweighs the rest of its row or column, or falls short
-//! of it, by no more than rounding explains, both count as equal: theorems are applied to that.
+//! Pattern symmetry, bandwidth and entry counts refer to stored entries. All other properties refer
+//! to values and ignore explicit zeros. If a diagonal entry and the off-diagonal sum of its row or
+//! column differ only by rounding error, they are treated as equal when theorems are applied.
 
 mod columns;
 pub mod definiteness;
@@ -28,18 +29,19 @@ use dominance::Connectivity;
 use graph::Digraph;
 use stats::Columns;
 
-/// A relative difference of mirrored entries that rounding in the sender's arithmetic explains.
+/// Largest relative difference between `a_ij` and `a_ji` that is attributed to rounding in the
+/// caller's arithmetic.
 pub const SYMMETRY_ROUNDING: f64 = 1e-12;
 
-/// What reading the rows and columns of `A` (n by n) found.
+/// Structural and numerical properties of an n × n matrix `A`.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Analysis {
     pub order: usize,
-    /// Stored entries, explicit zeros included.
+    /// Number of stored entries, including explicit zeros.
     pub nonzeros: usize,
-    /// Stored entries as a share of n².
+    /// Stored entries as a fraction of n².
     pub density: f64,
     pub max_row_entries: usize,
     pub max_column_entries: usize,
@@ -50,8 +52,9 @@ pub struct Analysis {
     pub symmetry: Symmetry,
     pub row_dominance: Dominance,
     pub column_dominance: Dominance,
-    /// A lower bound of the smallest eigenvalue of `(A + Aᵀ)/2`, by Gershgorin: the smallest `a_ii` less
-    /// half of what else row and column `i` hold, and less what rounding explains.
+    /// Gershgorin lower bound on the smallest eigenvalue of `(A + Aᵀ)/2`: the minimum over `i` of
+    /// `a_ii` minus the mean of the absolute off-diagonal sums of row `i` and column `i`, minus an
+    /// allowance for rounding.
     pub symmetric_part_gap: f64,
     pub diagonal: Diagonal,
     pub signs: Signs,
@@ -59,40 +62,43 @@ pub struct Analysis {
     pub components: Components,
     pub structure: Structure,
     pub definiteness: Definiteness,
-    /// Why `A` is an H-matrix (so nonsingular, with convergent Jacobi and Gauss-Seidel), where that is
-    /// proven.
+    /// The condition that proves `A` to be an H-matrix, if one was found. An H-matrix is
+    /// nonsingular, and Jacobi and Gauss-Seidel converge on it.
     pub h_matrix: Option<HMatrixProof>,
-    /// Proven to be a nonsingular M-matrix: an H-matrix with positive diagonal and no positive entry
-    /// beside it, so `A⁻¹ ≥ 0`.
+    /// Whether `A` is proven to be a nonsingular M-matrix: an H-matrix with a positive diagonal and
+    /// no positive off-diagonal entries, so that `A⁻¹ ≥ 0`.
     pub m_matrix: bool,
-    /// One for each of [`MethodName::ALL`], in that order.
+    /// The suitability of each method, in the order `jacobi`, `gauss_seidel`, `cg`, `bicgstab`,
+    /// `gmres`, `direct`, `hybrid`.
     pub suitability: Vec<Suitability>,
 }
 
-/// Is `A = Aᵀ`?
+/// The symmetry of the pattern and the values of `A`.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Symmetry {
-    /// `(i, j)` is stored exactly where `(j, i)` is.
+    /// Whether `(i, j)` is stored if and only if `(j, i)` is.
     pub pattern: bool,
-    /// `a_ij = a_ji` to the last bit.
+    /// Whether `a_ij = a_ji` exactly, for all entries.
     pub values: bool,
-    /// Largest `|a_ij − a_ji| / max(|a_ij|, |a_ji|)`: 0 when symmetric, at most 2. Where that is rounding against
-    /// `√|a_ii a_jj|`, it is told so.
+    /// Largest `|a_ij − a_ji| / max(|a_ij|, |a_ji|)`: 0 for a symmetric matrix, and at most 2. A
+    /// difference that is only rounding error relative to `√|a_ii a_jj|` is measured against that
+    /// value instead.
     pub max_relative_difference: f64,
-    /// The first entry in row order that differs from its mirror.
+    /// The first entry in row-major order with `a_ij ≠ a_ji`.
     pub first_asymmetry: Option<Asymmetry>,
 }
 
 impl Symmetry {
-    /// Symmetric, or asymmetric by no more than 1e-12, relatively, in any pair.
+    /// Returns whether `a_ij` and `a_ji` always agree to a relative difference of 1e-12.
     pub fn holds_up_to_rounding(&self) -> bool {
         self.max_relative_difference <= SYMMETRY_ROUNDING
     }
 }
 
-/// `a(row, col) = value` while `a(col, row) = mirrored`; 0 where nothing is stored.
+/// A pair of entries that breaks symmetry: `a(row, col) = value` and `a(col, row) = mirrored`. An
+/// entry that is not stored is 0.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -103,7 +109,7 @@ pub struct Asymmetry {
     pub mirrored: f64,
 }
 
-/// The diagonal of `A`. A missing entry is a zero.
+/// Statistics of the diagonal of `A`. A missing entry counts as zero.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -116,12 +122,12 @@ pub struct Diagonal {
     pub largest: f64,
 }
 
-/// The signs beside the diagonal.
+/// The signs of the off-diagonal entries.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Signs {
-    /// No positive entry beside the diagonal.
+    /// Whether no off-diagonal entry is positive.
     pub z_matrix: bool,
     pub positive_off_diagonals: usize,
     pub first_positive: Option<Entry>,
@@ -137,7 +143,7 @@ pub struct Entry {
     pub value: f64,
 }
 
-/// Largest `i − j` (lower) and `j − i` (upper) of a stored entry.
+/// The lower and upper bandwidth: the largest `i − j` and `j − i` over all stored entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -146,17 +152,18 @@ pub struct Bandwidth {
     pub upper: usize,
 }
 
-/// Connected components of the graph in which a nonzero `a_ij` joins `i` and `j`: independent systems.
+/// Connected components of the graph in which each nonzero `a_ij` links `i` and `j`. Each component
+/// is an independent subsystem.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Components {
     pub count: usize,
-    /// Unknowns in the largest.
+    /// Number of unknowns in the largest component.
     pub largest: usize,
 }
 
-/// What the places of the nonzeros alone decide.
+/// Properties that depend only on the positions of the nonzeros.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -168,7 +175,8 @@ pub struct Structure {
     pub rank: StructuralRank,
 }
 
-/// A sufficient condition that was met. Each makes the comparison matrix a nonsingular M-matrix.
+/// A sufficient condition for `A` to be an H-matrix, meaning that its comparison matrix is a
+/// nonsingular M-matrix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -180,14 +188,15 @@ pub enum HMatrixProof {
     IrreducibleColumns,
     WeaklyChainedRows,
     WeaklyChainedColumns,
-    /// Triangular without a zero on the diagonal, and not dominant: entries that outweigh the diagonal
-    /// may let rounding errors grow like `(|a_ij| / |a_ii|)ⁿ`.
+    /// Triangular with a nonzero diagonal, but not diagonally dominant. Rounding errors may grow
+    /// like `(|a_ij| / |a_ii|)ⁿ`.
     Triangular,
 }
 
 impl HMatrixProof {
-    /// Whether errors cannot grow on the way, so that what holds in exact arithmetic holds in floating
-    /// point up to its precision: where the diagonal dominates, no iteration enlarges the error.
+    /// Returns whether the condition also implies numerical stability, so that results for exact
+    /// arithmetic carry over to floating point. This holds for diagonal dominance, under which no
+    /// iteration amplifies the error.
     pub fn is_stable(self) -> bool {
         match self {
             Self::StrictRows
@@ -202,23 +211,25 @@ impl HMatrixProof {
 }
 
 impl Analysis {
-    /// Passes over `A` that an analysis is foreseen to take.
+    /// Predicted cost of an analysis, in passes over `A`.
     pub const PASSES: u64 = 20;
 
-    /// Analyses a system in O(nnz) time (the structural rank: bounded by a multiple of it), as much as a
-    /// handful of products with `A`, and with 24 n bytes as its memory. The pattern of `Aᵀ` (4 bytes an entry)
-    /// comes only where sums of columns leave a question open, and goes before the analysis ends.
+    /// Analyzes the matrix of a system.
+    ///
+    /// Takes O(nnz) time, about as long as a few products with `A`, and 24 n bytes of memory. The
+    /// pattern of `Aᵀ` (4 bytes per entry) is built temporarily, and only if the sums alone do not
+    /// determine the kind of dominance.
     pub fn new(system: &LinearSystem) -> Self {
         Self::from_rows(system.rows())
     }
 
-    /// The same of a square matrix that stands in no system.
+    /// Analyzes a square matrix without a right-hand side. See [`new`](Self::new).
     pub(crate) fn from_rows(rows: Rows) -> Self {
         let (order, nonzeros) = (rows.count(), rows.values.len());
         let (symmetry, components, columns, mut stats) = scan_matrix(rows);
-        // The arrows of a symmetric matrix go both ways: one component needs no search.
+        // The graph of a symmetric matrix is undirected, so connected implies strongly connected.
         let is_strongly_connected = symmetry.values && components.count == 1;
-        // Where values are symmetric the arrows are, too: stored zeros are none.
+        // Explicit zeros are not edges, so symmetric values imply a symmetric graph.
         let forward = Digraph::Rows(rows);
         let reverse = || match symmetry.values {
             true => forward,
@@ -266,27 +277,27 @@ impl Analysis {
         analysis
     }
 
-    /// What is to be expected of `method`.
+    /// Returns the suitability of `method` for this matrix.
     pub fn suitability_for(&self, method: MethodName) -> &Suitability {
         self.suitability
             .iter()
             .find(|entry| entry.method == method)
-            .expect("every method has a prospect")
+            .expect("every method has been assessed")
     }
 
-    /// Proven to have exactly one solution for every `b`.
+    /// Returns whether `A` is proven to be nonsingular.
     pub fn is_nonsingular(&self) -> bool {
         self.h_matrix.is_some() || self.symmetric_part_gap > 0.0
     }
 
-    /// Why `A` is an H-matrix whose methods hold in floating point as well.
+    /// Returns the proof that `A` is an H-matrix, if it also implies numerical stability.
     pub fn stable_h_matrix_proof(&self) -> Option<HMatrixProof> {
         self.h_matrix.filter(|proof| proof.is_stable())
     }
 }
 
-/// Everything that is read entry by entry. What is found does not depend on the order in which it is
-/// found out, nor on the number of threads.
+/// Computes all properties that require a scan of the entries. The results do not depend on the
+/// order of the scans or on the number of threads.
 fn scan_matrix(rows: Rows<'_>) -> (Symmetry, Components, Columns<'_>, stats::MatrixStats) {
     let likely_symmetric = symmetry::looks_symmetric(rows);
     let symmetric_columns = Columns::Symmetric;
@@ -313,14 +324,14 @@ fn scan_matrix(rows: Rows<'_>) -> (Symmetry, Components, Columns<'_>, stats::Mat
     (symmetry, components, columns, stats)
 }
 
-/// What was found out beside the walk, on a guess.
+/// A result computed concurrently with the symmetry scan, based on a guess of its outcome.
 enum Speculation {
-    /// As if the matrix was symmetric.
+    /// Statistics that are valid only if the matrix is symmetric.
     Stats(Box<stats::MatrixStats>),
     Sums(Vec<ColumnSum>),
 }
 
-/// Both, at once where that pays.
+/// Runs both closures, in parallel if the matrix is large enough.
 fn join_if_large<A: Send, B: Send>(
     rows: Rows<'_>,
     first: impl FnOnce() -> A + Send,
@@ -429,7 +440,10 @@ mod tests {
     fn symmetric_part_gap_is_a_lower_bound() {
         let matrix: &[&[f64]] = &[&[1.0, 1e-20], &[1e-20, 1.0]];
         let gap = analyze(matrix).symmetric_part_gap;
-        assert!(gap < 1.0 && gap > 1.0 - 1e-14, "the true one is 1 - 1e-20, found {gap}");
+        assert!(
+            gap < 1.0 && gap > 1.0 - 1e-14,
+            "expected a lower bound close to 1 - 1e-20, found {gap}"
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! The pass over rows of `A`, with the sums of the columns beside them. Blocks of rows run in parallel
-//! and are merged in order, so the findings do not depend on the number of threads.
+//! Row and column statistics of `A`, collected in one pass over the rows. Blocks of rows are
+//! processed in parallel and merged in order, so the results do not depend on the number of
+//! threads.
 
 use std::sync::OnceLock;
 
@@ -12,12 +13,13 @@ use crate::sparse::parallel::prelude::*;
 use crate::sparse::system::Rows;
 
 const BLOCK_ROWS: usize = 4096;
-/// Matrices with fewer entries are read by one thread: waking a second one takes as long.
+/// Minimum number of entries for a parallel scan. A smaller scan takes no longer than waking a
+/// second thread.
 pub(crate) const MIN_PARALLEL_ENTRIES: usize = 1 << 17;
 
-/// The columns of the matrix whose rows are read.
+/// The source of column data during a pass over the rows.
 pub(crate) enum Columns<'a> {
-    /// They are its rows.
+    /// The matrix is symmetric, so each column equals its row.
     Symmetric,
     Summed {
         rows: Rows<'a>,
@@ -31,7 +33,8 @@ impl<'a> Columns<'a> {
         Self::Summed { rows, sums, pattern: OnceLock::new() }
     }
 
-    /// From the columns to the rows of their nonzeros. The first call makes the pattern.
+    /// Returns the graph of `Aᵀ`. For a nonsymmetric matrix, the first call builds the column
+    /// pattern.
     pub fn graph(&self, rows: Rows<'a>) -> Digraph<'_> {
         match self {
             Self::Symmetric => Digraph::Rows(rows),
@@ -41,7 +44,7 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// Sum and stored entries of column `line`, of which the row and its diagonal are known.
+    /// Returns the sum and the entry count of a column, given those of the row with the same index.
     #[inline(always)]
     fn column_sum(&self, col: usize, row_sum: LineSum, row_entries: usize) -> (LineSum, usize) {
         match self {
@@ -53,7 +56,7 @@ impl<'a> Columns<'a> {
     }
 }
 
-/// Everything that needs nothing but a row and the sums of the column of the same number.
+/// Statistics that can be computed from each row and the sums of the column with the same index.
 pub(crate) struct MatrixStats {
     pub row_counts: DominanceCounts,
     pub column_counts: DominanceCounts,
@@ -71,7 +74,7 @@ pub(crate) struct MatrixStats {
     pub norm_one: f64,
 }
 
-/// Lines without a nonzero.
+/// The rows and columns that have no nonzeros.
 #[derive(Debug, Default)]
 pub(crate) struct EmptyLines {
     rows: usize,
@@ -158,7 +161,8 @@ impl MatrixStats {
         }
     }
 
-    /// Reads row and column number `row`; returns the diagonal and the standings of both.
+    /// Records the row and the column with index `row`. Returns their diagonal entry and the
+    /// dominance of each.
     fn record_row(
         &mut self,
         row: usize,
@@ -182,7 +186,7 @@ impl MatrixStats {
     fn record_symmetric_part(&mut self, row_sum: &LineSum, column_sum: &LineSum) {
         let off_diagonal = 0.5 * row_sum.off_diagonal + 0.5 * column_sum.off_diagonal;
         let is_isolated = row_sum.off_diagonal == 0.0 && column_sum.off_diagonal == 0.0;
-        // Halves may underflow.
+        // The last term allows for underflow when the sums are halved.
         let rounding = row_sum.rounding + column_sum.rounding + 4.0 * f64::MIN_POSITIVE;
         let rounding = if is_isolated { 0.0 } else { rounding };
         let gap = row_sum.diagonal - off_diagonal - rounding;
@@ -206,7 +210,7 @@ impl MatrixStats {
     }
 
     fn record_signs(&mut self, row: usize, indices: &[u32], values: &[f64]) {
-        // Counted without a branch, which signs without order would spoil.
+        // Branch-free, because irregular signs would defeat branch prediction.
         let positive = |(&col, &value): (&u32, &f64)| (value > 0.0) & (col as usize != row);
         let count: usize =
             indices.iter().zip(values).map(|entry| usize::from(positive(entry))).sum();
@@ -242,7 +246,7 @@ impl MatrixStats {
         }
     }
 
-    /// `later` read the rows that follow.
+    /// Merges in `later`, the statistics of the next block of rows.
     fn merged(mut self, later: Self) -> Self {
         self.row_counts.merge(later.row_counts);
         self.column_counts.merge(later.column_counts);

@@ -1,39 +1,39 @@
-//! From what is known about a matrix to what each method will do with it. "Certain" and "impossible"
-//! are said only where a theorem says so; everything else is "possible", with what speaks for or
-//! against it.
+//! Predicts from the matrix analysis whether each method will work. The verdicts "certain" and
+//! "impossible" require a theorem. Every other case is "possible", with the evidence for or against
+//! the method.
 
 use super::{Analysis, Definiteness, HMatrixProof, StructuralRank};
 use crate::types::decimal::Decimal;
 use crate::types::options::MethodName;
 
-/// What is known in advance about a method on a system.
+/// Whether a method is known in advance to work on a system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[cfg_attr(feature = "schemars", schemars(rename = "SuitabilityVerdict"))]
 pub enum Verdict {
-    /// Converges to the solution from every initial guess, as the engine runs it by default: proven for
-    /// exact arithmetic, by gaps that rounding cannot close, and rounding errors do not grow on the way.
+    /// With default options, the method converges from every initial guess. This is proven in exact
+    /// arithmetic, with margins that exceed rounding error, and rounding errors are not amplified.
     Certain,
-    /// Neither proven nor excluded.
+    /// Convergence is neither proven nor ruled out.
     Possible,
-    /// Cannot start, or what it relies on is refuted.
+    /// The method cannot start, or the matrix violates one of its requirements.
     Impossible,
 }
 
-/// The verdict on one method.
+/// The suitability of one method for a matrix.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Suitability {
     pub method: MethodName,
     pub verdict: Verdict,
-    /// A sentence for people that names the evidence.
+    /// Human-readable evidence for the verdict.
     pub reason: String,
 }
 
-/// One prospect for each method, in the order of [`MethodName::ALL`].
+/// Assesses every method, in the order of [`MethodName::ALL`].
 pub(crate) fn assess(analysis: &Analysis) -> Vec<Suitability> {
     MethodName::ALL
         .into_iter()
@@ -59,20 +59,20 @@ fn singular(analysis: &Analysis) -> Option<Assessment> {
         return None;
     };
     let evidence = match rows {
-        1 => format!("row {row} holds no nonzero"),
+        1 => format!("row {row} has no nonzero entries"),
         _ => {
-            format!("{rows} rows, row {row} among them, have nonzeros in only {} columns", rows - 1)
+            format!(
+                "{rows} rows, including row {row}, have nonzeros in only {} of the columns",
+                rows - 1
+            )
         }
     };
-    Some((
-        Verdict::Impossible,
-        format!("{evidence}: the matrix is singular whatever its values are"),
-    ))
+    Some((Verdict::Impossible, format!("the matrix is structurally singular: {evidence}")))
 }
 
 fn stationary(analysis: &Analysis, method: MethodName) -> Assessment {
     if let Some(row) = analysis.diagonal.first_zero {
-        let reason = format!("divides by the diagonal, and entry ({row}, {row}) is zero");
+        let reason = format!("requires a nonzero diagonal, but entry ({row}, {row}) is zero");
         return (Verdict::Impossible, reason);
     }
     if let Some(proof) = analysis.stable_h_matrix_proof() {
@@ -82,7 +82,8 @@ fn stationary(analysis: &Analysis, method: MethodName) -> Assessment {
         analysis.diagonal.negatives == 0 || analysis.diagonal.negatives == analysis.order;
     if analysis.symmetry.values && one_sign && analysis.definiteness.is_refuted() {
         let reason = format!(
-            "on a symmetric matrix with a diagonal of one sign it converges only when the matrix is definite, and {}",
+            "the matrix is symmetric with a diagonal of one sign, so convergence requires it to \
+             be definite, but {}",
             indefiniteness_reason(&analysis.definiteness)
         );
         return (Verdict::Impossible, reason);
@@ -90,20 +91,26 @@ fn stationary(analysis: &Analysis, method: MethodName) -> Assessment {
     if analysis.h_matrix.is_some() {
         return (Verdict::Possible, UNSTABLE_TRIANGULAR_REASON.to_owned());
     }
-    (Verdict::Possible, format!("no theorem covers it: {}", non_dominance_reason(analysis)))
+    (
+        Verdict::Possible,
+        format!("convergence is not guaranteed: {}", non_dominance_reason(analysis)),
+    )
 }
 
-const UNSTABLE_TRIANGULAR_REASON: &str = "triangular without a zero on the diagonal, so nonsingular, but entries outweigh the diagonal, so that rounding errors may grow from row to row";
+const UNSTABLE_TRIANGULAR_REASON: &str = "triangular with a nonzero diagonal and therefore nonsingular, but not diagonally dominant, \
+     so rounding errors may grow from row to row";
 
 fn h_matrix_reason(analysis: &Analysis, proof: HMatrixProof, method: MethodName) -> String {
-    // On a symmetric definite matrix every damping below 2 will do (Ostrowski and Reich).
+    // On a symmetric definite matrix, Gauss-Seidel converges for any damping below 2 (Ostrowski and
+    // Reich).
     let any_damping = method == MethodName::GaussSeidel
         && matches!(analysis.definiteness, Definiteness::Positive | Definiteness::Negative);
     let limit = if any_damping { "" } else { "; damping must not exceed 1" };
     let property = match proof {
         HMatrixProof::Triangular => UNSTABLE_TRIANGULAR_REASON.to_owned(),
         HMatrixProof::StrictRows if analysis.row_dominance.min_relative_gap > 0.0 => format!(
-            "strictly diagonally dominant by rows, so each undamped iteration shrinks the largest error by a factor of {:.4} or better",
+            "strictly diagonally dominant by rows, so each undamped iteration multiplies the \
+             largest error by at most {:.4}",
             ((1.0 - analysis.row_dominance.min_relative_gap) * 1e4).ceil() / 1e4
         ),
         HMatrixProof::StrictRows => "strictly diagonally dominant by rows".to_owned(),
@@ -133,21 +140,21 @@ fn cg(analysis: &Analysis) -> Assessment {
         ),
         Definiteness::Negative => (
             Verdict::Impossible,
-            "the matrix is negative definite; cg solves the system multiplied by -1".to_owned(),
+            "the matrix is negative definite; multiply A and b by -1 to use cg".to_owned(),
         ),
         refuted
         @ (Definiteness::RefutedByDiagonal { .. } | Definiteness::RefutedByMinor { .. }) => (
             Verdict::Impossible,
-            format!("needs a positive definite matrix, and {}", indefiniteness_reason(refuted)),
+            format!("requires a positive definite matrix, but {}", indefiniteness_reason(refuted)),
         ),
         Definiteness::Unknown if analysis.diagonal.negatives > 0 => (
             Verdict::Impossible,
-            "needs a positive definite matrix, and the diagonal is negative".to_owned(),
+            "requires a positive definite matrix, but the diagonal is negative".to_owned(),
         ),
         Definiteness::Unknown => (
             Verdict::Possible,
             format!(
-                "{} with positive diagonal; whether it is positive definite shows as it runs",
+                "{} with a positive diagonal, but not proven to be positive definite",
                 if analysis.symmetry.values { "symmetric" } else { "symmetric up to rounding" }
             ),
         ),
@@ -156,8 +163,8 @@ fn cg(analysis: &Analysis) -> Assessment {
 
 fn bicgstab(analysis: &Analysis) -> Assessment {
     let reason = match analysis.is_nonsingular() {
-        true => "nonsingular, but no theorem excludes a breakdown",
-        false => "no theorem covers it",
+        true => "the matrix is nonsingular, but a breakdown cannot be ruled out",
+        false => "convergence is not guaranteed",
     };
     (Verdict::Possible, reason.to_owned())
 }
@@ -166,20 +173,27 @@ fn gmres(analysis: &Analysis) -> Assessment {
     if analysis.symmetric_part_gap > 0.0 {
         return (
             Verdict::Possible,
-            "the symmetric part is positive definite (Gershgorin), so every restart length converges without preconditioner (Eisenstat, Elman and Schultz); with one, as by default, no theorem covers restarts".to_owned(),
+            "the symmetric part is positive definite (Gershgorin), so any restart length \
+             converges without a preconditioner (Eisenstat, Elman and Schultz); with a \
+             preconditioner (the default), convergence is not guaranteed"
+                .to_owned(),
         );
     }
     if analysis.definiteness == Definiteness::Positive {
         return (
             Verdict::Possible,
-            "symmetric positive definite, so every restart length converges without preconditioner (Eisenstat, Elman and Schultz); with one, as by default, no theorem covers restarts".to_owned(),
+            "symmetric positive definite, so any restart length converges without a \
+             preconditioner (Eisenstat, Elman and Schultz); with a preconditioner (the default), \
+             convergence is not guaranteed"
+                .to_owned(),
         );
     }
     let reason = match analysis.is_nonsingular() {
         true => {
-            "nonsingular, so a restart length of n ends it in exact arithmetic; shorter ones may stagnate"
+            "the matrix is nonsingular, so a restart length of n converges in exact arithmetic; \
+             shorter lengths may stagnate"
         }
-        false => "no theorem covers restarts on it",
+        false => "convergence with restarts is not guaranteed",
     };
     (Verdict::Possible, reason.to_owned())
 }
@@ -187,13 +201,16 @@ fn gmres(analysis: &Analysis) -> Assessment {
 fn direct(analysis: &Analysis) -> Assessment {
     let proven = analysis.stable_h_matrix_proof().is_some() || analysis.symmetric_part_gap > 0.0;
     match analysis.h_matrix {
-        _ if proven => {
-            (Verdict::Certain, "proven nonsingular, if the factors fit in memory".to_owned())
-        }
+        _ if proven => (
+            Verdict::Certain,
+            "the matrix is proven to be nonsingular; the factors must fit in memory".to_owned(),
+        ),
         Some(_) => (Verdict::Possible, UNSTABLE_TRIANGULAR_REASON.to_owned()),
         None => (
             Verdict::Possible,
-            "solves every nonsingular system whose factors fit in memory; that it is nonsingular is not proven".to_owned(),
+            "succeeds if the factors fit in memory and the matrix is nonsingular, which is not \
+             proven"
+                .to_owned(),
         ),
     }
 }
@@ -202,21 +219,22 @@ fn hybrid(analysis: &Analysis) -> Assessment {
     match stationary(analysis, MethodName::GaussSeidel) {
         (Verdict::Certain, _) => (
             Verdict::Certain,
-            "gauss_seidel converges for certain, and is what it falls back on".to_owned(),
+            "can fall back to gauss_seidel, which is guaranteed to converge".to_owned(),
         ),
-        (Verdict::Possible | Verdict::Impossible, _) => {
-            (Verdict::Possible, "tries what suits and changes when progress stalls".to_owned())
-        }
+        (Verdict::Possible | Verdict::Impossible, _) => (
+            Verdict::Possible,
+            "starts with the most suitable method and switches if progress stalls".to_owned(),
+        ),
     }
 }
 
 fn asymmetry_reason(analysis: &Analysis) -> String {
     match analysis.symmetry.first_asymmetry {
         Some(entry) => format!(
-            "needs a symmetric matrix, and entry ({}, {}) is {} while ({}, {}) is {}",
+            "requires a symmetric matrix, but entry ({}, {}) is {} and entry ({}, {}) is {}",
             entry.row, entry.col, entry.value, entry.col, entry.row, entry.mirrored
         ),
-        None => "needs a symmetric matrix".to_owned(),
+        None => "requires a symmetric matrix".to_owned(),
     }
 }
 
@@ -226,28 +244,30 @@ fn indefiniteness_reason(definiteness: &Definiteness) -> String {
             format!("entry ({row}, {row}) is {}", Decimal(*value))
         }
         Definiteness::RefutedByMinor { entry, row_diagonal, column_diagonal } => format!(
-            "entry ({}, {}) is {}, larger than its diagonals {row_diagonal} and {column_diagonal} allow",
+            "entry ({}, {}) is {}, which exceeds in magnitude the geometric mean of the diagonal \
+             entries {row_diagonal} and {column_diagonal}",
             entry.row, entry.col, entry.value
         ),
         Definiteness::NotSymmetric
         | Definiteness::Positive
         | Definiteness::Negative
-        | Definiteness::Unknown => "definiteness is not refuted".to_owned(),
+        | Definiteness::Unknown => "the matrix is not known to be indefinite".to_owned(),
     }
 }
 
 fn non_dominance_reason(analysis: &Analysis) -> String {
     match analysis.row_dominance.first_violation {
         Some(violation) => format!(
-            "{} of {} rows are not diagonally dominant, row {} first (diagonal {}, beside it {})",
+            "diagonal dominance fails in {} of {} rows, first in row {} (diagonal {}, \
+             off-diagonal sum {})",
             analysis.row_dominance.violated_lines,
             analysis.order,
             violation.line,
             Decimal(violation.diagonal),
             Decimal(violation.off_diagonal_sum)
         ),
-        None => {
-            "rows are diagonally dominant only weakly, and some lead to no strict one".to_owned()
-        }
+        None => "the matrix is only weakly diagonally dominant, and some rows have no path to a \
+             strictly dominant row"
+            .to_owned(),
     }
 }

@@ -1,37 +1,40 @@
-//! The walk that brings every entry beside the diagonal together with its mirror, without a transpose:
-//! what it tells is the symmetry of `A`, and which unknowns hang together.
+//! Finds the symmetry and the connected components of `A` in one scan, which pairs each
+//! off-diagonal entry `a_ij` with `a_ji` without a transpose.
 //!
-//! Rows are read from the first to the last. Those entries of row `j` that stand left of its diagonal are
-//! asked for by the rows above it, in ascending order, so one position per row finds them all.
+//! Rows are scanned in order. The entries left of the diagonal in row `j` are then looked up by the
+//! earlier rows in ascending column order, so one cursor per row is enough to find them all.
 
 use super::{Asymmetry, Components, SYMMETRY_ROUNDING, Symmetry};
 use crate::sparse::kernel::prefetch;
 use crate::sparse::system::Rows;
 
-/// Matrices with fewer rows keep their positions in cache.
+/// Minimum number of rows for prefetching. With fewer, the row cursors stay in cache.
 const MIN_PREFETCHED_ROWS: usize = 1 << 15;
-/// How many entries ahead the position of a row is asked for; half as many ahead, what stands there.
+/// Prefetch distance for row cursors, in entries. The entries they point to are prefetched at half
+/// this distance.
 const PREFETCH_DISTANCE: usize = 32;
 
-/// What the walk keeps of a row, side by side because it is looked at together.
+/// Per-row state of the scan. The fields are accessed together, so they share a cache line.
 #[derive(Clone, Copy)]
 struct RowState {
-    /// The first entry left of the diagonal that no row above has asked for.
+    /// Cursor: the first entry left of the diagonal that no earlier row has looked up.
     next: u32,
-    /// Up the tree of unknowns that hang together; a root is its own parent.
+    /// Parent in the union-find forest. A root is its own parent.
     parent: u32,
 }
 
 struct SymmetryScan<'a> {
     rows: Rows<'a>,
     states: Vec<RowState>,
-    /// Trees that are left.
+    /// Number of trees in the union-find forest.
     component_count: usize,
     symmetry: Symmetry,
 }
 
-/// Symmetry of `A`, and connected components of the graph of `A + Aᵀ`. One look at each entry, one random
-/// access of 8 bytes and one of 4 for each above the diagonal; 8 n bytes. Almost O(nnz).
+/// Returns the symmetry of `A` and the connected components of the graph of `A + Aᵀ`.
+///
+/// Visits each entry once, with one 8-byte and one 4-byte random access per entry above the
+/// diagonal. Takes almost O(nnz) time and 8 n bytes.
 pub(crate) fn scan(rows: Rows<'_>) -> (Symmetry, Components) {
     let states = (0..).zip(&rows.pointers[..rows.count()]);
     let mut scan = SymmetryScan {
@@ -53,7 +56,8 @@ pub(crate) fn scan(rows: Rows<'_>) -> (Symmetry, Components) {
     (scan.symmetry, components)
 }
 
-/// Whether the first entries have mirrors: decides only in which order things are found out.
+/// Guesses from the first few entries whether `A` is symmetric. The guess affects only the order of
+/// work, not the results.
 pub(crate) fn looks_symmetric(rows: Rows<'_>) -> bool {
     const SAMPLE_SIZE: usize = 64;
     let entries = (0..rows.count()).flat_map(|row| {
@@ -67,8 +71,8 @@ pub(crate) fn looks_symmetric(rows: Rows<'_>) -> bool {
 }
 
 impl SymmetryScan<'_> {
-    /// Reads row number `row`: what is left of its diagonal and was not asked for has no mirror; what is
-    /// right of it asks for its own.
+    /// Scans one row. Entries left of the diagonal that no earlier row has looked up are unpaired.
+    /// Entries right of the diagonal are compared with their transposed counterparts.
     #[inline(always)]
     fn scan_row<const PREFETCHED: bool>(&mut self, row: usize) {
         let Rows { pointers, indices, values, .. } = self.rows;
@@ -105,7 +109,8 @@ impl SymmetryScan<'_> {
         }
     }
 
-    /// The value at `(col, row)`, below the diagonal; 0 where nothing is stored. Compares it with `value`.
+    /// Looks up the entry `(col, row)` below the diagonal, records whether it differs from `value`,
+    /// and returns it (0 if it is not stored).
     #[inline(always)]
     fn compare_transposed(&mut self, row: u32, col: u32, value: f64) -> f64 {
         let end = self.rows.pointers[col as usize + 1] as usize;
@@ -124,7 +129,7 @@ impl SymmetryScan<'_> {
         mirrored
     }
 
-    /// An entry below the diagonal whose mirror is not stored.
+    /// Records an entry below the diagonal whose transposed counterpart is not stored.
     #[inline(always)]
     fn record_unpaired(&mut self, row: usize, col: u32, value: f64) {
         self.symmetry.pattern = false;
@@ -134,13 +139,14 @@ impl SymmetryScan<'_> {
         }
     }
 
-    /// `a(row, col) = value ≠ mirrored = a(col, row)`, with `row < col`.
+    /// Records that `a(row, col) = value` differs from `a(col, row) = mirrored`, where `row < col`.
     #[inline(always)]
     fn record_asymmetry(&mut self, row: u32, col: u32, value: f64, mirrored: f64) {
         let scale = value.abs().max(mirrored.abs());
         let mut difference = (value / scale - mirrored / scale).abs();
         if difference > SYMMETRY_ROUNDING && self.symmetry.holds_up_to_rounding() {
-            // What is left of terms that cancel is as far off as they were.
+            // An entry produced by cancellation has the absolute error of its terms, so compare
+            // with the diagonal too.
             let scaled_difference = difference * (scale / self.diagonal_scale(row, col));
             difference =
                 if scaled_difference <= SYMMETRY_ROUNDING { scaled_difference } else { difference };
@@ -155,23 +161,23 @@ impl SymmetryScan<'_> {
         }
     }
 
-    /// `√|a_ii a_jj|`, which no entry of a definite matrix exceeds.
+    /// Returns `√|a_ii a_jj|`, which bounds `|a_ij|` in a definite matrix.
     fn diagonal_scale(&self, row: u32, col: u32) -> f64 {
         let root = |k: u32| self.rows.diagonal(k as usize).unwrap_or(0.0).abs().sqrt();
         root(row) * root(col)
     }
 
-    /// Joins the trees of two nodes; returns the root of both.
+    /// Merges the trees of two nodes and returns their common root.
     #[inline(always)]
     fn union(&mut self, node: u32, other: u32) -> u32 {
         let (root, other) = (self.find_root(node), self.find_root(other));
-        // The smaller number stays root, so that paths only lead down.
+        // The smaller index becomes the root, so a parent never has a larger index than its child.
         self.states[root.max(other) as usize].parent = root.min(other);
         self.component_count -= usize::from(root != other);
         root.min(other)
     }
 
-    /// The root of a node; shortens the path by half on the way (Tarjan and van Leeuwen).
+    /// Returns the root of a node's tree, with path halving (Tarjan and van Leeuwen).
     #[inline(always)]
     fn find_root(&mut self, mut node: u32) -> u32 {
         loop {

@@ -1,4 +1,4 @@
-//! What a witness proves of the error of an `x`, from its residual.
+//! Proven componentwise error bounds for `x`, computed from its residual and a scaling vector.
 
 #[cfg(test)]
 use crate::bounds::rounding::mul_up;
@@ -6,7 +6,8 @@ use crate::bounds::rounding::{add_up, div_up, sum_slack};
 use crate::bounds::scaling_vector::ScalingVector;
 use crate::sparse::system::Rows;
 
-/// `|x* − x|_i ≤ v_i q` with `q = max_k |r_k| / w_k` (Ostrowski 1937; see [`ScalingVector`]).
+/// The error bound `|x* − x|_i ≤ v_i q`, where `q = max_k |r_k| / w_k` (Ostrowski 1937; see
+/// [`ScalingVector`]).
 #[derive(Debug, Clone, Copy)]
 pub struct ComponentwiseBound<'a> {
     #[cfg_attr(not(test), expect(dead_code, reason = "only tests read it"))]
@@ -14,38 +15,45 @@ pub struct ComponentwiseBound<'a> {
     quotient_max: f64,
 }
 
-/// A proven bound of `‖x* − x‖∞`.
+/// A proven bound on `‖x* − x‖∞`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg(test)]
 pub struct ProvenBound {
     pub absolute: f64,
-    /// Against `‖x*‖∞`, which is at least `‖x‖∞ − absolute`; none where that is not positive.
+    /// The bound relative to `‖x*‖∞`, using `‖x*‖∞ ≥ ‖x‖∞ − absolute`. `None` if that lower bound
+    /// is not positive.
     pub relative: Option<f64>,
 }
 
 impl<'a> ComponentwiseBound<'a> {
-    /// Measures every row, rounding included. One pass over `A`; `rhs` and `x` have length n.
+    /// Computes the bound from the residual of every row, including rounding errors. One pass over
+    /// `A`. `rhs` and `x` must have length n.
     pub fn new(scaling: &'a ScalingVector, rows: Rows, rhs: &[f64], x: &[f64]) -> Self {
         let n = scaling.order();
-        assert!([rows.count(), rhs.len(), x.len()] == [n; 3], "everything has n entries");
+        assert!(
+            [rows.count(), rhs.len(), x.len()] == [n; 3],
+            "the matrix, `rhs`, `x` and the scaling vector must have the same size"
+        );
         let row_quotient =
             |row| quotient(Residual::from_row(rows, row, rhs, x).magnitude(), scaling.w()[row]);
         Self { scaling, quotient_max: (0..n).map(row_quotient).fold(0.0, f64::max) }
     }
 
-    /// `q`; infinite where a row is sunk.
+    /// Returns `q`, which is infinite if any `w_k` is not positive.
     pub fn quotient_max(&self) -> f64 {
         self.quotient_max
     }
 
-    /// Bounds `|x* − x|_i`; none where nothing is proven.
+    /// Returns a bound on `|x* − x|_i`, or `None` if the scaling vector is invalid or the bound
+    /// overflows.
     #[cfg(test)]
     pub fn entry_bound(&self, index: usize) -> Option<f64> {
         let bound = mul_up(self.scaling.v()[index], self.quotient_max);
         (self.scaling.is_valid() && bound.is_finite()).then_some(bound)
     }
 
-    /// Bounds `‖x* − x‖∞`, where `x_norm` is `‖x‖∞`; none where nothing is proven.
+    /// Returns a bound on `‖x* − x‖∞`, given `x_norm = ‖x‖∞`, or `None` if the scaling vector is
+    /// invalid or the bound overflows.
     #[cfg(test)]
     pub fn norm_bound(&self, x_norm: f64) -> Option<ProvenBound> {
         let absolute = mul_up(self.scaling.v_max(), self.quotient_max);
@@ -62,7 +70,7 @@ impl<'a> ComponentwiseBound<'a> {
     }
 }
 
-/// `(b − A x)_i` as computed, and how far rounding can have taken it.
+/// A computed residual entry `(b − A x)_i`, with a bound `slack` on its rounding error.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Residual {
     pub value: f64,
@@ -75,20 +83,21 @@ impl Residual {
         Self::from_terms(rhs[row], cols.iter().zip(values).map(|(&col, &a)| (a, x[col as usize])))
     }
 
-    /// `rhs − Σ a x` over the `(a, x)` of a row.
+    /// Computes `rhs − Σ a x` from the `(a, x)` pairs of a row.
     pub fn from_terms(rhs: f64, products: impl Iterator<Item = (f64, f64)>) -> Self {
         let (mut value, mut magnitude, mut terms) = (rhs, rhs.abs(), 0);
         for (entry, x) in products {
             let term = entry * x;
             value -= term;
             magnitude += term.abs();
-            // A factor 0 rounds nothing, so that `x = 0` is exact for `b = 0`.
+            // A product with a zero factor is exact. Not counting it gives `x = 0` a bound of 0
+            // when `b = 0`.
             terms += usize::from(entry != 0.0 && x != 0.0);
         }
         Self { value, slack: sum_slack(terms, magnitude) }
     }
 
-    /// At least `|b − A x|_i`; infinite where it overflows.
+    /// Returns an upper bound on `|b − A x|_i`, or infinity on overflow.
     pub fn magnitude(self) -> f64 {
         let magnitude = add_up(self.value.abs(), self.slack);
         if magnitude.is_nan() { f64::INFINITY } else { magnitude }
@@ -142,7 +151,8 @@ mod tests {
         x[5] -= 1e-4;
         let computed =
             compute_bound(&find_scaling(&system), &system, &x).norm_bound(1.0).unwrap().absolute;
-        // Only x[5] is wrong, by 1e-4, so that a row's residual is 1e-4 times its entry there.
+        // Only `x[5]` is wrong, by 1e-4, so each row's residual is 1e-4 times its entry in column
+        // 5.
         let row_bound = |row: usize| {
             let (cols, values) = system.rows().row(row);
             let entry = |col: usize| {
@@ -183,7 +193,7 @@ mod tests {
 
     #[test]
     fn bound_covers_underflow() {
-        // A x underflows to 0, so the residual looks like 0 while x is wrong by 1e-30.
+        // `A x` underflows to 0, so the computed residual is 0 although `x` is wrong by 1e-30.
         let values = vec![1e-300, 0.0, 0.0, 1.0];
         let system =
             LinearSystem::assemble(2, 2, MatrixArrays::Dense { values }, vec![0.0; 2]).unwrap();

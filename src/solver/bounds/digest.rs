@@ -1,27 +1,28 @@
-//! What a row of `A` and `b` should hold, as a sum of hashes that follows every accepted change: so
-//! that a value that was altered behind the back of the changes, or a change that was told but not stored,
-//! is seen from the row alone. Against accidents, not against forgers.
+//! Incremental checksums of the rows of `A` and `b`. Each is a sum of hashes that is adjusted with
+//! every accepted update, so a corrupted value or a lost update can be detected from the row alone.
+//! The hash is not cryptographic: it detects accidents, not tampering.
 
-/// Takes the place of a column for an entry of `b`, which no column has.
+/// The column index under which an entry of `b` is hashed. No real column has this index.
 const RHS_COLUMN: u32 = u32::MAX;
 
-/// Of one row: an altered one goes unseen with a chance of 2⁻³².
+/// The checksum of one row of `A` and its entry of `b`. It misses a corruption with probability
+/// 2⁻³².
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct RowDigest(u32);
 
 impl RowDigest {
-    /// Of a row with these columns and values, as it is. O(its entries).
+    /// Computes the checksum of a row from its `(column, value)` pairs and its right-hand side.
     pub fn new(entries: impl Iterator<Item = (u32, f64)>, rhs: f64) -> Self {
         let entries = entries.map(|(col, value)| hash(col, value));
         Self(entries.fold(hash(RHS_COLUMN, rhs), u32::wrapping_add))
     }
 
-    /// The row's entry in column `col` was `old` and is `new`.
+    /// Updates the checksum after the entry in column `col` has changed from `old` to `new`.
     pub fn update_entry(&mut self, col: usize, old: f64, new: f64) {
         self.update(col as u32, old, new);
     }
 
-    /// Its entry of `b` was `old` and is `new`.
+    /// Updates the checksum after the row's entry of `b` has changed from `old` to `new`.
     pub fn update_rhs(&mut self, old: f64, new: f64) {
         self.update(RHS_COLUMN, old, new);
     }
@@ -31,9 +32,10 @@ impl RowDigest {
     }
 }
 
-/// Of a value at its place; 0 for a zero, which may or may not be stored.
+/// Hashes a value together with its column. Zero hashes to 0, so it does not matter whether it is
+/// stored.
 ///
-/// Source: D. Stafford 2011, a finalizer of 64 bits (mix 13).
+/// Source: D. Stafford 2011, 64-bit finalizer Mix13.
 fn hash(col: u32, value: f64) -> u32 {
     if value == 0.0 {
         return 0;

@@ -1,7 +1,7 @@
-//! What can be proven about an `x` or one entry of it: the witness that `A` is an H-matrix, the error
-//! bound that follows, and single entries found without a solve.
+//! Proven error bounds and integrity checks: the scaling vector that proves `A` to be an H-matrix,
+//! the error bounds that follow from it, row checksums, and residual checks.
 //!
-//! Nothing here decides when to look for a witness or what to do without one: that is the session's.
+//! The caller decides when to search for a scaling vector and what to do without one.
 
 pub(crate) mod componentwise;
 pub(crate) mod digest;

@@ -1,5 +1,5 @@
-//! Mends a witness that has sunk: pushes on `⟨A⟩ v = target` from the rows that fell short, local where
-//! the damage is. Needs the columns of `A`.
+//! Local repair of a scaling vector after updates of `A`. Relaxes (pushes on) `⟨A⟩ v = target`,
+//! starting at the rows that fell below their target. Requires column access to `A`.
 
 use std::collections::VecDeque;
 
@@ -7,41 +7,44 @@ use crate::bounds::rounding::{add_up, mul_up, sub_down};
 use crate::bounds::scaling_vector::ScalingVector;
 use crate::sparse::system::Rows;
 
-/// What a repair took.
+/// The work done by a repair.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RepairStats {
     pub pushes: u64,
     pub touched_entries: u64,
 }
 
-/// A repair that did not come to its end. The witness keeps what was reached: every bound in it is still
-/// true, and it tells which rows are sunk.
+/// Why a repair did not finish. The scaling vector retains its partial progress: its bounds are
+/// still correct, and it still records which rows are violated.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum RepairError {
-    /// The matrix may have stopped being an H-matrix, or the damage reaches far: search afresh.
+    /// The work limit was reached, either because `A` is no longer an H-matrix or because the
+    /// repair is not local. The caller should search from scratch.
     #[error(
-        "{touched_entries} entries were touched of {max_entries} allowed, {violated_rows} rows are still unproven"
+        "scaling vector repair reached its work limit ({touched_entries} of {max_entries} entries \
+         read; rows still violated: {violated_rows})"
     )]
     OverBudget { touched_entries: u64, max_entries: u64, violated_rows: usize },
     #[error("diagonal entry {row} is 0, so the matrix is not an H-matrix")]
     ZeroDiagonal { row: usize },
-    #[error("v[{row}] overflows")]
+    #[error("entry {row} of the scaling vector overflows")]
     Overflow { row: usize },
 }
 
 impl ScalingVector {
-    /// The rows whose `w` has fallen below half of its target. O(n).
+    /// Returns the rows in which `w` has fallen below half of its target. O(n).
     pub fn rows_to_repair(&self) -> Vec<u32> {
         let rows = 0..self.order() as u32;
         rows.filter(|&row| self.needs_repair(row as usize)).collect()
     }
 
-    /// Raises `v` until every row that falls short has at least half of its target again: `v_i` grows by
-    /// `(target_i − w_i) / |a_ii|`, which takes `|a_ki|` times that from the rows `k` of its column.
+    /// Increases `v` until `w` is at least half of its target in every affected row. Each push adds
+    /// `(target_i − w_i) / |a_ii|` to `v_i`, which lowers `w_k` by `|a_ki|` times that amount in
+    /// the other rows `k` of column `i`.
     ///
-    /// `columns` is `Aᵀ` by rows, as it is now; `from` the rows that fell short (others found on the way
-    /// are mended, too). Where `A` is still an H-matrix the pushes end, in any order; `max_entries` is
-    /// hard. `v` only grows.
+    /// `columns` is the current `Aᵀ` in CSR form. `start_rows` are the rows to repair; rows that
+    /// fall short as a result are repaired too. If `A` is still an H-matrix, the pushes terminate
+    /// in any order. `max_entries` is a hard limit on the entries read. `v` never decreases.
     ///
     /// # Errors
     /// See [`RepairError`].
@@ -92,7 +95,7 @@ impl ScalingVector {
         if !new.is_finite() {
             return Err(RepairError::Overflow { row });
         }
-        // `v` is what was stored, so its growth lies between these two.
+        // Bounds on the exact increase of the stored `v`.
         let (min_growth, max_growth) = ((new - old).next_down().max(0.0), add_up(new, -old));
         self.set_v(row, new);
         let (rows, values) = columns.row(row);
@@ -119,7 +122,7 @@ mod tests {
     use crate::gallery;
     use crate::sparse::system::LinearSystem;
 
-    /// Sets `a[row][col]` of a stored entry and tells the witness.
+    /// Sets a stored entry of `A` and updates the scaling vector accordingly.
     fn set_entry(
         system: LinearSystem,
         scaling: &mut ScalingVector,
@@ -135,7 +138,7 @@ mod tests {
 
     fn assert_valid(system: &LinearSystem, scaling: &ScalingVector) {
         let fresh = ScalingVector::verify(system.rows(), scaling.v().to_vec());
-        let fresh = fresh.expect("still a witness");
+        let fresh = fresh.expect("the scaling vector is still valid");
         for (row, (tracked, fresh)) in scaling.w().iter().zip(fresh.w()).enumerate() {
             assert!(
                 (tracked - fresh).abs() <= 1e-9 * fresh.abs(),
@@ -150,7 +153,8 @@ mod tests {
         let mut scaling = find(system.rows(), SearchLimits::default()).unwrap();
         let row = (0..2_000).find(|&row| system.rows().cols(row).len() > 3).unwrap();
         let diagonal = system.rows().diagonal(row).unwrap();
-        // Below the sum beside it: the row is not dominant any more, the matrix still an H-matrix.
+        // A diagonal below the off-diagonal sum: the row is no longer dominant, but `A` is still an
+        // H-matrix.
         let too_small = 0.9 * (diagonal - scaling.w()[row]);
         let system = set_entry(system, &mut scaling, (row, row), too_small);
         assert!(!scaling.is_valid());

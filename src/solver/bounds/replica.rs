@@ -1,5 +1,5 @@
-//! A copy of `A` and `b` that follows accepted changes, and judges an `x` that was found elsewhere. It solves nothing,
-//! and shares no state with the engine whose results it checks.
+//! An independent copy of `A` and `b` that applies accepted updates and verifies solutions computed
+//! elsewhere. It does not solve, and it shares no state with the solver whose results it checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,24 +8,26 @@ use crate::sparse::kernel::error_free::subtract_products;
 use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
 use crate::types::update::{EditError, EntryIndex, Update};
 
-/// Bytes of an entry that is not in the compressed rows yet.
+/// Memory used by a new entry that has not yet been merged into the CSR matrix.
 const BYTES_PER_ADDED_ENTRY: u64 = 48;
 
-/// `A` (n by n) and `b`. A clone shares both until one of the two changes them.
+/// A copy of `A` (n × n) and `b` for verifying solutions. Clones share their data and copy it on
+/// write.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Replica {
     matrix: Arc<CsrMatrix>,
-    /// Entries for which `matrix` has no place.
+    /// New entries outside the sparsity pattern of `matrix`.
     added: BTreeMap<(usize, u32), f64>,
     rhs: Arc<Vec<f64>>,
 }
 
-/// Upper bounds that hold with all rounding counted; infinite where a number overflows or is none.
+/// Upper bounds on a residual that include all rounding errors. They are infinite if a value
+/// overflows or is NaN.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ResidualBounds {
-    /// Of `‖b − A x‖₂`.
+    /// Bound on `‖b − A x‖₂`.
     pub norm: f64,
-    /// Of `‖b − A x‖₂ / ‖b‖₂`; of the norm itself where `b = 0`.
+    /// Bound on `‖b − A x‖₂ / ‖b‖₂`, or on `‖b − A x‖₂` if `b = 0`.
     pub relative: f64,
 }
 
@@ -37,7 +39,7 @@ impl From<LinearSystem> for Replica {
 }
 
 impl Replica {
-    /// Bytes of one with so many rows and stored entries.
+    /// Estimates the size in bytes of a replica with `order` rows and `entries` stored entries.
     pub fn estimate_bytes(order: usize, entries: usize) -> u64 {
         (order.saturating_add(entries) as u64).saturating_mul(12)
     }
@@ -47,12 +49,12 @@ impl Replica {
             + BYTES_PER_ADDED_ENTRY * self.added.len() as u64
     }
 
-    /// `b`, length n.
+    /// Returns the right-hand side `b`, of length n.
     pub fn rhs(&self) -> &[f64] {
         &self.rhs
     }
 
-    /// `A`. O(1), or O(nnz) after changes that have made new entries.
+    /// Returns `A`. O(1), or O(nnz) if updates have added entries that must be merged first.
     pub fn matrix(&mut self) -> &CsrMatrix {
         if !self.added.is_empty() {
             self.merge();
@@ -60,10 +62,11 @@ impl Replica {
         &self.matrix
     }
 
-    /// Makes the edits one by one, in their order. O(log) for each, amortised.
+    /// Applies the edits of an update in order. Each takes amortized logarithmic time.
     ///
     /// # Errors
-    /// An edit does not fit, so this is not the system that accepted it. Earlier edits stay made.
+    /// Fails if an edit is invalid, which means that the replica differs from the system that
+    /// accepted the update. Earlier edits are not rolled back.
     pub fn apply(&mut self, update: &Update) -> Result<(), EditError> {
         let order = self.rhs.len();
         for edit in update.rhs() {
@@ -96,7 +99,7 @@ impl Replica {
         })
     }
 
-    /// Brings the added entries into the compressed rows, and leaves zeros out.
+    /// Merges the added entries into the CSR matrix and drops explicit zeros.
     fn merge(&mut self) {
         let (order, rows) = (self.rhs.len(), Rows::from_matrix(&self.matrix));
         let entries = self.matrix.nnz() + self.added.len();
@@ -116,10 +119,11 @@ impl Replica {
         self.matrix = Arc::new(CsrMatrix::new((order, order), pointers, merged.0, merged.1));
     }
 
-    /// How well `x` (length n) solves the system. One product in twice the precision: O(nnz). Stored zeros change no bit
-    /// of the result.
+    /// Returns rigorous bounds on the residual of `x`, which must have length n. Costs one product
+    /// in twice the working precision, O(nnz). Explicit zeros do not affect any bit of the result.
     ///
-    /// Source: Ogita, Rump and Oishi, *Accurate sum and dot product*, SIAM J. Sci. Comput. 2005, §5.
+    /// Source: Ogita, Rump and Oishi, *Accurate sum and dot product*, SIAM J. Sci. Comput. 2005,
+    /// §5.
     pub fn residual_bounds(&mut self, x: &[f64]) -> ResidualBounds {
         assert_eq!(x.len(), self.rhs.len());
         let rhs = Arc::clone(&self.rhs);
@@ -138,7 +142,7 @@ impl Replica {
     }
 }
 
-/// At least `|b − Σ a x|`.
+/// Returns an upper bound on `|b − Σ a x|`.
 fn residual_bound(b: f64, terms: impl Iterator<Item = (f64, f64)>) -> f64 {
     let (mut count, mut magnitude) = (0.0, b.abs());
     let terms = terms.filter(|(a, x)| *a != 0.0 && *x != 0.0).inspect(|(a, x)| {
@@ -150,7 +154,8 @@ fn residual_bound(b: f64, terms: impl Iterator<Item = (f64, f64)>) -> f64 {
     residual * (1.0 + 4.0 * f64::EPSILON) + gamma * gamma * magnitude + count * f64::MIN_POSITIVE
 }
 
-/// A lower and an upper bound of `‖v‖₂`, for finite entries. Both are 0 only where `v = 0`.
+/// Returns a lower and an upper bound on `‖v‖₂`. The entries must be finite. The bounds are 0 only
+/// if `v = 0`.
 fn norm_bounds(v: &[f64]) -> (f64, f64) {
     let largest = v.iter().fold(0.0, |largest: f64, value| largest.max(value.abs()));
     if largest == 0.0 {

@@ -1,35 +1,39 @@
-//! How far a tracked residual may be from the true one by rounding alone, so that what is further off is
-//! known for something else.
+//! Limits on the residual gap: how far rounding alone can move a tracked residual from the true
+//! residual. A larger gap must have another cause.
 //!
-//! The limits were checked with over a hundred solves of ill-conditioned, asymmetric and indefinite systems, down to
-//! 10⁻¹³. None of them exceeded the limits (`tests/it/drift.rs`).
+//! The limits were checked against more than a hundred solves of ill-conditioned, nonsymmetric and
+//! indefinite systems, with tolerances down to 10⁻¹³. None exceeded them (`tests/drift.rs`).
 
-/// A method may lose this part of the largest norm that it meets on its way.
+/// Allowed gap, as a fraction of the largest residual norm seen during the iteration.
 const PEAK_FRACTION: f64 = 1e-10;
 
-/// With each iteration so many times what rounding can do to one measurement: `x` may have been larger on
-/// the way than it is.
+/// Allowed gap per iteration, as a multiple of the rounding error of one residual computation. The
+/// margin covers intermediate iterates that were larger than the current `x`.
 const ROUNDINGS_PER_ITERATION: f64 = 8.0;
 
-/// A norm that is off by less, in parts of what it was said to be, is not looked into.
+/// Gaps below this fraction of the reference norm are ignored.
 const MIN_RELATIVE_GAP: f64 = 0.05;
 
-/// The way from one measurement of a residual to the next, over which a method only tracked it.
+/// The history of a tracked residual since its last measurement, which limits the gap that rounding
+/// can explain.
 ///
-/// Recurrences lose about one rounding of the largest `x` and `r` with each iteration.
-/// Source: van der Vorst and Ye, *Residual replacement strategies for Krylov subspace iterative methods*,
-/// 2000, §3.
+/// In each iteration, a recurrence loses about one rounding error of the largest `x` and `r`.
+/// Source: van der Vorst and Ye, *Residual replacement strategies for Krylov subspace iterative
+/// methods*, 2000, §3.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ResidualGap {
-    /// The largest norm that was tracked.
+    /// The largest tracked residual norm.
     pub peak_norm: f64,
     pub iterations: u64,
 }
 
 impl ResidualGap {
-    /// How far a norm is off beyond what the method may have lost: it was `tracked`, and is `measured`.
-    /// `rounding_limit` is what rounding can do to a measurement, worked out only where it counts. 0 for
-    /// what is less than a twentieth of `scale`; infinite for what is no number.
+    /// Returns the part of the gap between the `tracked` and `measured` norms that rounding cannot
+    /// explain. The result is 0 if the gap is at most 5% of `scale`, and infinite if a norm is not
+    /// finite.
+    ///
+    /// `rounding_limit` returns the rounding error of one residual computation, and is called only
+    /// if needed.
     pub fn excess(
         self,
         (tracked, measured): (f64, f64),
@@ -37,7 +41,7 @@ impl ResidualGap {
         rounding_limit: impl FnOnce() -> f64,
     ) -> f64 {
         let gap = (measured - tracked).abs() - PEAK_FRACTION * self.peak_norm;
-        // Not so where one of them is no number.
+        // False if either side is NaN.
         if gap <= MIN_RELATIVE_GAP * scale {
             return 0.0;
         }
@@ -55,8 +59,16 @@ mod tests {
 
     #[test]
     fn gap_within_rounding_has_no_excess() {
-        assert_eq!(GAP.excess((1e-9, 1.1e-9), 1e-9, || unreachable!("it is lost on the way")), 0.0);
-        assert_eq!(GAP.excess((1e-3, 1.04e-3), 1e-3, || unreachable!("it is little")), 0.0);
+        assert_eq!(
+            GAP.excess((1e-9, 1.1e-9), 1e-9, || unreachable!("the peak norm explains the gap")),
+            0.0
+        );
+        assert_eq!(
+            GAP.excess((1e-3, 1.04e-3), 1e-3, || unreachable!(
+                "the gap is below the relative threshold"
+            )),
+            0.0
+        );
         assert_eq!(GAP.excess((1e-6, 2e-6), 1e-6, || 1e-8), 0.0);
     }
 

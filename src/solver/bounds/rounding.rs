@@ -1,37 +1,39 @@
-//! Arithmetic that errs to one side. Rounding to nearest is off by at most half a step, so one step
-//! further bounds the exact result, also where it underflows or overflows. NaN stays NaN. A sum or
+//! Directed rounding. Rounding to nearest is off by at most half an ulp, so stepping one ulp
+//! further bounds the exact result, even on underflow or overflow. NaN propagates, and a sum or
 //! product that is exactly 0 stays 0.
 
-/// At least `a + b`.
+/// Returns an upper bound on `a + b`.
 #[inline(always)]
 pub(crate) fn add_up(a: f64, b: f64) -> f64 {
     let sum = a + b;
-    // A sum never underflows: rounded, 0 is exact.
+    // Addition cannot underflow, so a computed sum of 0 is exact.
     if sum == 0.0 || a == 0.0 || b == 0.0 { sum } else { sum.next_up() }
 }
 
-/// At most `a − b`.
+/// Returns a lower bound on `a − b`.
 #[inline(always)]
 pub(crate) fn sub_down(a: f64, b: f64) -> f64 {
     let difference = a - b;
     if difference == 0.0 || b == 0.0 { difference } else { difference.next_down() }
 }
 
-/// At least `a b`.
+/// Returns an upper bound on `a b`.
 #[inline(always)]
 pub(crate) fn mul_up(a: f64, b: f64) -> f64 {
     if a == 0.0 || b == 0.0 { 0.0 } else { (a * b).next_up() }
 }
 
-/// At least `a / b`, for `b > 0`.
+/// Returns an upper bound on `a / b`, for `b > 0`.
 #[inline(always)]
 pub(crate) fn div_up(a: f64, b: f64) -> f64 {
     if a == 0.0 { 0.0 } else { (a / b).next_up() }
 }
 
-/// At least what rounding can have made of a sum of `terms` products with absolute values summing up to
-/// `magnitude` (as computed), and of one more operation or three: `γ` with twice the unit, and the
-/// smallest normal number for each operation that may underflow. 0 for no terms.
+/// Returns an upper bound on the rounding error of a sum of `terms` products, followed by up to
+/// three more operations. `magnitude` is the computed sum of the absolute values of the products.
+///
+/// The bound is `γ` with twice the unit roundoff, plus the smallest normal number for each
+/// operation that may underflow. It is 0 if there are no terms.
 ///
 /// Source: Higham, *Accuracy and Stability of Numerical Algorithms*, §3.1.
 #[inline(always)]
@@ -49,7 +51,7 @@ mod tests {
 
     #[test]
     fn results_bound_the_exact_value() {
-        // 1/3 is rounded down, 2/3 up; 0.1 + 0.2 up.
+        // Rounding to nearest would round 1/3 down and absorb 1e-30.
         assert!(div_up(1.0, 3.0) * 3.0 > 1.0 - f64::EPSILON && div_up(1.0, 3.0) > 1.0 / 3.0);
         assert!(add_up(1.0, 1e-30) > 1.0 && sub_down(1.0, 1e-30) < 1.0);
         assert!(sub_down(1.0, -1e-30) <= 1.0);

@@ -1,54 +1,63 @@
-//! The witness that a matrix is an H-matrix: `v > 0` with `w = ⟨A⟩ v > 0`, proven in floating point.
-//! Owns `v`, the lower bounds of `w` and their upkeep under changes of `A`. Finding a `v` is
-//! `search`'s, mending one `repair`'s, what follows for an error `bound`'s.
+//! The scaling vector that proves a matrix to be an H-matrix: `v > 0` with `w = ⟨A⟩ v > 0`,
+//! verified rigorously in floating point.
+//!
+//! This module verifies `v` and maintains lower bounds on `w` as `A` changes. `search` finds a `v`,
+//! `repair` repairs it, and `componentwise` derives error bounds from it.
 
 use crate::bounds::rounding::{mul_up, sub_down, sum_slack};
 use crate::sparse::kernel::truncated;
 use crate::sparse::system::Rows;
 
-/// `⟨A⟩`, the comparison matrix, has `|a_ii|` on its diagonal and `−|a_ij|` beside it. A `v > 0` with
-/// `w = ⟨A⟩ v > 0` proves that `A` is a nonsingular H-matrix and that `|A⁻¹| ≤ ⟨A⟩⁻¹` (Ostrowski 1937),
-/// so every `x` has `|x* − x|_i ≤ v_i max_k |r_k| / w_k`.
+/// A vector `v > 0` with `w = ⟨A⟩ v > 0`, which proves that `A` is a nonsingular H-matrix.
 ///
-/// 18 bytes a row. `w` is kept as lower bounds: each change of an entry rounds them down, so they need
-/// no account of their rounding.
+/// The comparison matrix `⟨A⟩` has `|a_ii|` on the diagonal and `−|a_ij|` elsewhere. An H-matrix
+/// satisfies `|A⁻¹| ≤ ⟨A⟩⁻¹` (Ostrowski 1937), so every `x` has
+/// `|x* − x|_i ≤ v_i max_k |r_k| / w_k`.
+///
+/// Takes 18 bytes per row. `w` is stored as lower bounds that are rounded down on every update, so
+/// their rounding errors need no separate tracking.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ScalingVector {
     v: Vec<f64>,
-    /// At most `(⟨A⟩ v)_i`.
+    /// Lower bounds on `⟨A⟩ v`.
     w: Vec<f64>,
-    /// What `w` was when `v` was found: the measure of how far it has sunk since. The upper quarter of it.
+    /// The value of `w` when `v` was verified, truncated to 16 bits. Degradation is measured
+    /// against it.
     target: Vec<u16>,
-    /// At least every `v_i`.
+    /// Upper bound on every `v_i`.
     v_max: f64,
-    /// Rows with `w_i ≤ 0`, in which nothing is proven.
+    /// Number of rows with `w_i ≤ 0`. The proof is valid only if there are none.
     violated_rows: usize,
 }
 
-/// Why there is no witness.
+/// Why no scaling vector was found or verified.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum ScalingVectorError {
     #[error("diagonal entry {row} is 0, so the matrix is not an H-matrix")]
     ZeroDiagonal { row: usize },
-    /// A proof: an H-matrix has `⟨A⟩⁻¹ ≥ 0`, so `⟨A⟩ v > 0` would need `v > 0`.
+    /// `A` is provably not an H-matrix: an H-matrix has `⟨A⟩⁻¹ ≥ 0`, so `⟨A⟩ v > 0` would imply
+    /// `v > 0`.
     #[error(
-        "not an H-matrix: a vector v has ⟨A⟩v ≥ {w_min:.3e} > 0 in every row, although v[{row}] = {v:.3e}"
+        "not an H-matrix: its comparison matrix ⟨A⟩ maps a vector v with v[{row}] = {v:.3e} ≤ 0 \
+         to ⟨A⟩v ≥ {w_min:.3e} > 0"
     )]
     NotHMatrix { row: usize, v: f64, w_min: f64 },
-    /// Proves nothing about `A`.
+    /// The result is inconclusive: `A` may or may not be an H-matrix.
     #[error(
-        "no witness found: the best v has (⟨A⟩v)[{row}] ≥ {w:.3e} only, and entries from {v_min:.3e}"
+        "no scaling vector found: for the best candidate v, the lower bound on (⟨A⟩v)[{row}] is \
+         {w:.3e}, which is not positive (smallest entry of v: {v_min:.3e})"
     )]
     NotFound { row: usize, w: f64, v_min: f64 },
-    /// The entries of `v` do not fit the matrix.
-    #[error("v has {found} entries, the matrix {expected} rows")]
+    /// The length of `v` differs from the order of the matrix.
+    #[error("scaling vector: expected length {expected}, found {found}")]
     Length { expected: usize, found: usize },
-    #[error("v[{row}] is {value}; entries must be finite")]
+    #[error("scaling vector, entry {row}: expected a finite number, found {value}")]
     NotFinite { row: usize, value: f64 },
 }
 
 impl ScalingVectorError {
-    /// Whether it is proven that no witness exists.
+    /// Returns whether the error proves that `A` is not an H-matrix, so that no scaling vector
+    /// exists.
     pub fn disproves_h_matrix(&self) -> bool {
         match self {
             Self::ZeroDiagonal { .. } | Self::NotHMatrix { .. } => true,
@@ -57,31 +66,33 @@ impl ScalingVectorError {
     }
 }
 
-/// How a row of the witness stands after a change.
+/// The status of one row of a [`ScalingVector`] after an update.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum RowStatus {
     Proven,
-    /// Still a proof, but the bound it gives has grown by more than [`DEGRADATION_FACTOR`] times.
+    /// The proof still holds, but the row's bound has grown by more than a factor of
+    /// [`DEGRADATION_FACTOR`].
     Degraded {
         w: f64,
         target: f64,
     },
-    /// `w_i ≤ 0`: nothing is proven until the witness is repaired or the row rises again.
+    /// `w_i ≤ 0`. The proof is invalid until a repair or another update makes `w_i` positive again.
     Violated {
         w: f64,
     },
 }
 
-/// A row that has lost this factor wants repair.
+/// Factor by which `w_i` must fall below its target for the row to count as degraded and need
+/// repair.
 pub const DEGRADATION_FACTOR: f64 = 8.0;
 
 impl ScalingVector {
-    /// Proves that `v` is a witness. `v` has length n; one pass over `A`.
+    /// Verifies that `v`, of length n, is a scaling vector for the matrix. One pass over `A`.
     ///
     /// # Errors
-    /// [`ScalingVectorError::NotHMatrix`] where `⟨A⟩ v > 0` holds for a `v` that is not positive, which proves
-    /// that no witness exists; [`ScalingVectorError::NotFound`] where `⟨A⟩ v > 0` does not hold in every row,
-    /// with the worst.
+    /// Returns [`ScalingVectorError::NotHMatrix`] if `⟨A⟩ v > 0` but `v` is not positive, which
+    /// proves that no scaling vector exists. Returns [`ScalingVectorError::NotFound`] with the
+    /// worst row if `⟨A⟩ v > 0` does not hold.
     pub fn verify(rows: Rows, v: Vec<f64>) -> Result<Self, ScalingVectorError> {
         if v.len() != rows.count() {
             return Err(ScalingVectorError::Length { expected: rows.count(), found: v.len() });
@@ -105,37 +116,38 @@ impl ScalingVector {
         Self { target, v, w, v_max, violated_rows: 0 }
     }
 
-    /// n.
+    /// Returns the order of the matrix, n.
     pub fn order(&self) -> usize {
         self.v.len()
     }
 
-    /// `v`, positive, length n.
+    /// Returns the positive vector `v`, of length n.
     pub fn v(&self) -> &[f64] {
         &self.v
     }
 
-    /// Lower bounds of `⟨A⟩ v`, length n; all positive where [`is_valid`](Self::is_valid).
+    /// Returns the n lower bounds on `⟨A⟩ v`. All are positive if [`is_valid`](Self::is_valid) is
+    /// true.
     pub fn w(&self) -> &[f64] {
         &self.w
     }
 
-    /// At least every entry of `v`. `‖A⁻¹‖∞ ≤ max v / min w`.
+    /// Returns an upper bound on the entries of `v`, for use in `‖A⁻¹‖∞ ≤ max v / min w`.
     pub fn v_max(&self) -> f64 {
         self.v_max
     }
 
-    /// Whether `A` is proven to be an H-matrix, O(1).
+    /// Returns whether the vector currently proves that `A` is an H-matrix. O(1).
     pub fn is_valid(&self) -> bool {
         self.violated_rows == 0
     }
 
-    /// Rows in which `w` is not positive.
+    /// Returns the number of rows in which `w` is not positive.
     pub fn violated_rows(&self) -> usize {
         self.violated_rows
     }
 
-    /// The smallest lower bound and its row. O(n).
+    /// Returns the row and value of the smallest entry of `w`. O(n).
     pub fn w_min(&self) -> (usize, f64) {
         argmin(&self.w)
     }
@@ -151,11 +163,13 @@ impl ScalingVector {
         }
     }
 
-    /// `a_ij` changed from `old` to `new`: `w_i` follows, in O(1) and rounded down. `old` must be the
-    /// very value that `A` held (0 for a new entry).
+    /// Updates `w_i`, rounding down, after `a_ij` has changed from `old` to `new`. O(1).
+    ///
+    /// `old` must be exactly the previous value of the entry, or 0 for a new entry.
     #[inline]
     pub fn update_entry(&mut self, row: usize, col: usize, old: f64, new: f64) -> RowStatus {
-        // What the entry takes from `w_i`, rounded up; a diagonal gives where others take.
+        // The decrease of `w_i`, rounded up. A larger diagonal raises `w_i`, and a larger
+        // off-diagonal entry lowers it.
         let decrease = match row == col {
             true => (old.abs() - new.abs()).next_up(),
             false => (new.abs() - old.abs()).next_up(),
@@ -185,7 +199,8 @@ impl ScalingVector {
     }
 }
 
-/// At most `(⟨A⟩ v)_row`; −∞ where it overflows. `v` is finite, of either sign.
+/// Returns a lower bound on `(⟨A⟩ v)_row`, or −∞ on overflow. The entries of `v` must be finite,
+/// but may have either sign.
 pub(super) fn row_bound(rows: Rows, row: usize, v: &[f64]) -> f64 {
     let (cols, values) = rows.row(row);
     let (mut sum, mut magnitude) = (0.0, 0.0);
@@ -198,7 +213,7 @@ pub(super) fn row_bound(rows: Rows, row: usize, v: &[f64]) -> f64 {
     if bound.is_finite() { bound } else { f64::NEG_INFINITY }
 }
 
-/// The smallest entry and where it is.
+/// Returns the index and value of the smallest entry.
 fn argmin(values: &[f64]) -> (usize, f64) {
     let start = (0, f64::INFINITY);
     let smaller = |best: (usize, f64), (index, &value)| {
@@ -255,7 +270,7 @@ mod tests {
         );
         let error = ScalingVector::verify(system.rows(), vec![1.0, f64::NAN]).unwrap_err();
         assert!(matches!(error, ScalingVectorError::NotFinite { row: 1, .. }));
-        // ⟨A⟩ v overflows: no proof, no panic.
+        // `⟨A⟩ v` overflows, which must give an error rather than a proof or a panic.
         let error = ScalingVector::verify(system.rows(), vec![f64::MAX; 2]).unwrap_err();
         assert!(matches!(error, ScalingVectorError::NotFound { .. }));
     }
@@ -268,7 +283,7 @@ mod tests {
         assert!(matches!(scaling.update_entry(0, 1, 2.0, -3.9), RowStatus::Degraded { .. }));
         assert!(matches!(scaling.update_entry(0, 1, -3.9, 4.0), RowStatus::Violated { .. }));
         assert_eq!((scaling.is_valid(), scaling.violated_rows()), (false, 1));
-        // A change of sign alone takes nothing.
+        // Changing only the sign does not affect `w`.
         let before = scaling.w()[0];
         scaling.update_entry(0, 1, 4.0, -4.0);
         assert_eq!(scaling.w()[0], before);

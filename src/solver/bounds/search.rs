@@ -1,6 +1,7 @@
-//! Finds a witness: `v = 1` where rows are dominant by a margin, else a rough solve of `⟨A⟩ v = 1`, by
-//! Gauss–Seidel sweeps where few suffice and by the engine where they do not. Whatever is found is
-//! proven by [`ScalingVector::verify`]; nothing here is trusted.
+//! The search for a scaling vector. Uses `v = 1` if the rows are diagonally dominant by a margin.
+//! Otherwise solves `⟨A⟩ v = 1` approximately, with Gauss-Seidel sweeps if a few suffice and with a
+//! cold solve if not. Every candidate is checked by [`ScalingVector::verify`], so the search itself
+//! need not be rigorous.
 
 use std::sync::Arc;
 
@@ -12,12 +13,13 @@ use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
 use crate::types::outcome::Step;
 
-/// What a search may take.
+/// Work and memory limits for a scaling vector search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SearchLimits {
-    /// Matrix entries read or written.
+    /// Maximum number of matrix entries read or written.
     pub max_entries: u64,
-    /// For what the engine's method holds. Beside it a copy of `A` is made.
+    /// Memory limit for the cold solve's method. Does not include the copy of `A` that the search
+    /// makes.
     pub max_memory_bytes: u64,
 }
 
@@ -27,31 +29,34 @@ impl Default for SearchLimits {
     }
 }
 
-/// Relative gap from which `v = 1` is good enough: its bound is at most so much wider than the best.
+/// Smallest relative gap at which `v = 1` is accepted. Its bound is then at most 64 times the best
+/// possible bound.
 const SUFFICIENT_GAP: f64 = 1.0 / 64.0;
 
-/// Sweeps before the engine is asked.
+/// Maximum number of Gauss-Seidel sweeps before falling back to a cold solve.
 const MAX_SWEEPS: u32 = 64;
 
-/// `⟨A⟩ v` may fall short of its target by this part.
+/// Fraction by which `⟨A⟩ v` may fall short of its target.
 const MAX_SHORTFALL: f64 = 0.5;
 
-/// Diagonals outside `1/MAX_UNSCALED_DIAGONAL..=MAX_UNSCALED_DIAGONAL` are scaled to about 1, row by row.
+/// If any diagonal entry is outside `1/MAX_UNSCALED_DIAGONAL..=MAX_UNSCALED_DIAGONAL`, each row is
+/// scaled so that its diagonal is about 1.
 const MAX_UNSCALED_DIAGONAL: f64 = 1e60;
 
-/// Searches for a witness of `A` from `rows`; `b` does not matter.
+/// Searches for a scaling vector that proves the matrix to be an H-matrix.
 ///
-/// Costs a few passes over `A` where all rows are dominant by a margin, up to 64 sweeps where `⟨A⟩` is
-/// well conditioned, else a solve to two digits. Memory: a copy of `A` (not for `v = 1`), 40 bytes a row,
-/// and what the engine's method takes.
+/// Costs a few passes over `A` if all rows are diagonally dominant by a margin, up to 64 sweeps if
+/// `⟨A⟩` is well conditioned, and otherwise a low-accuracy solve. Needs memory for a copy of `A`
+/// (except if `v = 1`), 40 bytes per row, and the solve's method.
 ///
 /// # Errors
-/// [`ScalingVectorError::disproves_h_matrix`] tells a proof that `A` is no H-matrix from a search without a find.
+/// Fails if no vector is found. [`ScalingVectorError::disproves_h_matrix`] distinguishes a proof
+/// that none exists from an inconclusive search.
 pub fn find(rows: Rows, limits: SearchLimits) -> Result<ScalingVector, ScalingVectorError> {
     search(rows, limits).result
 }
 
-/// What a search led to.
+/// The result and cost of a search.
 #[derive(Debug)]
 pub(crate) struct SearchOutcome {
     pub result: Result<ScalingVector, ScalingVectorError>,
@@ -59,12 +64,13 @@ pub(crate) struct SearchOutcome {
     pub touched_entries: u64,
 }
 
-/// As [`find`], and tells what it took.
+/// Searches like [`find`], and also reports the cost.
 pub(super) fn search(rows: Rows, limits: SearchLimits) -> SearchOutcome {
     search_cancellable(rows, limits, &Arc::default())
 }
 
-/// The same; the engine's part of it is left off, as one that found nothing, as soon as `unwanted` is set.
+/// Searches like [`find`], and also reports the cost. Cancellation stops the cold solve, which then
+/// yields no candidate.
 pub(crate) fn search_cancellable(
     rows: Rows,
     limits: SearchLimits,
@@ -100,7 +106,8 @@ fn search_inner(
     }
 }
 
-/// `min_i w_i / (|a_ii| v_i)`: each Jacobi step shrinks the error, measured by `v`, by 1 less this. O(n).
+/// Returns `min_i w_i / (|a_ii| v_i)`. Each Jacobi iteration reduces the `v`-weighted maximum norm
+/// of the error by at least this fraction. O(n).
 pub fn min_relative_gap(rows: Rows, scaling: &ScalingVector) -> f64 {
     let gap = |row: usize| {
         let diagonal = rows.diagonal(row).unwrap_or(0.0).abs();
@@ -109,12 +116,13 @@ pub fn min_relative_gap(rows: Rows, scaling: &ScalingVector) -> f64 {
     (0..rows.count()).map(gap).fold(1.0, f64::min)
 }
 
-/// The bound of `‖A⁻¹‖∞` that a witness proves.
+/// Returns the bound on `‖A⁻¹‖∞` that a scaling vector proves.
 fn inverse_norm_bound(scaling: &ScalingVector) -> f64 {
     scaling.v_max() / scaling.w_min().1
 }
 
-/// `S ⟨A⟩ v = 1` with `S = I`, or `S` of powers of two that bring the diagonal near 1.
+/// The row-scaled comparison matrix of the system `S ⟨A⟩ v = 1`. `S` is the identity, or a diagonal
+/// matrix of powers of two that bring the diagonal close to 1.
 struct ComparisonMatrix {
     matrix: CsrMatrix,
 }
@@ -166,7 +174,8 @@ impl ComparisonMatrix {
         }
     }
 
-    /// Forward sweeps from 0, which climb towards `v` where `A` is an H-matrix.
+    /// Runs forward Gauss-Seidel sweeps from 0, which increase monotonically toward `v` if `A` is
+    /// an H-matrix.
     fn sweep(&self, rows: Rows, max_sweeps: u32) -> SweepOutcome {
         let scaled = Rows::from_matrix(&self.matrix);
         let mut v = vec![0.0; rows.count()];
@@ -192,7 +201,8 @@ impl ComparisonMatrix {
             if shortfall <= MAX_SHORTFALL && result.is_ok() {
                 return SweepOutcome { result, converged: true, passes };
             }
-            // Per sweep since the last check, half as many sweeps ago.
+            // Convergence rate per sweep since the previous check, which was `next_check / 2`
+            // sweeps ago.
             let rate = (shortfall / previous_shortfall).powf(2.0 / f64::from(next_check));
             let needed = (MAX_SHORTFALL / shortfall).ln() / rate.ln();
             if !(0.0..=f64::from(max_sweeps - sweep)).contains(&needed) && next_check > 4 {
@@ -203,7 +213,8 @@ impl ComparisonMatrix {
         SweepOutcome { result, converged: false, passes }
     }
 
-    /// The engine's `v`, unless it refuses or what is left does not suffice.
+    /// Computes `v` with a cold solve. Returns `None` if the solve cannot start, exceeds the work
+    /// limit or is cancelled.
     fn cold_solve(
         self,
         limits: SearchLimits,
@@ -217,7 +228,7 @@ impl ComparisonMatrix {
         let system = LinearSystem::new(self.matrix, vec![1.0; n]).ok()?;
         let analysis = Analysis::new(&system);
         let options = Options {
-            // ‖r‖₂ ≤ ½ makes every |r_i| ≤ ½, and ‖1‖₂ = √n.
+            // ‖r‖₂ ≤ ½ implies that every |r_i| ≤ ½, and ‖1‖₂ = √n.
             tolerance: (MAX_SHORTFALL / (n as f64).sqrt()).min(0.25),
             max_iterations: 100_000,
             max_memory_bytes: limits.max_memory_bytes,
@@ -238,16 +249,17 @@ impl ComparisonMatrix {
     }
 }
 
-/// What sweeps led to: the last that was proven, or the last fault.
+/// The result of the Gauss-Seidel sweeps: the last verified vector or, if there was none, the last
+/// error.
 struct SweepOutcome {
     result: Result<ScalingVector, ScalingVectorError>,
-    /// `⟨A⟩ v` has come near its target.
+    /// Whether `⟨A⟩ v` is within `MAX_SHORTFALL` of its target.
     converged: bool,
-    /// Over the matrix.
+    /// Number of passes over the matrix.
     passes: u64,
 }
 
-/// `v_i ← (1 + Σ_{j≠i} |a_ij| v_j) / |a_ii|` in order.
+/// Runs one forward Gauss-Seidel sweep: `v_i ← (1 + Σ_{j≠i} |a_ij| v_j) / |a_ii|`.
 fn sweep_once(scaled: Rows, v: &mut [f64]) {
     for row in 0..v.len() {
         let (cols, values) = scaled.row(row);
@@ -261,19 +273,19 @@ fn sweep_once(scaled: Rows, v: &mut [f64]) {
     }
 }
 
-/// `max_i 1 − (S ⟨A⟩ v)_i`, rounded.
+/// Returns `max_i 1 − (S ⟨A⟩ v)_i`, without accounting for rounding errors.
 fn shortfall(scaled: Rows, v: &[f64]) -> f64 {
     let row_shortfall = |row| {
         let (cols, values) = scaled.row(row);
         let terms = cols.iter().zip(values).map(|(&col, value)| value * v[col as usize]);
         1.0 - terms.sum::<f64>()
     };
-    // A NaN must not be dropped.
+    // `f64::max` would drop a NaN.
     let larger = |max: f64, value: f64| if value.is_nan() { f64::INFINITY } else { max.max(value) };
     (0..v.len()).map(row_shortfall).fold(f64::MIN_POSITIVE, larger)
 }
 
-/// A power of two, in two factors because it may lie beyond f64's range.
+/// A power of two, split into two factors because it may be outside the range of `f64`.
 #[derive(Debug, Clone, Copy)]
 struct PowerOfTwo([f64; 2]);
 
@@ -287,7 +299,8 @@ impl PowerOfTwo {
     }
 
     fn apply(self, value: f64) -> f64 {
-        // Entries far beyond the diagonal may overflow; such a row proves nothing in f64 anyway.
+        // Entries far larger than the diagonal may overflow. Such a row cannot be verified in `f64`
+        // anyway.
         (value * self.0[0] * self.0[1]).min(f64::MAX)
     }
 }
@@ -325,7 +338,7 @@ mod tests {
 
     #[test]
     fn poisson_bound_is_close_to_inverse_norm() {
-        // ‖A⁻¹‖∞ of the unit square is 0.07367 (side + 1)² as the grid gets finer.
+        // For the unit square, ‖A⁻¹‖∞ approaches 0.07367 (side + 1)² as the grid is refined.
         let scaling = assert_found(gallery::poisson_2d(60, 1).unwrap());
         let expected = 0.073_67 * 61.0 * 61.0;
         let bound = inverse_norm_bound(&scaling) / expected;
@@ -361,7 +374,7 @@ mod tests {
 
     #[test]
     fn detects_non_h_matrix() {
-        // 2 on the diagonal, ±2 beside it: ⟨A⟩ is indefinite.
+        // With 2.9 on the diagonal and up to four entries of −1 per row, ⟨A⟩ is indefinite.
         let (mut matrix, rhs) = gallery::poisson_2d(6, 1).unwrap().into_parts();
         for (row, mut entries) in matrix.outer_iterator_mut().enumerate() {
             entries.iter_mut().filter(|(col, _)| *col == row).for_each(|(_, value)| *value = 2.9);

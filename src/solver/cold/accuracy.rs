@@ -1,4 +1,4 @@
-//! How good the `x` of a solve is: a proven bound, or what its method tells of itself.
+//! The accuracy of a cold solve's `x`: a proven error bound where possible, otherwise an estimate.
 
 use crate::analysis::DominanceKind;
 use crate::bounds::{ComponentwiseBound, ScalingVector};
@@ -13,15 +13,18 @@ use crate::types::accuracy::{Accuracy, BoundKind, ErrorBound};
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Outcome, StopReason};
 
-/// Unknowns up to which a factorisation judges every iterated `x`: some milliseconds.
+/// Largest order for which every iterative solution is verified by a factorization, which takes a
+/// few milliseconds.
 const MAX_VERIFIED_ORDER: usize = 500;
 
-/// The same limit for a matrix that may have eigenvalues near 0 which the iteration never meets.
+/// Largest order for verification by factorization if the matrix may have near-zero eigenvalues
+/// that the iteration never detects.
 pub(crate) const MAX_SUSPECT_VERIFIED_ORDER: usize = 20_000;
 
 impl ColdSolve {
-    /// What is known of `‖x* − x‖∞`: proven where `A` is strictly dominant by rows, else estimated, and none where
-    /// no digit is certain. Where `A` leaves something open, `x*` is the solution next to `x`.
+    /// Returns a bound on `‖x* − x‖∞`. It is proven if `A` is strictly diagonally dominant by rows,
+    /// estimated otherwise, and none if no digit is certain. For singular `A`, `x*` is the solution
+    /// closest to `x`.
     pub fn error_bound(&mut self) -> ErrorBound {
         match &self.accuracy {
             Some(cached) => cached.error_bound,
@@ -40,7 +43,8 @@ impl ColdSolve {
         }
     }
 
-    /// All that is known of how good `x` is.
+    /// Returns the error bound, accuracy warning and undetermined components of `x`. Cached once
+    /// the solve has ended.
     pub fn accuracy(&mut self) -> Accuracy {
         if let Some(cached) = &self.accuracy {
             return cached.clone();
@@ -55,7 +59,8 @@ impl ColdSolve {
     fn compute_accuracy(&mut self) -> Accuracy {
         let error_bound = self.error_bound();
         let sensitivity = match &self.method {
-            // The factor is that of another matrix if a null space was pinned.
+            // If a null space was pinned, the factorization belongs to the pinned matrix, not to
+            // `A`.
             Method::Direct(_) if !self.undetermined().is_empty() => 0.0,
             Method::Direct(direct) => direct.sensitivity(&self.problem(), &self.iterate.x),
             Method::Jacobi(_)
@@ -93,7 +98,8 @@ impl ColdSolve {
         };
         match proven {
             Some(proven) if proven.is_tight() => proven,
-            // A loose proof would cause a false alarm. Only a factorization is reliable enough to overrule it.
+            // A loose proof would cause a false alarm. Only a factorization is reliable enough to
+            // overrule it.
             Some(proven) => {
                 let error = self.error_from_refinement(x.len() <= MAX_SUSPECT_VERIFIED_ORDER);
                 Some(estimated(error)).filter(|bound| bound.is_tight()).unwrap_or(proven)
@@ -104,11 +110,11 @@ impl ColdSolve {
 }
 
 impl ColdSolve {
-    /// Estimates the error by a factorization where that is cheap or the iteration cannot be trusted, and otherwise from
-    /// the history of the iteration.
+    /// Estimates the error by a factorization where that is cheap or the iteration cannot be
+    /// trusted, and otherwise from the history of the iteration.
     fn estimated_error(&mut self) -> Option<f64> {
         if let Method::Direct(direct) = &self.method {
-            // The guess may have solved the system.
+            // No factorization exists if the initial guess already solved the system.
             return if direct.is_ready() {
                 self.error_from_refinement(false)
             } else {
@@ -126,13 +132,14 @@ impl ColdSolve {
             self.system().order() <= max_order || (is_solved && may_hide_error),
         );
         if matches!(self.outcome, Some(Outcome::Stopped(_))) {
-            // An iteration that has failed may not have seen the slow modes at all.
+            // A failed iteration may not have detected the slow modes at all.
             return verified;
         }
         verified.or_else(|| Some(self.error_from_history()?.max(self.scaling.unscale_x(hidden))))
     }
 
-    /// The error according to the refinement of a direct solve. After an iterative solve, that needs a factorization.
+    /// Estimates the error by iterative refinement. After an iterative solve this needs a new
+    /// factorization, so it returns `None` unless `may_factorize` is set.
     fn error_from_refinement(&mut self, may_factorize: bool) -> Option<f64> {
         match &self.method {
             Method::Direct(direct) => {
@@ -148,13 +155,15 @@ impl ColdSolve {
         }
     }
 
-    /// How far an iterated `x` is from what a factorisation makes of it; none where that takes long, for singular
-    /// systems, and before the end. Also returns an estimate of `‖A⁻¹‖`.
+    /// Refines the iterate with a new factorization. Returns the error that this reveals and an
+    /// estimate of `‖A⁻¹‖`, or `None` if the solve has not ended, the system is singular, or the
+    /// factorization fails or is too expensive.
     fn error_from_factorization(&self) -> Option<(f64, f64)> {
         if self.outcome.is_none() || !self.undetermined().is_empty() {
             return None;
         }
-        // Reading a bound must complete after a cancellation too. `max_flops` limits the time.
+        // The error bound must be available even after cancellation. `max_flops` limits the time
+        // instead.
         let never_cancelled = CancelToken::new();
         let problem = Problem { cancel: &never_cancelled, ..self.problem() };
         let max_flops = hybrid::max_direct_flops(&self.analysis);
@@ -175,7 +184,7 @@ impl ColdSolve {
         }
         let corrections =
             self.iterate.x.iter().zip(&refined.x).map(|(x, refined)| (x - refined).abs());
-        // A factor that leaves no digit certain leaves none here.
+        // If refinement gives no error estimate, the error is unbounded.
         let remaining_error =
             direct.error_estimate(kernel::max_abs(&refined.x)).unwrap_or(f64::INFINITY);
         let error = self.scaling.unscale_x(corrections.fold(0.0, f64::max) + remaining_error);
@@ -183,7 +192,8 @@ impl ColdSolve {
     }
 }
 
-/// Where `A` is strictly dominant by rows: `v = 1` is a witness just then, and the largest quotient bounds every
+/// Returns a proven bound on `‖x* − x‖∞` if `A` is strictly diagonally dominant by rows. Exactly
+/// then `v = 1` is a valid scaling vector, and the largest quotient bounds the error of every
 /// entry.
 fn proven_bound(system: &LinearSystem, x: &[f64]) -> Option<f64> {
     let scaling_vector = ScalingVector::verify(system.rows(), vec![1.0; x.len()]).ok()?;

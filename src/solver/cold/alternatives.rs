@@ -1,32 +1,35 @@
-//! Whether other methods solve a system on which the one that was asked for has failed. It is found out by
-//! trying, so that nobody is sent from one failure to the next.
+//! Finds a method that solves a system on which the requested method failed. Alternatives are
+//! actually run, so that a hint never recommends a method that also fails.
 
 use crate::cold::ColdSolve;
 use crate::method::Method;
 use crate::types::options::{MethodName, Options};
 use crate::types::outcome::{Outcome, Step, StopReason};
 
-/// Entries that all trials together may read or write: about a hundredth of a second, in which a worker serves
-/// nobody else, and no more memory than 64 MB.
+/// Total number of entries that the trial solves may read or write. This blocks a worker for about
+/// 10 ms and uses at most 64 MB.
 const MAX_TRIAL_ENTRIES: u64 = 8_000_000;
 
-/// What is left to try after a solve that stopped short.
+/// The method to recommend after a failed solve.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum AlternativeMethod {
-    /// Nothing: the end is not the method's fault, or none that weir has solves the system.
+    /// No recommendation: the method did not cause the failure, or no other method solves the
+    /// system.
     #[default]
     None,
-    /// The method that was asked for, without the preconditioner that was.
-    Unpreconditioned(MethodName),
-    /// `hybrid`, which comes to this method.
+    /// The requested method solves the system with its default preconditioner instead of the
+    /// requested one.
+    DefaultPreconditioner(MethodName),
+    /// `hybrid` solves the system, using this method.
     Hybrid(MethodName),
-    /// `hybrid`, but finding out whether it solves the system would take too long.
+    /// `hybrid` may solve the system, but a trial would take too long.
     Untried,
 }
 
 impl ColdSolve {
-    /// Looks for a way out, where the solve has stopped for a reason that is its method's. Reads or writes
-    /// at most [`MAX_TRIAL_ENTRIES`] entries, and holds a second copy of the system meanwhile.
+    /// Searches for a method that solves the system, if the current method caused the solve to
+    /// fail. Reads or writes at most [`MAX_TRIAL_ENTRIES`] entries, and temporarily copies the
+    /// system.
     pub fn find_alternative_method(&self) -> AlternativeMethod {
         if !self.is_method_failure() {
             return AlternativeMethod::None;
@@ -36,7 +39,7 @@ impl ColdSolve {
         let unpreconditioned = Options { preconditioner: None, ..self.choice.options.clone() };
         if preconditioner.is_some() {
             match self.run_trial(unpreconditioned.clone(), &mut entries_left) {
-                TrialOutcome::Solved(_) => return AlternativeMethod::Unpreconditioned(method),
+                TrialOutcome::Solved(_) => return AlternativeMethod::DefaultPreconditioner(method),
                 TrialOutcome::OverBudget if method != MethodName::Hybrid => {
                     return AlternativeMethod::Untried;
                 }
@@ -64,11 +67,11 @@ impl ColdSolve {
                 | StopReason::Stagnated { .. }
                 | StopReason::Unsuitable { .. }
                 | StopReason::OutOfMemoryBudget { .. } => true,
-                // Who sets the limit lower wants just so many.
+                // A caller who lowers the limit wants only that many iterations.
                 StopReason::IterationLimit { max_iterations, .. } => {
                     *max_iterations >= Options::default().max_iterations
                 }
-                // A factorisation has given what there is.
+                // No method is more accurate than a factorization.
                 StopReason::PrecisionLimit { .. } => !matches!(self.method, Method::Direct(_)),
                 StopReason::Singular { .. }
                 | StopReason::Inconsistent { .. }

@@ -1,8 +1,9 @@
-//! A set-up that is made apart from its solve. The solve stays where it is meanwhile: it can be looked at,
-//! and handed over to whoever works changes in.
+//! Background setup for a cold solve. While the setup runs, the solve can still be inspected, or
+//! converted to a live solve.
 //!
-//! Without a change, the result is the same to the bit as if the solve had made the set-up itself. When a change
-//! comes, a live engine takes the solve over and waits for the set-up. Relaxation may begin meanwhile.
+//! If no update arrives, the result is bitwise identical to that of an inline setup. If one
+//! arrives, the live solve takes over and waits for the setup; local relaxation may start in the
+//! meantime.
 
 use crate::cold::ColdSolve;
 use crate::method::setup::{MethodSetupError, MethodSetupResult, MethodSetupTask};
@@ -10,20 +11,21 @@ use crate::method::snapshot::Snapshot;
 use crate::sparse::iterate::MethodStep;
 use crate::types::outcome::{Step, Work};
 
-/// Where the set-up is made that the method needs next.
+/// Where the method's next setup step runs.
 #[derive(Debug, Default)]
 pub(super) enum SetupMode {
-    /// By the next step, unless it is detached.
+    /// In the next step, unless it is detached first.
     #[default]
     Detachable,
     InBackground,
-    /// By the next steps, until the method is set up: one that was made apart was lost.
+    /// In the next steps, until the method is ready, because a background setup was lost.
     Inline,
 }
 
 impl ColdSolve {
-    /// Whether the next step is a set-up that can be made apart. Not where it is a pass over a vector, or
-    /// does not fit into the memory beside a copy of the system.
+    /// Returns whether the next step is a setup that can run in the background. Returns `false` if
+    /// the setup is only one vector pass, or does not fit in memory together with a copy of the
+    /// system.
     pub fn can_detach(&self) -> bool {
         let is_setup_next = self.outcome.is_none()
             && matches!(self.setup_mode, SetupMode::Detachable)
@@ -36,19 +38,19 @@ impl ColdSolve {
             && self.background_setup_bytes() <= self.choice.options.max_memory_bytes
     }
 
-    /// At the peak of a set-up that is made apart.
+    /// Returns the peak memory of a background setup, including the snapshot.
     fn background_setup_bytes(&self) -> u64 {
         let step_bytes = self.method.next_step_bytes(&self.problem());
         self.snapshot_bytes().saturating_add(self.method.memory_bytes()).saturating_add(step_bytes)
     }
 
-    /// Bytes of a copy of the system.
+    /// Returns the size in bytes of a snapshot of the system.
     pub fn snapshot_bytes(&self) -> u64 {
         Snapshot::predicted_bytes(self.system.order(), self.system.nonzeros())
     }
 
-    /// Gives the next set-up out, of a system that counts as this version; none where it
-    /// [cannot be](Self::can_detach). O(nnz): a copy of the system.
+    /// Detaches the next setup step as a background task, with a snapshot labeled `version`.
+    /// Returns `None` unless [`can_detach`](Self::can_detach) holds. Copies the system in O(nnz).
     pub(crate) fn detach(&mut self, version: u64) -> Option<MethodSetupTask> {
         if !self.can_detach() {
             return None;
@@ -62,12 +64,13 @@ impl ColdSolve {
         Some(MethodSetupTask { method, snapshot, max_memory_bytes, generation: self.generation })
     }
 
-    /// Whether a set-up is out, without which there is nothing to do.
+    /// Returns whether the solve is blocked on a background setup.
     pub fn is_awaiting_setup(&self) -> bool {
         matches!(self.setup_mode, SetupMode::InBackground)
     }
 
-    /// Takes home what was made apart, as a step of the method; none where that has given way meanwhile.
+    /// Installs the result of a background setup and returns it as a step. Returns `None` if the
+    /// result is stale because the method was replaced in the meantime.
     pub(crate) fn complete_setup(&mut self, result: MethodSetupResult) -> Option<Step> {
         self.setup_mode = SetupMode::Detachable;
         if result.generation != self.generation {
@@ -83,12 +86,13 @@ impl ColdSolve {
         Some(self.after_method_step(method_step, Work::default(), Work::default()))
     }
 
-    /// What is out will not come home: this method is set up where the solve is.
+    /// Gives up on a lost background setup. The current method is set up inline instead.
     pub fn abandon_setup(&mut self) {
         self.setup_mode = SetupMode::Inline;
     }
 
-    /// The method begins anew, or another does: what is out is not for it.
+    /// Marks any running background setup as stale. Called when the method is recreated or
+    /// replaced.
     pub(super) fn invalidate_setup(&mut self) {
         self.generation += 1;
         if !self.is_awaiting_setup() {

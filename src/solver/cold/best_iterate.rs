@@ -1,8 +1,9 @@
-//! The best measured state of a solve, kept so that a method that goes astray loses nothing.
+//! The iterate with the smallest true residual so far, saved so that a diverging method loses no
+//! progress.
 
 use crate::cold::ColdSolve;
 
-/// A measured state, in the engine's scale.
+/// An iterate and its true residual norm, in the internal scale.
 #[derive(Debug)]
 pub(super) struct BestIterate {
     pub x: Vec<f64>,
@@ -10,7 +11,8 @@ pub(super) struct BestIterate {
 }
 
 impl ColdSolve {
-    /// Remembers the present, measured state if it is the best so far.
+    /// Saves the current iterate if it is the best so far. Its norm must be that of a true
+    /// residual.
     pub(super) fn save_best(&mut self) {
         let norm = self.iterate.norm;
         if !norm.is_finite() || self.best.as_ref().is_some_and(|best| best.norm <= norm) {
@@ -25,7 +27,7 @@ impl ColdSolve {
         }
     }
 
-    /// Takes back the best state if the present one is worse or not finite.
+    /// Restores the best iterate if the current one is worse or not finite.
     pub(super) fn restore_best(&mut self) {
         let Some(best) = self.best.take() else { return };
         let worse = self.iterate.norm.is_nan() || self.iterate.norm > best.norm;

@@ -1,4 +1,5 @@
-//! A solve that has gone astray: how far the tracked residual was off, and what is done about it.
+//! Drift correction for a cold solve: measures the gap between the tracked and true residuals,
+//! applies corrections and detects memory corruption.
 
 use crate::analysis::Definiteness;
 use crate::bounds::residual_gap::ResidualGap;
@@ -14,16 +15,18 @@ use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::{Outcome, StopReason};
 
 impl ColdSolve {
-    /// How far the residual norm that the method tracked was off when it was measured, beyond what rounding
-    /// explains, in parts of what it was said to be: the most since the last call.
+    /// Returns and resets the largest gap between the tracked and true residual norms since the
+    /// last call. The gap is relative to the tracked norm and excludes what rounding explains.
     pub fn take_gap(&mut self) -> f64 {
         std::mem::take(&mut self.residual_gap)
     }
 
-    /// The residual was `tracked` for `iterations` and is measured now. One pass more where they differ by more than a
-    /// method loses on its way.
+    /// Records the gap between the true residual norm and the norm `tracked` over the last
+    /// `iterations` iterations. Costs one extra pass over `A` if the gap exceeds the normal drift
+    /// of the recurrence.
     pub(super) fn record_residual_gap(&mut self, tracked: f64, iterations: u64) {
-        // Rows that were set aside are measured as 0, and tracked as they are.
+        // The norms are not comparable: masked rows are 0 in the true residual but not in the
+        // tracked one.
         if !self.row_limits.is_empty() {
             return;
         }
@@ -38,9 +41,9 @@ impl ColdSolve {
         self.residual_gap = self.residual_gap.max(excess / scale);
     }
 
-    /// Whether a residual norm that grows means that the method goes astray: a relaxation of which it is
-    /// not certain that it converges. The norms of Krylov methods may wander, and are watched for whether
-    /// they arrive.
+    /// Returns whether a growing residual norm indicates divergence. That holds for Jacobi and
+    /// Gauss-Seidel without a convergence guarantee. The norms of Krylov methods may oscillate, and
+    /// are left to the stall detector.
     pub fn growth_means_divergence(&self) -> bool {
         self.outcome.is_none()
             && self.is_relaxation()
@@ -55,8 +58,8 @@ impl ColdSolve {
         matches!(self.choice.candidate.method, MethodName::Jacobi | MethodName::GaussSeidel)
     }
 
-    /// Which corrections would change anything.
-    pub fn available(&self) -> AvailableCorrections {
+    /// Returns which corrections would have an effect.
+    pub fn available_corrections(&self) -> AvailableCorrections {
         let is_running = self.outcome.is_none();
         let has_full_diagonal = self.analysis.diagonal.first_zero.is_none();
         let is_iterative = !self.choice.is_direct();
@@ -74,16 +77,18 @@ impl ColdSolve {
         }
     }
 
-    /// Brings the solve back, from the best `x` that is known. One product, set-ups left to the next
-    /// steps. Does the next stronger thing where what is asked would change nothing.
+    /// Applies `correction` and restarts from the best known `x`. If `Damp` would have no effect,
+    /// `Precondition` is tried instead; a correction without effect only restarts. Costs one
+    /// matrix-vector product; any setup is left to later steps.
     ///
     /// # Errors
-    /// [`StopReason::Corrupted`] where rows are not what was accepted: there is one copy of them.
+    /// Returns [`StopReason::Corrupted`] if rows no longer match their digests. There is no second
+    /// copy to repair them from.
     pub fn correct(&mut self, correction: Correction) -> Result<CorrectionReport, StopReason> {
         if let Some(reason) = self.find_corruption() {
             return Err(reason);
         }
-        let available = self.available();
+        let available = self.available_corrections();
         let tracked_norm = self.scaling.unscale_norm(self.iterate.norm);
         match correction {
             Correction::Damp if available.can_damp => self.choice.options.damping *= DAMPING_FACTOR,
@@ -114,8 +119,8 @@ impl ColdSolve {
         })
     }
 
-    /// The method in force with ILU; in the place of a relaxation, which takes none, the Krylov method for
-    /// its matrix.
+    /// Returns the current method with ILU preconditioning. Jacobi and Gauss-Seidel take no
+    /// preconditioner, so they are replaced by the Krylov method that suits the matrix.
     fn ilu_candidate(&self) -> Candidate {
         let is_definite = match self.analysis.definiteness {
             Definiteness::Positive => true,
@@ -130,13 +135,13 @@ impl ColdSolve {
             MethodName::Jacobi | MethodName::GaussSeidel => MethodName::Bicgstab,
             krylov => krylov,
         };
-        let reason = "it went astray with less";
+        let reason = "drift correction switched to a stronger preconditioner";
         let unlimited = f64::INFINITY;
         hybrid::candidate(&self.analysis, method, PreconditionerName::Ilu, reason, unlimited)
     }
 
-    /// What stands behind the method in force; `hybrid`'s methods behind one that was asked for by name,
-    /// which the solve then no longer keeps to.
+    /// Changes an explicitly requested method to `hybrid`, and queues its candidates behind the
+    /// current method.
     pub(super) fn enable_hybrid(&mut self) {
         if self.choice.options.method == MethodName::Hybrid {
             return;
@@ -152,8 +157,8 @@ impl ColdSolve {
         }
     }
 
-    /// Starts the method from the best `x` that is known, or from zero where that is worth more, with what
-    /// it has set up or without.
+    /// Restarts the method from the best known `x`, or from zero if that has a smaller residual.
+    /// Discards the setup unless `keep_setup` is set.
     fn restart_from_best(&mut self, keep_setup: bool) {
         self.view = None;
         self.outcome = None;
@@ -163,7 +168,7 @@ impl ColdSolve {
         method.sync_iterate(&problem, iterate);
         iterate.measure(&problem);
         self.restore_best();
-        // Not so where it is no number.
+        // Also false if the norm is NaN.
         let beats_zero = self.iterate.norm <= self.scaled_rhs_norm();
         if !beats_zero {
             self.iterate.x.fill(0.0);
@@ -184,12 +189,13 @@ impl ColdSolve {
         self.reset_stall_detector();
     }
 
-    /// `‖b‖₂` in the engine's scale.
+    /// Returns `‖b‖₂` in the internal scale.
     fn scaled_rhs_norm(&self) -> f64 {
         kernel::norm2(self.problem().rhs)
     }
 
-    /// Rows that are not what the solve was opened with. O(nnz).
+    /// Returns [`StopReason::Corrupted`] if any row no longer matches the digest taken when the
+    /// solve started. O(nnz).
     pub fn find_corruption(&self) -> Option<StopReason> {
         let (rows, rhs) = (self.system().rows(), self.system().rhs());
         let mut corrupted = (0..rhs.len()).filter(|&row| !self.is_row_intact(row, rows, rhs[row]));
@@ -197,14 +203,14 @@ impl ColdSolve {
         Some(StopReason::Corrupted { rows: 1 + corrupted.count(), first_row })
     }
 
-    /// What was called solved is not: its system was altered.
+    /// Replaces the outcome with a failure, after the solved system was found to be corrupted.
     pub fn revoke(&mut self, reason: StopReason) -> Outcome {
         let outcome = Outcome::Stopped(reason);
         self.outcome = Some(outcome.clone());
         outcome
     }
 
-    /// Lets a number in memory become another one.
+    /// Corrupts one value of `x`, `A` or `b`, to simulate a memory fault.
     pub fn inject_fault(&mut self, fault: MemoryFault) {
         let row = fault.row % self.system.order();
         match fault.target {

@@ -1,22 +1,23 @@
-//! Estimates the error of an iterated `x`. A state from the middle of the solve is kept: how far `x` moved since,
-//! divided by the residual there, estimates `‖A⁻¹‖`.
+//! Error estimates for an iterative solution. A checkpoint is saved midway through the solve; the
+//! distance that `x` has moved since then, divided by the checkpoint's residual norm, estimates
+//! `‖A⁻¹‖`.
 
 use crate::cold::ColdSolve;
 use crate::method::Method;
 use crate::sparse::iterate::{Iterate, Problem};
 use crate::sparse::{convergence, kernel, residual};
 
-/// Errors are stated this many times larger than the course tells: the last residual may hold more of what `A⁻¹`
-/// enlarges than the one midway did.
+/// Factor by which error estimates are inflated, because `A⁻¹` may amplify the final residual more
+/// than the checkpoint's.
 const SAFETY_FACTOR: f64 = 10.0;
 
-/// A state on the way, in the engine's scale.
+/// An intermediate iterate and its residual norm, in the internal scale.
 #[derive(Debug)]
 pub(super) struct Checkpoint {
     x: Vec<f64>,
     norm: f64,
-    /// Whether this is the first state since rows were set aside. It is replaced once the residual is half of the way
-    /// down.
+    /// Whether this is the first iterate since rows were masked. It is replaced once the residual
+    /// is halfway to the threshold.
     is_start: bool,
 }
 
@@ -27,7 +28,8 @@ impl Checkpoint {
 }
 
 impl ColdSolve {
-    /// Remembers the first state whose residual is half of the way down, by its logarithm.
+    /// Saves the first iterate whose residual norm is halfway to the threshold on a logarithmic
+    /// scale.
     pub(super) fn update_checkpoint(&mut self) {
         let (norm, threshold) = (self.iterate.norm, self.threshold());
         let start_norm = match &self.checkpoint {
@@ -41,13 +43,14 @@ impl ColdSolve {
         }
     }
 
-    /// The rows that are left are solved from here on.
+    /// Restarts the history from the current iterate, after solved rows were masked.
     pub(super) fn reset_checkpoint(&mut self) {
         let (x, norm) = (self.iterate.x.clone(), self.iterate.norm);
         self.checkpoint = Some(Checkpoint { x, norm, is_start: true });
     }
 
-    /// How far `x` went since the middle of the solve, and the residual norm there.
+    /// Returns how far `x` has moved since the checkpoint (infinity norm), and the checkpoint's
+    /// residual norm.
     fn distance_from_checkpoint(&self) -> (f64, f64) {
         let x = &self.iterate.x;
         match &self.checkpoint {
@@ -55,12 +58,13 @@ impl ColdSolve {
                 let distance = x.iter().zip(start).map(|(x, start)| (x - start).abs());
                 (distance.fold(0.0, f64::max), *norm)
             }
-            // Done in few steps: from zero.
+            // The solve ended too quickly for a checkpoint, so measure from `x = 0`.
             None => (kernel::max_abs(x), kernel::norm2(self.problem().rhs)),
         }
     }
 
-    /// Estimates `‖A⁻¹‖` from the 2-norm to the infinity norm; 0 if nothing is known. One solve if there is a factor.
+    /// Estimates the norm of `A⁻¹` as an operator from the 2-norm to the infinity norm, or returns
+    /// 0 if nothing is known. Costs one solve if a factorization exists.
     pub(crate) fn inverse_norm_estimate(&self) -> f64 {
         let (distance, norm) = self.distance_from_checkpoint();
         let from_history = if norm > 0.0 { distance / norm } else { 0.0 };
@@ -71,22 +75,23 @@ impl ColdSolve {
         }
     }
 
-    /// What `‖x* − x‖∞` is estimated to be at most; none where nothing moved.
+    /// Estimates an upper bound on `‖x* − x‖∞` from the iteration history. Returns `None` if `x`
+    /// has not moved despite a nonzero residual.
     pub(super) fn error_from_history(&self) -> Option<f64> {
         let x = &self.iterate.x;
         let (distance, norm) = self.distance_from_checkpoint();
         if distance == 0.0 && self.iterate.norm > 0.0 {
             return None;
         }
-        // What was set aside is off by the tolerance at most, in parts of x.
+        // Masked rows contribute a relative error of at most the tolerance.
         let (residual_norm, masked_error) = match self.active_rows_threshold {
-            // Beside large entries a measured residual is rounding.
+            // With large entries, the computed residual is dominated by rounding error.
             0.0 => (self.iterate.norm + residual::rounding_limit(&self.problem(), x), f64::EPSILON),
             threshold => {
                 (threshold * (x.len() as f64).sqrt(), SAFETY_FACTOR * self.choice.options.tolerance)
             }
         };
-        // An error along what the residual hardly shows is not seen on the way.
+        // The history does not reveal errors in directions that barely affect the residual.
         let unobserved_error = masked_error.max(self.choice.options.tolerance);
         let error =
             SAFETY_FACTOR * distance / norm * residual_norm + unobserved_error * kernel::max_abs(x);
@@ -94,8 +99,10 @@ impl ColdSolve {
     }
 }
 
-/// What `‖x* − x‖∞` may be that no course shows. Unknowns that large entries tie together move as one, held by small
-/// entries alone: what is left of their loads is little beside the large ones, and moves them far. One pass over `A`.
+/// Estimates the part of `‖x* − x‖∞` that the iteration history cannot reveal. One pass over `A`.
+///
+/// Unknowns coupled by large entries move as a rigid group that only small entries hold in place. A
+/// residual that is tiny relative to the large entries can therefore displace the group far.
 pub(super) fn hidden_error(problem: &Problem, iterate: &Iterate) -> f64 {
     let rows = problem.rows;
     let norms = convergence::row_norms(rows);

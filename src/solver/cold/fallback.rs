@@ -1,19 +1,22 @@
-//! The direct fallback of `hybrid`: when an iterative method stalls, is slow or reaches the rounding floor, a
-//! factorization is tried once. If it is too expensive, the iterative methods continue.
+//! The direct fallback of `hybrid`: when an iterative method stalls, is slow or reaches the
+//! rounding floor, a factorization is tried once. If it is too expensive, the iterative methods
+//! continue.
 
 use crate::cold::ColdSolve;
 use crate::method::hybrid;
 use crate::types::options::{MethodName, PreconditionerName};
 use crate::types::outcome::{Step, StopReason};
 
-/// An iterative method is slow after this many iterations, or after half of `max_iterations` if that is fewer.
+/// An iterative method is slow after this many iterations, or after half of `max_iterations` if
+/// that is fewer.
 const SLOW_ITERATIONS: u64 = 1_000;
 
-/// Fewer iterations than this are never slow: a caller who sets a low limit wants only that much work.
+/// Fewer iterations than this are never slow: a caller who sets a low limit wants only that much
+/// work.
 const MIN_SLOW_ITERATIONS: u64 = 100;
 
 impl ColdSolve {
-    /// Whether a factorization may still replace the current method.
+    /// Returns whether a factorization may still replace the current method.
     pub(super) fn may_fall_back(&self) -> bool {
         self.choice.options.method == MethodName::Hybrid
             && !self.choice.is_direct()
@@ -29,7 +32,7 @@ impl ColdSolve {
             return None;
         }
         if self.target_factor < 1.0 {
-            // The tolerance itself may be met already.
+            // Only the tightened target was missed; the tolerance itself may already be met.
             self.target_factor = 1.0;
             return None;
         }
@@ -51,9 +54,11 @@ impl ColdSolve {
             choice.candidates.push_front(choice.candidate.clone());
         }
         let (reason, max_flops) = match is_at_floor {
-            // The iterate is already acceptable, so only a cheap factorization is worth its extra digits.
+            // The iterate is already acceptable, so only a cheap factorization is worth its extra
+            // digits.
             true => (
-                "extra-precise refinement is more accurate at the rounding floor",
+                "the iteration reached the rounding floor, where extra-precise iterative \
+                 refinement is more accurate",
                 hybrid::max_direct_flops(analysis),
             ),
             false => {

@@ -1,31 +1,33 @@
-//! Claims of convergence that a measurement refuted. Owns when a method has made enough of them.
+//! Counts false convergences, where the tracked residual meets the threshold but the true residual
+//! does not, and decides when they amount to stagnation.
 
-/// False claims in a row that end a method.
+/// Number of false convergences without progress after which a method is abandoned.
 const MAX_FALSE_CONVERGENCES: u32 = 3;
 
-/// A claim that leaves less than this many percent of the first one's residual is progress, and what
-/// was claimed before is forgotten.
+/// The count restarts when the true residual norm has decreased by more than this percentage since
+/// the first false convergence.
 const PROGRESS_PERCENT: u32 = 50;
 
-/// The false claims of one method since its last progress.
+/// The false convergences of one method since it last made progress.
 #[derive(Debug, Clone, Default)]
 pub(super) struct FalseConvergence {
     count: u32,
-    /// Iteration and measured residual norm of the first one.
+    /// Iteration and true residual norm of the first false convergence.
     first: Option<(u64, f64)>,
 }
 
-/// What was observed over too many false claims.
+/// The evidence for stagnation after too many false convergences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stall {
-    /// Iterations from the first claim to the last.
+    /// Iterations between the first and the last false convergence.
     pub window: u64,
-    /// The measured residual fell by less than this many percent over them.
+    /// The percentage decrease that the true residual norm failed to achieve in `window`.
     pub expected_fall_percent: u32,
 }
 
 impl FalseConvergence {
-    /// Takes in a claim that turned out to be `norm` at `iteration`; says so when it was one too many.
+    /// Records a false convergence at `iteration` with true residual norm `norm`. Returns a
+    /// [`Stall`] once there are too many.
     pub fn record(&mut self, iteration: u64, norm: f64) -> Option<Stall> {
         let progress_ratio = 1.0 - f64::from(PROGRESS_PERCENT) / 100.0;
         let (first_iteration, first_norm) = *self.first.get_or_insert((iteration, norm));

@@ -1,4 +1,4 @@
-//! A solve taken apart, for whoever goes on with its system: a live engine.
+//! The state that a cold solve hands over to a live solve.
 
 use crate::analysis::Analysis;
 use crate::cold::ColdSolve;
@@ -7,35 +7,37 @@ use crate::method::choice::MethodChoice;
 use crate::sparse::system::LinearSystem;
 use crate::types::cancel::CancelToken;
 
-/// The parts of a solve, with the best `x` it knew.
+/// The parts of a cold solve, including its best `x`.
 pub(crate) struct Handover {
     pub system: LinearSystem,
     pub analysis: Analysis,
     pub choice: MethodChoice,
-    /// With the preconditioner or factor that it has.
+    /// The current method, with any preconditioner or factorization that it has built.
     pub method: Method,
-    /// A set-up of the method is being made apart.
+    /// Whether a background setup of the method is running.
     pub is_awaiting_setup: bool,
     pub generation: u64,
-    /// Length n, finite.
+    /// The best iterate: finite, of length n.
     pub x: Vec<f64>,
     pub iteration: u64,
     pub cancel: CancelToken,
 }
 
 impl ColdSolve {
-    /// Whether system and solve are in the caller's own scale, as a [`Handover`] must be.
+    /// Returns whether the system is solved without internal scaling, which a [`Handover`]
+    /// requires.
     pub(crate) fn is_unscaled(&self) -> bool {
         self.scaled.is_none()
     }
 
-    /// Takes the solve apart, in whatever state it is. One product, and some solves where the matrix is singular.
+    /// Converts the solve, finished or not, into its parts. Costs one matrix-vector product, plus a
+    /// few solves if the matrix is singular.
     pub(crate) fn into_handover(mut self) -> Handover {
         if self.outcome.is_none() {
             self.sync_iterate();
             self.restore_best();
             let cancel = std::mem::take(&mut self.cancel);
-            self.release_pins().expect("it is wanted");
+            self.release_pins().expect("a fresh token is never cancelled");
             self.cancel = cancel;
         }
         let mut x = std::mem::take(&mut self.iterate.x);

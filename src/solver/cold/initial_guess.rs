@@ -1,5 +1,5 @@
-//! How a solve opens: with the caller's guess, or with zero where the guess is worth less. Owns which
-//! guess is taken; everything after the first residual is the engine's.
+//! Validates the initial guess and computes the first residual. An unusable guess is replaced by
+//! zero.
 
 use crate::cold::ColdSolve;
 use crate::sparse::iterate::Iterate;
@@ -7,11 +7,11 @@ use crate::sparse::system::LinearSystem;
 use crate::sparse::{huge_pages, kernel};
 use crate::types::outcome::MethodError;
 
-/// A guess whose residual is larger than this many times `‖b‖₂` is worth less than zero. Far below the
-/// largest f64, so that whatever a solve announces relative to `‖b‖₂` stays finite.
+/// A guess is replaced by zero if its residual norm exceeds this multiple of `‖b‖₂`. The value is
+/// far below `f64::MAX`, so that reported relative residuals stay finite.
 const MAX_GUESS_RESIDUAL: f64 = 1e100;
 
-/// Refuses a guess of the wrong length or with an entry that is not finite.
+/// Rejects a guess that has the wrong length or a non-finite entry.
 pub(super) fn validate_guess(
     system: &LinearSystem,
     guess: Option<&[f64]>,
@@ -28,8 +28,8 @@ pub(super) fn validate_guess(
 }
 
 impl ColdSolve {
-    /// Brings the guess into the engine's scale and measures its residual. For `b = 0` the answer is
-    /// `x = 0` at once. One product, none for a zero guess.
+    /// Converts the guess to the internal scale and computes its residual. For `b = 0`, sets
+    /// `x = 0`. Costs one matrix-vector product, or none for a zero guess.
     pub(super) fn initialize(&mut self) {
         let n = self.system.order();
         let zero_guess = self.iterate.x.iter().all(|x| *x == 0.0);
@@ -38,7 +38,7 @@ impl ColdSolve {
             self.iterate =
                 Iterate { x: vec![0.0; n], r: vec![0.0; n], norm: 0.0, is_true_residual: true };
             if !zero_guess {
-                self.replace_guess(guess, "b = 0 has the solution 0".to_owned());
+                self.replace_guess(guess, "b = 0, so x = 0 is a solution".to_owned());
             }
             return;
         }
@@ -66,7 +66,7 @@ impl ColdSolve {
         }
         let guess = guess.unwrap_or_else(|| self.iterate.x.clone());
         self.reset_to_zero();
-        let reason = format!("its residual exceeds {MAX_GUESS_RESIDUAL:e} times that of zero");
+        let reason = format!("its relative residual exceeds {MAX_GUESS_RESIDUAL:e}");
         self.replace_guess(guess, reason);
     }
 
@@ -86,8 +86,8 @@ impl ColdSolve {
         iterate.is_true_residual = true;
     }
 
-    /// The caller's guess where zero was taken in its place, once: whoever tells of changes has to
-    /// start from what the caller knows.
+    /// Takes the caller's initial guess if it was replaced by zero. Changes to `x` must be reported
+    /// relative to this guess, which is the state that the caller knows.
     pub fn take_replaced_guess(&mut self) -> Option<Vec<f64>> {
         self.replaced_guess.take()
     }

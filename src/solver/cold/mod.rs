@@ -1,7 +1,8 @@
-//! The cold solve: from a system and an initial guess to a solution, one step at a time.
+//! The cold solve: computes a solution from a system and an initial guess, one step at a time.
 //!
-//! A method reports a tracked residual. Convergence is claimed only for a residual that was measured as `b − A x` and
-//! checked row by row.
+//! Methods report a tracked residual, which they update by recurrence. Convergence is declared only
+//! for a true residual, computed as `b − A x` and checked row by row. A system of extreme magnitude
+//! is solved in an internal scale; see `scaling`.
 
 mod accuracy;
 mod alternatives;
@@ -48,7 +49,7 @@ pub(crate) use accuracy::MAX_SUSPECT_VERIFIED_ORDER;
 pub use alternatives::AlternativeMethod;
 pub(crate) use handover::Handover;
 
-/// A solve that can be stopped and taken up again between any two steps.
+/// A solve from scratch that can be paused and resumed between any two steps.
 #[derive(Debug)]
 pub struct ColdSolve {
     system: LinearSystem,
@@ -59,61 +60,66 @@ pub struct ColdSolve {
     rhs_norm: f64,
     method: Method,
     setup_mode: SetupMode,
-    /// Counts beginnings, so that what was set up for another one is known.
+    /// Incremented whenever the method is recreated, to detect stale background setups.
     generation: u64,
     iterate: Iterate,
-    /// Best state seen at a measurement, where it is not the present one.
+    /// The iterate with the smallest true residual so far.
     best: Option<BestIterate>,
-    /// What the caller sees, where it is not the iterate itself.
+    /// The cached solution as the caller sees it, if that differs from the iterate.
     view: Option<SolutionView>,
     monitor: ConvergenceMonitor,
     iteration: u64,
     false_convergence: FalseConvergence,
-    /// How far the tracked norm was off at most, since somebody asked.
+    /// The largest relative gap between the tracked and true residual norms since it was last read.
     residual_gap: f64,
-    /// What each row of the system should hold.
+    /// A digest of each row of the original system, for detecting memory corruption.
     digests: Vec<RowDigest>,
-    /// Why `direct` failed, where `hybrid` went on without it.
+    /// The reason why `direct` failed, if `hybrid` continued with other methods.
     factorization_failure: Option<StopReason>,
     /// Whether `hybrid` has already tried a factorization in place of an iterative method.
     has_tried_fallback: bool,
-    /// The system that was given, where another is worked on because it is singular.
+    /// The original singular system, while `system` holds its pinned version.
     pinned: Option<Box<PinnedSystem>>,
     released_pins: Option<Box<ReleasedPins>>,
     undetermined: Vec<Undetermined>,
-    /// Parts beyond those.
+    /// Number of undetermined components omitted from `undetermined`.
     undetermined_omitted: usize,
-    /// The residual norm of a solution where rounding allows none that meets the tolerance; else 0.
+    /// The final residual norm if the solve converged at the rounding floor, above the tolerance;
+    /// otherwise 0.
     attained_norm: f64,
-    /// Part of the threshold that is aimed at, where more than that is needed to solve every row, or to tell what
-    /// balances.
+    /// Factor in (0, 1] that tightens the threshold when that is needed to solve every row, or to
+    /// decide whether a singular system is consistent.
     threshold_factor: f64,
-    /// The fraction of the threshold that the iteration aims at as a best effort: see [`ColdSolve::tighten_for_updates`].
+    /// Best-effort factor that tightens the threshold further; see
+    /// [`ColdSolve::tighten_for_updates`].
     target_factor: f64,
-    /// The matrix is too near to singular ones in too many ways to tell which it is.
+    /// Whether the search for a null space is disabled: the working matrix is known to be
+    /// nonsingular, or its pins are final.
     assumes_nonsingular: bool,
-    /// For each row, the residual that counts as 0 while only unsolved rows are worked on; empty while every residual
-    /// counts.
+    /// Per-row limits at or below which a residual is masked to 0, so that the method works only on
+    /// unsolved rows. Empty if no rows are masked.
     row_limits: Vec<f64>,
-    /// The residual norm at which the unsolved rows are solved.
+    /// The residual norm threshold that applies while rows are masked.
     active_rows_threshold: f64,
-    /// The caller's guess, where zero took its place.
+    /// The caller's initial guess, if it was replaced by zero.
     replaced_guess: Option<Vec<f64>>,
     checkpoint: Option<Checkpoint>,
-    /// An estimate of `‖A⁻¹‖` from the factorization that checked an iterative solve; 0 without one.
+    /// An estimate of `‖A⁻¹‖` from the factorization that checked an iterative solve; 0 without
+    /// one.
     inverse_norm: f64,
-    /// How good `x` is in the end, once somebody asked.
+    /// The accuracy of the final `x`, cached on first use.
     accuracy: Option<Accuracy>,
     outcome: Option<Outcome>,
     cancel: CancelToken,
 }
 
 impl ColdSolve {
-    /// Checks options and guess against the system and chooses the method. O(nnz) at most; the heavy
-    /// set-up is the first step.
+    /// Validates the options and the initial guess, and selects a method. At most O(nnz); the
+    /// expensive setup runs in the first step.
     ///
     /// # Errors
-    /// A [`MethodError`] when the method cannot work on this system, with the one that would.
+    /// Returns a [`MethodError`] if an option or the guess is invalid, or if the requested method
+    /// cannot work on this system.
     pub fn new(
         system: LinearSystem,
         analysis: Analysis,
@@ -123,10 +129,11 @@ impl ColdSolve {
         Self::with_scaling(Scaling::for_system, system, analysis, initial_guess, options)
     }
 
-    /// The same for a system that goes on live: in the caller's own scale, whatever its values have come to.
+    /// Like [`new`](Self::new), but never scales the system, so that it can be handed over to a
+    /// live solve.
     ///
     /// # Errors
-    /// As [`new`](Self::new).
+    /// See [`new`](Self::new).
     pub fn for_live(
         system: LinearSystem,
         analysis: Analysis,
@@ -150,18 +157,20 @@ impl ColdSolve {
         let working = singular::pin_if_singular(system, analysis);
         let mut candidates =
             VecDeque::from(hybrid::candidates(&working.analysis, working.system.rows(), &options)?);
-        let candidate = candidates.pop_front().expect("there is always a candidate");
+        let candidate = candidates.pop_front().expect("the candidate list is never empty");
         let choice = MethodChoice::new(candidate, candidates, options);
         let x = initial_guess.unwrap_or_else(|| huge_pages::zeros(working.system.order()));
         let scaling = scaling(working.system.rows(), working.system.rhs());
         Ok(Self::from_parts(working, scaling, (choice.new_method(), choice), x))
     }
 
-    /// Starts a solve from zero with the same matrix, another finite `b` of length n and another tolerance. Reuses the
-    /// factorization or preconditioner, and the null space if one was found. O(nnz).
+    /// Starts a new solve from zero with the same matrix, a new finite `b` of length n and a new
+    /// tolerance. Reuses the factorization or preconditioner, and the null space if one was found.
+    /// O(nnz).
     pub fn with_rhs(self, rhs: Vec<f64>, tolerance: f64) -> Self {
         let (matrix, _) = self.system.into_parts();
-        let original = LinearSystem::new(matrix, rhs).expect("it was checked, and so is b");
+        let original = LinearSystem::new(matrix, rhs)
+            .expect("the matrix and the new right-hand side were already validated");
         let working = singular::reapply_pins(original, self.analysis, self.released_pins);
         let x = huge_pages::zeros(working.system.order());
         let mut method = self.method;
@@ -175,7 +184,8 @@ impl ColdSolve {
         Self::from_parts(working, scaling, (method, choice), x)
     }
 
-    /// Creates the current method, before its setup. A factorization is told if the matrix is known to be nonsingular.
+    /// Creates the current method, before its setup. A factorization is told if the matrix is known
+    /// to be nonsingular.
     fn fresh_method(&self) -> Method {
         let mut method = self.choice.new_method();
         if self.assumes_nonsingular {
@@ -184,7 +194,7 @@ impl ColdSolve {
         method
     }
 
-    /// Whether it has ended with a factorisation, which solves any other `b` as well.
+    /// Returns whether the solve has ended with a factorization that can be reused for another `b`.
     pub fn has_factorization(&self) -> bool {
         let is_factored = self.choice.is_direct() && self.method.is_ready();
         is_factored && self.outcome.is_some()
@@ -244,7 +254,7 @@ impl ColdSolve {
         solve
     }
 
-    /// Does the next piece of work: one set-up or one iteration.
+    /// Runs the next unit of work: one setup step or one iteration.
     pub fn step(&mut self) -> Step {
         if let Some(outcome) = &self.outcome {
             return Step::Finished(outcome.clone());
@@ -291,13 +301,13 @@ impl ColdSolve {
                 self.sync_iterate();
                 match self.choice.candidates.pop_front() {
                     Some(next) => self.switch_method(next, reason, None),
-                    None => unreachable!("the last candidate has no limit of operations"),
+                    None => unreachable!("the last candidate has no flop budget"),
                 }
             }
         }
     }
 
-    /// What the first step does before it works.
+    /// Runs the one-time initialization of the first step.
     fn begin(&mut self) {
         if !self.choice.is_direct() {
             self.move_to_huge_pages();
@@ -305,7 +315,7 @@ impl ColdSolve {
         self.reset_stall_detector();
     }
 
-    /// Puts what every iteration streams through onto huge pages.
+    /// Moves `A` and `b`, which every iteration reads in full, to huge pages.
     fn move_to_huge_pages(&mut self) {
         let Rows { pointers, indices, values, .. } = self.system.rows();
         huge_pages::collapse(pointers);
@@ -325,7 +335,8 @@ impl ColdSolve {
         ));
     }
 
-    /// Checks a tracked norm below the threshold against a measured one.
+    /// Verifies apparent convergence against the true residual. Returns `None` if the method should
+    /// continue.
     fn verify_convergence(&mut self) -> Option<Step> {
         if !self.appears_converged() {
             return None;
@@ -356,15 +367,16 @@ impl ColdSolve {
         None
     }
 
-    /// Whether the next step looks at `x` and does not work on it. Where a guess solves the system, a factorisation has
-    /// still to tell whether others do.
+    /// Returns whether the next step checks convergence instead of iterating. Even if the initial
+    /// guess solves the system, a direct solver must first factorize to find out whether the
+    /// solution is unique.
     fn appears_converged(&self) -> bool {
         let needs_rank_check = matches!(&self.method, Method::Direct(direct) if !direct.has_refined())
             && !self.assumes_nonsingular;
         self.iterate.norm <= self.threshold() && !self.method.is_refining() && !needs_rank_check
     }
 
-    /// Brings `x` up to date and measures its residual, if either lags behind.
+    /// Updates a deferred `x`, and replaces a tracked residual with the true one.
     fn sync_iterate(&mut self) {
         let (problem, method, iterate) = self.split_mut();
         method.sync_iterate(&problem, iterate);
@@ -400,7 +412,7 @@ impl ColdSolve {
             self.save_best();
         }
         let norm = self.iterate.norm;
-        // A factorization decides by itself when it is done.
+        // A direct solver applies its own stopping criteria.
         if let Some(reason) = report.stop_reason.filter(|_| !self.choice.is_direct())
             && (self.target_factor < 1.0
                 || self.may_fall_back()
@@ -420,8 +432,8 @@ impl ColdSolve {
         })
     }
 
-    /// Whether a method that is guaranteed to converge should continue: it is above the rounding floor, and its best
-    /// residual still improves, however slowly.
+    /// Returns whether a method that is guaranteed to converge should continue: it is above the
+    /// rounding floor, and its best residual still improves, however slowly.
     fn is_slow_but_converging(&self, reason: &StopReason) -> bool {
         hybrid::is_convergence_guaranteed(
             &self.analysis,
@@ -432,12 +444,12 @@ impl ColdSolve {
             && self.precision_limit(reason).is_none()
     }
 
-    /// Whether a row of the caller's system holds what the solve was opened with.
+    /// Returns whether a row of the original system still matches its digest.
     fn is_row_intact(&self, row: usize, rows: Rows<'_>, rhs: f64) -> bool {
         self.digests[row] == RowDigest::new(rows.entries(row), rhs)
     }
 
-    /// The problem in the engine's scale, beside the method and the iterate that work on it.
+    /// Borrows the problem, in the internal scale, together with the mutable method and iterate.
     fn split_mut(&mut self) -> (Problem<'_>, &mut Method, &mut Iterate) {
         let threshold = self.threshold();
         let scaled = self.scaled.as_ref();
@@ -454,7 +466,8 @@ impl ColdSolve {
         Problem { row_limits: &self.row_limits, ..problem }
     }
 
-    /// The threshold in the engine's scale, for what is worked on.
+    /// Returns the effective residual norm threshold in the internal scale, including tightening
+    /// and row masking.
     fn threshold(&self) -> f64 {
         match &self.scaled {
             _ if !self.row_limits.is_empty() => self.active_rows_threshold,
@@ -463,7 +476,8 @@ impl ColdSolve {
         }
     }
 
-    /// What the next [`step`](Self::step) is expected to cost, and did where it ends a method.
+    /// Returns the predicted work of the next [`step`](Self::step). This also serves as the work
+    /// done by a step that ends a method.
     pub fn next_step_work(&self) -> Work {
         if self.outcome.is_some() {
             return Work::default();
@@ -475,23 +489,23 @@ impl ColdSolve {
         self.method.next_work(&problem)
     }
 
-    /// `‖b‖₂`.
+    /// Returns `‖b‖₂`.
     pub fn rhs_norm(&self) -> f64 {
         self.rhs_norm
     }
 
-    /// What the residual norm of a solution is at most: `tolerance · ‖b‖₂`, or what 64 bits allow of an `x` that is
-    /// right to the tolerance.
+    /// Returns the largest residual norm accepted for a solution: `tolerance · ‖b‖₂`, or the
+    /// attained norm if the solve converged at the rounding floor.
     pub fn residual_threshold(&self) -> f64 {
         (self.choice.options.tolerance * self.rhs_norm).max(self.attained_norm)
     }
 
-    /// Iterations done so far, over all methods.
+    /// Returns the number of iterations so far, summed over all methods.
     pub fn iteration(&self) -> u64 {
         self.iteration
     }
 
-    /// The method and preconditioner in force, with the reasons.
+    /// Returns the current method and preconditioner, with the reasons for choosing them.
     pub fn selection(&self) -> &Selection {
         &self.choice.selection
     }
@@ -500,10 +514,11 @@ impl ColdSolve {
         &self.choice.options
     }
 
-    /// Aims beyond the tolerance by the update tolerance, for the first solution of a live system. In time stepping, the
-    /// error of that solution becomes part of every later state, and would outweigh small increments.
+    /// Tightens the target by the update tolerance, for the first solution of a live system. In
+    /// time stepping, the error of that solution carries into every later state and would dominate
+    /// small increments.
     ///
-    /// This is a best effort: the tolerance alone decides the outcome. To be called before the first step.
+    /// This is best effort: the tolerance alone decides the outcome. Call it before the first step.
     pub fn tighten_for_updates(&mut self) {
         let Options { tolerance, update_tolerance, .. } = self.choice.options;
         if update_tolerance > 0.0 {
@@ -512,42 +527,43 @@ impl ColdSolve {
         }
     }
 
-    /// Lowers the memory that factors may take to what there is. To be called before the first step.
+    /// Lowers the memory limit to at most `max_bytes`. Call it before the first step.
     pub fn limit_memory(&mut self, max_bytes: u64) {
         self.choice.limit_memory(max_bytes);
         self.method = self.fresh_method();
     }
 
-    /// What [`set_cancel_token`](Self::set_cancel_token) was given.
+    /// Returns the token passed to [`set_cancel_token`](Self::set_cancel_token).
     pub(crate) fn cancel_token(&self) -> CancelToken {
         self.cancel.clone()
     }
 
-    /// Leaves a factorisation off as soon as `unwanted` is set. The step that did it reports a set-up;
-    /// the next one would begin it anew.
+    /// Sets the token that cancels a running factorization. A cancelled step is reported as a setup
+    /// step, and the next step starts that setup again.
     pub fn set_cancel_token(&mut self, cancel: CancelToken) {
         self.cancel = cancel;
     }
 
-    /// Whether the next step is no set-up.
+    /// Returns whether the method's setup is complete.
     pub fn is_ready(&self) -> bool {
         self.method.is_ready()
     }
 
-    /// Whether the system asked for more than its method: it is singular, its rows are of scales so different that one
-    /// threshold does not fit all, or no `x` in 64 bits meets the tolerance.
+    /// Returns whether the system needs more than a plain solve: it is singular, its rows are too
+    /// badly scaled for a single threshold, or the tolerance is unattainable in double precision.
     pub fn needs_special_handling(&self) -> bool {
         let is_singular = self.pinned.is_some() || !self.undetermined.is_empty();
         is_singular || self.has_uneven_rows() || self.attained_norm > 0.0
     }
 
-    /// How the solve ended, if it has.
+    /// Returns the outcome, or `None` while the solve is running.
     pub fn outcome(&self) -> Option<&Outcome> {
         self.outcome.as_ref()
     }
 
-    /// Bytes that the next [`step`](Self::step) is predicted to take beyond
-    /// [`memory_bytes`](Self::memory_bytes) while it runs: those of a factorisation or a hierarchy.
+    /// Returns the predicted memory that the next [`step`](Self::step) needs in addition to
+    /// [`memory_bytes`](Self::memory_bytes), for example to build a factorization or a multigrid
+    /// hierarchy.
     pub fn next_step_bytes(&self) -> u64 {
         if self.outcome.is_some() || self.is_awaiting_setup() {
             return 0;
@@ -557,7 +573,7 @@ impl ColdSolve {
         self.method.next_step_bytes(&self.problem()) + self.pin_check_bytes(&pins)
     }
 
-    /// Bytes held by system, `x` and the method's own vectors and factors.
+    /// Returns the bytes used by the system, the iterates, and the method's vectors and factors.
     pub fn memory_bytes(&self) -> u64 {
         let scaled =
             self.scaled.as_ref().map_or(0, |scaled| scaled.values.len() + scaled.rhs.len());

@@ -1,24 +1,27 @@
-//! Convergence row by row: where the residual is small as a whole and a row is not solved by its own scale, what is
-//! solved is set aside and the method goes on with the rest.
+//! Row-wise convergence. If the residual norm is small but some rows are unsolved relative to their
+//! own scale, the solved rows are masked and the method continues on the rest.
 
 use crate::cold::ColdSolve;
 use crate::method::Method;
 use crate::sparse::iterate::Iterate;
 use crate::sparse::{convergence, residual};
 
-/// Where no row exceeds what is allowed by more than this factor, the method goes on with all of them: that takes it an
-/// iteration or a few, and it keeps what it has found out about the matrix.
+/// If no row exceeds its limit by more than this factor, the threshold is tightened instead of
+/// masking rows. That takes only a few more iterations and preserves the method's Krylov state.
 const NEAR_MISS_RATIO: f64 = 10.0;
 
-/// What is aimed at then, in parts of what would just be enough if the residual kept its shape.
+/// Safety factor for the tightened threshold, relative to the value that would just suffice if all
+/// rows improved equally.
 const NEAR_MISS_TARGET: f64 = 0.7;
 
-/// Rows are set aside when their residual is at most this part of what is allowed, so that they stay solved.
+/// A row is masked only if its residual is at most this fraction of its limit, so that it stays
+/// solved.
 const MASK_FRACTION: f64 = 0.02;
 
 impl ColdSolve {
-    /// Whether the measured iterate solves every row. If not, the next steps come closer, or work on the rows that it
-    /// leaves. O(n) for a matrix whose diagonal tells how large its rows are, one pass over `A` for others.
+    /// Returns whether the true residual meets the limit of every row. If not, tightens the
+    /// threshold or masks the solved rows. O(n) if the diagonal bounds the row norms well enough,
+    /// otherwise one pass over `A`.
     pub(super) fn check_all_rows(&mut self) -> bool {
         let tolerance = self.choice.options.tolerance;
         let min_row_norm =
@@ -37,7 +40,8 @@ impl ColdSolve {
             return self.iterate.norm <= self.threshold();
         }
         match &self.method {
-            // It solves all rows at once, and a guess that leaves some is no start for it.
+            // A direct solver solves all rows at once. It starts from zero if the initial guess
+            // leaves rows unsolved.
             Method::Direct(direct) if direct.is_ready() => {}
             Method::Direct(_) => self.reset_to_zero(),
             Method::Jacobi(_)
@@ -56,12 +60,13 @@ impl ColdSolve {
         false
     }
 
-    /// Whether the measured iterate solves the system.
+    /// Returns whether the true residual meets both the norm threshold and the limit of every row.
     pub(super) fn is_solved(&mut self) -> bool {
         self.iterate.norm <= self.threshold() && self.check_all_rows()
     }
 
-    /// Whether the threshold that the smallest row needs is within the rounding of the largest.
+    /// Returns whether the rows are so badly scaled that the threshold for the smallest row is
+    /// below the rounding error of the largest.
     pub(super) fn has_uneven_rows(&self) -> bool {
         let norms = convergence::row_norms(self.system.rows());
         let nonzero_norms = norms.iter().copied().filter(|norm| *norm > 0.0);
@@ -70,7 +75,8 @@ impl ColdSolve {
         convergence::is_badly_scaled(min, max, self.choice.options.tolerance)
     }
 
-    /// Sets aside what is within the limits, and so small that all of it together is within the norm's.
+    /// Masks the rows whose residuals are well within `limits`, and small enough that together they
+    /// meet the norm threshold.
     fn mask_solved_rows(&mut self, limits: Vec<f64>) {
         let threshold_per_row = self.threshold() / (limits.len() as f64).sqrt();
         let limits: Vec<f64> =
@@ -88,12 +94,13 @@ impl ColdSolve {
         self.reset_stall_detector();
     }
 
-    /// Lets every row count, and measures.
+    /// Unmasks all rows and recomputes the true residual.
     pub(super) fn measure_all_rows(&mut self) {
         self.row_limits.clear();
         let (problem, method, iterate) = self.split_mut();
         match method {
-            // It solves to the last digit, where a plain residual has none left.
+            // A direct solve is accurate to the last digit, where a residual in working precision
+            // is only rounding error.
             Method::Direct(_) => residual::measure_accurately(&problem, iterate),
             Method::Jacobi(_)
             | Method::GaussSeidel(_)
@@ -103,7 +110,7 @@ impl ColdSolve {
         }
     }
 
-    /// The residuals at which rows are solved.
+    /// Returns, for each row, the largest residual at which that row is considered solved.
     pub(super) fn compute_row_limits(&self) -> Vec<f64> {
         let problem = self.problem();
         let (rows, rhs, tolerance) = (problem.rows, problem.rhs, self.choice.options.tolerance);

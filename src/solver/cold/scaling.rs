@@ -1,21 +1,22 @@
-//! Powers of two that bring a system of extreme magnitude into the range in which squares neither
-//! overflow nor vanish. Exact: multiplying by a power of two rounds nothing.
+//! Scales a system of extreme magnitude so that squares neither overflow nor underflow. The factors
+//! are powers of two, so the scaling is exact.
 
 use crate::sparse::kernel;
 use crate::sparse::system::Rows;
 
-/// Magnitudes up to here and down to its inverse are left alone; the square of a product of both
-/// stays far from the ends of f64.
+/// No scaling is applied if the binary exponent of the largest entry is within ± this value. The
+/// square of a product of two such numbers is well within the range of f64.
 const MAX_UNSCALED_EXPONENT: i32 = 100;
 
-/// `Â = A 2⁻ᵃ` and `b̂ = b 2⁻ᵇ`, so that `Â x̂ = b̂` has `x = x̂ 2ᵇ⁻ᵃ` and `r = r̂ 2ᵇ`.
+/// The scaling `Â = A 2⁻ᵃ`, `b̂ = b 2⁻ᵇ`. The solution of `Â x̂ = b̂` gives `x = x̂ 2ᵇ⁻ᵃ` and
+/// `r = r̂ 2ᵇ`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scaling {
     matrix_exponent: i32,
     rhs_exponent: i32,
 }
 
-/// `Â` and `b̂`, where they differ from `A` and `b`.
+/// The values of the scaled `Â` and `b̂`.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ScaledArrays {
     pub values: Vec<f64>,
@@ -25,12 +26,12 @@ pub(crate) struct ScaledArrays {
 impl Scaling {
     pub const NONE: Self = Self { matrix_exponent: 0, rhs_exponent: 0 };
 
-    /// The scaling a system needs. O(nnz).
+    /// Returns the scaling that a system needs. O(nnz).
     pub fn for_system(rows: Rows, rhs: &[f64]) -> Self {
         Self { matrix_exponent: exponent(rows.values), rhs_exponent: exponent(rhs) }
     }
 
-    /// The scaled arrays, none for a system of ordinary magnitude.
+    /// Returns the scaled arrays, or `None` if no scaling is needed.
     pub fn apply(self, rows: Rows, rhs: &[f64]) -> Option<ScaledArrays> {
         if self.matrix_exponent == 0 && self.rhs_exponent == 0 {
             return None;
@@ -43,23 +44,23 @@ impl Scaling {
         })
     }
 
-    /// `x̂` from `x`. The true entry may lie outside f64: the result is then infinite or zero.
+    /// Converts an entry of `x` to `x̂`. The result may overflow to infinity or underflow to zero.
     pub fn scale_x(self, x: f64) -> f64 {
         ldexp(x, self.matrix_exponent - self.rhs_exponent)
     }
 
-    /// `x` from `x̂`, infinite when it exceeds f64.
+    /// Converts an entry of `x̂` to `x`. The result may overflow to infinity.
     pub fn unscale_x(self, x: f64) -> f64 {
         ldexp(x, self.rhs_exponent - self.matrix_exponent)
     }
 
-    /// `‖r‖` from `‖r̂‖`, saturating at the largest f64.
+    /// Converts `‖r̂‖` to `‖r‖`, saturating at `f64::MAX`.
     pub fn unscale_norm(self, norm: f64) -> f64 {
         ldexp(norm, self.rhs_exponent).min(f64::MAX)
     }
 }
 
-/// The binary exponent of the largest entry where it is extreme, otherwise 0.
+/// Returns the binary exponent of the largest entry if it is extreme, otherwise 0.
 fn exponent(values: &[f64]) -> i32 {
     let largest = kernel::max_abs(values);
     if largest == 0.0 {
@@ -69,7 +70,7 @@ fn exponent(values: &[f64]) -> i32 {
     if exponent.abs() > MAX_UNSCALED_EXPONENT { exponent } else { 0 }
 }
 
-/// `value · 2^exponent` without overflow on the way.
+/// Returns `value · 2^exponent` without intermediate overflow.
 fn ldexp(value: f64, exponent: i32) -> f64 {
     let half = exponent / 2;
     let rest = exponent - half;

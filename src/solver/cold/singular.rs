@@ -1,10 +1,11 @@
-//! Singular systems. A row that follows from the others and an unknown that they leave open are pinned: an entry
-//! is added there, so that the system has one solution, with that unknown at 0. What it then says is brought
-//! back to the system that was given: a solution of moderate size where there is one, and what is missing where
-//! there is none.
+//! Singular systems. A pin is an entry added at a dependent row and an undetermined unknown, so
+//! that the system has a unique solution with that unknown at 0. The result is then mapped back to
+//! the original system: a solution of moderate norm if the system is consistent, and the imbalance
+//! of `b` if it is not.
 //!
-//! With `A' = A + σ e_q e_pᵀ` and `wᵀ A = 0`, `A' x = b` gives `σ w_q x_p = wᵀ b`: where `b` is in balance,
-//! `x_p = 0` and `A x = b`; else `σ x_p` is what row `q` lacks, and all other rows are solved.
+//! With `A' = A + σ e_q e_pᵀ` and `wᵀ A = 0`, `A' x = b` gives `σ w_q x_p = wᵀ b`. If `b` is
+//! consistent, `x_p = 0` and `A x = b`. Otherwise `σ x_p` is the residual of row `q`, and all other
+//! rows are solved.
 
 mod inconsistency;
 mod redundant_pins;
@@ -24,88 +25,91 @@ use crate::types::options::{MethodName, PreconditionerName};
 use crate::types::outcome::{Preparation, Step, StopReason, Work};
 use crate::types::undetermined::{Freedom, MAX_LISTED_UNKNOWNS, Undetermined};
 
-/// Dependences that a factor is asked for; a matrix that has more is refused.
+/// Maximum number of pins found by factorization. A matrix that needs more is reported as singular.
 const MAX_NUMERICAL_PINS: usize = 64;
 
-/// Directions that are worked out, each by a solve.
+/// Maximum number of null vectors to compute. Each costs one solve.
 const MAX_NULL_VECTORS: usize = 16;
 
-/// Where every diagonal outweighs the rest of its row by this part of it, nothing is singular.
+/// Relative row dominance margin above which the matrix is certainly nonsingular.
 const MIN_NONSINGULAR_GAP: f64 = 1e-10;
 
-/// Of what is allowed, this part is for the rows of pins, and as much for the others.
+/// Fraction of the residual threshold allotted to the pinned rows. The other rows get the same
+/// fraction.
 const PIN_TOLERANCE_FRACTION: f64 = 0.5;
 
-/// What is left in the row of a pin is what does not balance where it is so many times what the other rows could add
-/// to it.
+/// The residual of a pinned row indicates an imbalance if it is at least this multiple of what the
+/// errors of the other rows could contribute.
 const IMBALANCE_MARGIN: f64 = 100.0;
 
-/// No method comes closer than this part of a tolerance that double precision can meet.
+/// Lower limit for tightening the threshold. No method gets further below a tolerance that is
+/// attainable in double precision.
 const MIN_THRESHOLD_FACTOR: f64 = 1e-5;
 
-/// What rounding makes of a sum, in parts of the sum of magnitudes.
+/// Rounding error of a sum, relative to the sum of the magnitudes of its terms.
 const ROUNDING_TOLERANCE: f64 = 64.0 * f64::EPSILON;
 
-/// Parts that are told of in a sentence.
+/// Maximum number of components described in a message.
 const MAX_DESCRIBED_COMPONENTS: usize = 5;
 
-/// Parts that are listed of a singular system, unbalanced ones first.
+/// Maximum number of undetermined components reported. Unbalanced components take priority.
 const MAX_LISTED_COMPONENTS: usize = 100;
 
-/// Unknowns that move by less than this part of the most that one does are not named.
+/// Entries of a null vector below this fraction of its largest entry are excluded from its support.
 const SUPPORT_THRESHOLD: f64 = 1e-9;
 
-/// The system that was given, while another is worked on.
+/// The original system and its pins, retained while the pinned system is solved.
 #[derive(Debug)]
 pub(super) struct PinnedSystem {
     pub original: LinearSystem,
     pub analysis: Analysis,
     pins: Vec<(Pin, PinKind)>,
-    /// What they keep from moving, once that was asked.
+    /// The null vectors of the pins, if an earlier solve has computed them.
     null_vectors: Option<NullVectors>,
 }
 
-/// `z` with `A z = 0` and `z = 1` at its pin, by the column of that.
+/// Null vectors `z` with `A z = 0`, keyed by the pinned column, at which `z` is 1.
 type NullVectors = BTreeMap<usize, Vec<f64>>;
 
-/// What was pinned, once the given system is back, and the analysis of the pinned matrix: the factor is of that.
+/// The pins of a finished solve and the analysis of the pinned matrix, retained so that its
+/// factorization can be reused.
 #[derive(Debug)]
 pub(super) struct ReleasedPins {
     analysis: Analysis,
     pins: Vec<(Pin, PinKind)>,
     null_vectors: NullVectors,
-    /// Whether some rows are left unsolved without a proof that no `x` solves them.
+    /// Whether some rows are unsolved without a proof that the system is inconsistent.
     is_imbalance_unproven: bool,
 }
 
-/// A system to work on, and the given one where that is another.
+/// The system to solve and, if pins were added to it, the original system.
 pub(super) struct WorkingSystem {
     pub system: LinearSystem,
     pub analysis: Analysis,
     pub pinned: Option<Box<PinnedSystem>>,
 }
 
-/// What a pin keeps from moving.
+/// The kind of null-space direction that a pin removes.
 #[derive(Debug, Clone, PartialEq)]
 enum PinKind {
-    /// The same constant for all.
+    /// A floating component: any constant can be added to all of these unknowns.
     Floating(Vec<u32>),
     Isolated,
-    /// A direction that the places of the entries leave open.
+    /// A rank deficiency of the sparsity pattern.
     Structural,
-    /// One that a factorisation has found.
+    /// A rank deficiency found by a factorization.
     Numerical,
 }
 
 impl PinKind {
-    /// Whether nobody knows yet that this unknown is open.
+    /// Returns whether the pin is a guess: its unknown is not yet known to be undetermined.
     fn is_tentative(&self) -> bool {
         matches!(self, Self::Structural | Self::Numerical)
     }
 }
 
-/// The system to work on: with pins where the places of its entries, or rows that add up to 0, show that it is
-/// singular.
+/// Returns the system to solve, with pins added if the sparsity pattern or zero row sums show that
+/// it is singular.
 pub(super) fn pin_if_singular(original: LinearSystem, analysis: Analysis) -> WorkingSystem {
     let may_be_singular = analysis.row_dominance.min_relative_gap <= MIN_NONSINGULAR_GAP;
     let pins = if may_be_singular { structural_pins(original.rows(), &analysis) } else { vec![] };
@@ -123,7 +127,7 @@ pub(super) fn pin_if_singular(original: LinearSystem, analysis: Analysis) -> Wor
     }
 }
 
-/// The same as for an earlier `b`, with what was pinned then.
+/// Returns the system to solve for a new `b`, with the pins of the previous solve.
 pub(super) fn reapply_pins(
     original: LinearSystem,
     analysis: Analysis,
@@ -133,14 +137,14 @@ pub(super) fn reapply_pins(
         return WorkingSystem { system: original, analysis, pinned: None };
     };
     let ReleasedPins { analysis: pinned_analysis, pins, null_vectors, .. } = *released;
-    let system = add_pins(&original, &pins).expect("the same entries were added before");
+    let system = add_pins(&original, &pins).expect("the same pins were added successfully before");
     let pinned = PinnedSystem { original, analysis, pins, null_vectors: Some(null_vectors) };
     WorkingSystem { system, analysis: pinned_analysis, pinned: Some(Box::new(pinned)) }
 }
 
 fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
     let floating = floating::components(rows, analysis.components.count == 1);
-    // In others nobody knows which row follows from the rest before they are factorised.
+    // In other components, the dependent row is unknown until the matrix is factorized.
     let has_known_dependency = |component: &Vec<u32>| {
         analysis.symmetry.values
             || component.iter().all(|row| floating::is_balance_equation(rows, *row as usize))
@@ -148,13 +152,13 @@ fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
     let mut search = ClosedClassSearch::default();
     let floating = floating.into_iter().filter(has_known_dependency).map(|component| {
         let index = match (analysis.symmetry.values, analysis.symmetry.pattern) {
-            // Any row follows from the others: where most comes together.
+            // Any row depends on the others, so pin the one with the largest diagonal entry.
             (true, _) => {
                 let magnitude = |index: &&u32| rows.diagonal(**index as usize).unwrap_or(0.0).abs();
                 *component
                     .iter()
                     .max_by(|a, b| magnitude(a).total_cmp(&magnitude(b)))
-                    .expect("it has unknowns")
+                    .expect("a component is never empty")
             }
             (false, true) => floating::most_probable_state(rows, component[0]),
             (false, false) => {
@@ -186,7 +190,8 @@ fn empty_columns(rows: Rows, is_needed: bool) -> Vec<bool> {
     empty
 }
 
-/// The system with an entry added for each pin, as large as its row; none where that exceeds the largest f64. O(nnz).
+/// Returns the system with an entry added for each pin, as large as the norm of its row, or `None`
+/// on overflow. O(nnz).
 fn add_pins(system: &LinearSystem, pins: &[(Pin, PinKind)]) -> Option<LinearSystem> {
     let (n, rows) = (system.order(), system.rows());
     let largest = kernel::max_abs(rows.values);
@@ -205,12 +210,12 @@ fn add_pins(system: &LinearSystem, pins: &[(Pin, PinKind)]) -> Option<LinearSyst
 }
 
 impl ColdSolve {
-    /// The system as it was given.
+    /// Returns the original system, without pins.
     pub fn system(&self) -> &LinearSystem {
         self.pinned.as_ref().map_or(&self.system, |pinned| &pinned.original)
     }
 
-    /// Gives up the solve, and leaves its [`system`](Self::system) without a copy.
+    /// Consumes the solve and returns its [`system`](Self::system) without copying.
     pub fn into_system(self) -> LinearSystem {
         self.pinned.map_or(self.system, |pinned| pinned.original)
     }
@@ -219,12 +224,12 @@ impl ColdSolve {
         self.pinned.as_ref().map_or(&self.analysis, |pinned| &pinned.analysis)
     }
 
-    /// What the matrix leaves open, known when the solve has ended.
+    /// Returns the undetermined components of a singular system. Empty until the solve has ended.
     pub fn undetermined(&self) -> &[Undetermined] {
         &self.undetermined
     }
 
-    /// Why no `x` solves the system that was given, where its singular parts say so.
+    /// Returns [`StopReason::Inconsistent`] if `b` is unbalanced on any undetermined component.
     pub(super) fn inconsistency(&self) -> Option<StopReason> {
         let unbalanced = || self.undetermined.iter().filter(|component| !component.is_balanced());
         let join = |descriptions: Vec<String>| descriptions.join("; ");
@@ -235,17 +240,21 @@ impl ColdSolve {
             join(unbalanced().take(MAX_DESCRIBED_COMPONENTS).map(Undetermined::hint).collect());
         let omitted = unbalanced().count().saturating_sub(MAX_DESCRIBED_COMPONENTS);
         let omitted = if omitted > 0 { omitted + self.undetermined_omitted } else { 0 };
-        let evidence =
-            if omitted > 0 { format!("{evidence}; and {omitted} more parts") } else { evidence };
+        let evidence = if omitted > 0 {
+            format!("singular system: {evidence}; further components omitted: {omitted}")
+        } else {
+            format!("singular system: {evidence}")
+        };
         unbalanced().next().map(|_| StopReason::Inconsistent { evidence, hint })
     }
 
-    /// Whether rows are left unsolved although the system was not shown to be inconsistent.
+    /// Returns whether rows are left unsolved although the system was not proven inconsistent.
     pub(super) fn is_imbalance_unproven(&self) -> bool {
         self.released_pins.as_ref().is_some_and(|released| released.is_imbalance_unproven)
     }
 
-    /// Pins what a factorisation has found to depend on the rest, and begins anew.
+    /// Adds the pins found by a factorization and restarts the solve. Returns `None` if there are
+    /// none, or if no more can be added.
     pub(super) fn pin_and_restart(&mut self, pins: Vec<Pin>, work: Work) -> Option<Step> {
         let pinned = self.pinned.get_or_insert_with(|| {
             let (original, analysis) = (self.system.clone(), self.analysis.clone());
@@ -261,8 +270,9 @@ impl ColdSolve {
         Some(step)
     }
 
-    /// Whether it shows what the rows of the pins come to: they are solved, or their part does not balance. Where what
-    /// an iterative method has left in the other rows could still explain it, the method has to come closer. O(n).
+    /// Returns whether each pinned row is clearly either solved or unbalanced. If the iteration
+    /// error in the other rows could still explain its residual, tightens the threshold and returns
+    /// `false`. O(n).
     pub(super) fn is_consistency_decided(&mut self) -> bool {
         let is_direct = matches!(self.method, Method::Direct(_));
         let Some(pinned) = self.pinned.as_ref().filter(|_| !is_direct && self.scaled.is_none())
@@ -279,7 +289,8 @@ impl ColdSolve {
             let residual = (rhs[pin.row] - product).abs();
             let norm = convergence::row_norm(rows, pin.row);
             let limit = convergence::row_limit(norm, rhs[pin.row].abs(), x_norm, tolerance);
-            // Without symmetry, the other rows count in the row of a pin with weights that are not known.
+            // Without symmetry, errors in the other rows contribute to the pinned row with unknown
+            // weights.
             let may_be_iteration_error =
                 !pinned.analysis.symmetry.values || residual < IMBALANCE_MARGIN * iteration_error;
             residual > PIN_TOLERANCE_FRACTION * limit.min(threshold_per_pin)
@@ -295,12 +306,12 @@ impl ColdSolve {
         false
     }
 
-    /// Begins anew with another matrix, from zero, by factorising it.
+    /// Replaces the working system and restarts from zero with the direct method.
     fn replace_system(&mut self, system: LinearSystem) {
         self.analysis = Analysis::new(&system);
         self.system = system;
         self.scaled = self.scaling.apply(self.system.rows(), self.system.rhs());
-        let reason = "a singular matrix is factorised";
+        let reason = "the matrix is singular, so it is solved by factorization";
         let none = PreconditionerName::None;
         self.choice.candidate =
             hybrid::candidate(&self.analysis, MethodName::Direct, none, reason, f64::INFINITY);
@@ -318,7 +329,8 @@ impl ColdSolve {
         self.reset_stall_detector();
     }
 
-    /// What it takes to judge the pins and to [`release_pins`](Self::release_pins): solves with the factor.
+    /// Returns the predicted work of the solves that verify the pins and that
+    /// [`release_pins`](Self::release_pins) needs.
     pub(super) fn release_pins_work(&self) -> Work {
         let Some(pinned) =
             self.pinned.as_ref().filter(|_| matches!(self.method, Method::Direct(_)))
@@ -332,13 +344,13 @@ impl ColdSolve {
         self.method.next_work(&self.problem()) * solves as u64
     }
 
-    /// Goes back to the system that was given: `x` of moderate size, measured there, and what it leaves open. Changes
-    /// nothing where nobody wants that any more.
+    /// Restores the original system: removes the null-space components from `x`, recomputes the
+    /// residual and records the undetermined components. Changes nothing if cancelled.
     pub(super) fn release_pins(&mut self) -> Result<(), Cancelled> {
         let Some(pinned) = self.pinned.take() else { return Ok(()) };
         let cancel = self.cancel_token();
         let result = run_cancellable(&cancel, || {
-            // With a factor they are known more closely.
+            // Prefer null vectors from the current factorization, which are more accurate.
             let mut null_vectors = self.null_vectors(&pinned);
             if null_vectors.is_empty() {
                 null_vectors = pinned.null_vectors.clone().unwrap_or_default();
@@ -417,9 +429,8 @@ impl ColdSolve {
         Ok(())
     }
 
-    /// What `b` has in the row of each pin beyond what the others leave for it: `wᵀ b` with `wᵀ A = 0` and `w = 1` at
-    /// that row. Known to the last digits, where a residual has the rounding of `x` in it, or what an iterative method
-    /// has left.
+    /// Returns the imbalance of `b` for each pinned row: `wᵀ b`, where `wᵀ A = 0` and `w` is 1 in
+    /// that row. Unlike the residual, this is free of the rounding and iteration errors of `x`.
     fn imbalances(
         &mut self,
         pinned: &PinnedSystem,
@@ -431,7 +442,8 @@ impl ColdSolve {
         }
         let is_symmetric = pinned.analysis.symmetry.values;
         let is_floating = |(_, kind): &(Pin, PinKind)| matches!(kind, PinKind::Floating(_));
-        // Then each part has a `w` of its own, 1 in all of it.
+        // In this case, the left null vector of each component is 1 on that component and 0
+        // elsewhere.
         let all_floating = is_symmetric && pinned.pins.iter().all(is_floating);
         let transposed = if is_symmetric { None } else { Some(self.system.transposed()) };
         let (problem, method, _) = self.split_mut();
@@ -459,7 +471,8 @@ impl ColdSolve {
         found.collect()
     }
 
-    /// For pins that the factor has to tell of.
+    /// Computes the null vector of each tentative pin from the factorization. Returns none if there
+    /// are too many pins or no factorization.
     fn null_vectors(&mut self, pinned: &PinnedSystem) -> NullVectors {
         let is_tentative =
             |kind: &PinKind| matches!(kind, PinKind::Structural | PinKind::Numerical);
@@ -486,16 +499,17 @@ impl ColdSolve {
     }
 }
 
-/// Nothing has changed: the next step would begin this one anew.
+/// Returns the step reported when the null-space analysis is cancelled. The state is unchanged, so
+/// the next step repeats it.
 pub(super) fn cancelled_step() -> Step {
-    let description =
-        "what the matrix leaves open was left off, nobody wants it any more".to_owned();
+    let description = "null-space analysis was cancelled".to_owned();
     Step::Prepared(Preparation { description, work: Work::default() })
 }
 
-/// What is told when a matrix that looked singular is none.
+/// Returns the step reported when a matrix that appeared singular needs no pins.
 fn nonsingular_step(work: Work) -> Step {
-    let description = "the matrix is nearly singular, without a gap that tells in how many ways: it is taken as it is";
+    let description = "the matrix is nearly singular but has no clear rank deficiency, so it is treated as \
+         nonsingular";
     Step::Prepared(Preparation { description: description.to_owned(), work })
 }
 
@@ -505,12 +519,12 @@ fn pinned_step(pinned: &PinnedSystem, work: Work) -> Step {
     let unknowns = unknowns.collect::<Vec<_>>().join(", ");
     let nullity = pinned.pins.len();
     let description =
-        format!("the matrix is singular in {nullity} ways: {unknowns} are held at 0 meanwhile");
+        format!("the matrix is singular (nullity {nullity}); temporarily fixing {unknowns} at 0");
     Step::Prepared(Preparation { description, work })
 }
 
 impl PinnedSystem {
-    /// Whether the pins are all there are.
+    /// Returns whether the pins are known to cover the whole null space.
     pub fn is_complete(&self) -> bool {
         self.null_vectors.is_some()
     }
@@ -520,7 +534,7 @@ impl PinnedSystem {
     }
 }
 
-/// What a direction does to the unknowns that it moves.
+/// Classifies null vector `z` as a single free unknown, a constant shift or a general direction.
 fn classify_null_vector(rows: Rows, z: &[f64]) -> Freedom {
     let nonzeros = support(z);
     let is_constant =
@@ -532,13 +546,13 @@ fn classify_null_vector(rows: Rows, z: &[f64]) -> Freedom {
     }
 }
 
-/// Unknowns that a direction moves.
+/// Returns the indices of the non-negligible entries of `z`.
 fn support(z: &[f64]) -> Vec<u32> {
     let threshold = SUPPORT_THRESHOLD * kernel::max_abs(z);
     (0..).zip(z).filter(|(_, z)| z.abs() > threshold).map(|(index, _)| index).collect()
 }
 
-/// A basis of the directions whose vectors are orthogonal and have length 1.
+/// Returns an orthonormal basis for the span of `null_vectors`, by modified Gram-Schmidt.
 fn orthonormalize<'a>(null_vectors: impl Iterator<Item = &'a Vec<f64>>) -> Vec<Vec<f64>> {
     let mut basis: Vec<Vec<f64>> = vec![];
     for vector in null_vectors {

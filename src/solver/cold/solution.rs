@@ -1,16 +1,14 @@
-//! What the caller sees of the iterate: `x` in the caller's scale, always finite, and the residual norm
-//! of that very `x`.
+//! The solution as the caller sees it: a finite `x` in the caller's scale, and its residual norm.
 //!
-//! The iterate itself may be in another scale, lag behind its norm (GMRES inside a cycle) or lie
-//! outside the range of f64 when it is brought back. The residual that is announced is always the one
-//! of the `x` that is announced.
+//! The internal iterate may be scaled, may lag behind its tracked norm (within a GMRES cycle), or
+//! may overflow f64 when unscaled. The reported residual norm always belongs to the reported `x`.
 
 use crate::cold::ColdSolve;
 use crate::sparse::iterate::Iterate;
 use crate::types::outcome::Work;
 use crate::types::probe::{RowProbe, probe_row};
 
-/// A state as the caller sees it.
+/// A finite `x` and its true residual norm, in the caller's scale.
 #[derive(Debug)]
 pub(super) struct SolutionView {
     x: Vec<f64>,
@@ -24,8 +22,8 @@ impl SolutionView {
 }
 
 impl ColdSolve {
-    /// What [`solution`](Self::solution) and [`true_residual_norm`](Self::true_residual_norm) cost
-    /// together in the present state. Zero where the method knows both anyway.
+    /// Returns the combined work of calling [`solution`](Self::solution) and
+    /// [`true_residual_norm`](Self::true_residual_norm) now. Zero if both are already known.
     pub fn publish_work(&self) -> Work {
         let problem = self.problem();
         if self.method.has_deferred_solution() {
@@ -34,8 +32,8 @@ impl ColdSolve {
         if self.has_true_norm() { Work::default() } else { problem.product_work() }
     }
 
-    /// The current `x`, length n, always finite. Forms it where the method keeps it implicit (GMRES inside
-    /// a cycle). Entries beyond the largest f64 are cut off there.
+    /// Returns the current `x` (length n, always finite), computing it first within a GMRES cycle.
+    /// Entries that overflow are clamped to the range of f64.
     pub fn solution(&mut self) -> &[f64] {
         if self.is_iterate_visible() {
             return &self.iterate.x;
@@ -43,7 +41,7 @@ impl ColdSolve {
         &self.solution_view().x
     }
 
-    /// `‖b − A x‖₂`, measured now for the `x` that [`solution`](Self::solution) returns. Always finite.
+    /// Returns `‖b − A x‖₂` for the `x` that [`solution`](Self::solution) returns. Always finite.
     pub fn true_residual_norm(&mut self) -> f64 {
         if self.is_iterate_visible() && self.has_true_norm() {
             return self.iterate.norm;
@@ -51,7 +49,8 @@ impl ColdSolve {
         self.solution_view().norm
     }
 
-    /// Frees what only further steps would need, for good; what is announced stays.
+    /// Frees the memory that only further steps would need. The solve cannot continue afterward,
+    /// but its solution, residual norm and accuracy remain available.
     pub fn release_workspace(&mut self) {
         let x = self.solution().to_vec();
         let norm = self.true_residual_norm();
@@ -61,9 +60,9 @@ impl ColdSolve {
         (self.scaled, self.best, self.view, self.monitor.stall_detector) = (None, None, None, None);
     }
 
-    /// Rows of the system as it was given, looked at afresh with the `x` that
-    /// [`solution`](Self::solution) returns. Forms that where it is not at hand; then O(its entries) a row.
-    /// No residual of single rows is kept.
+    /// Returns a function that recomputes the residual of one row of the original system, for the
+    /// `x` that [`solution`](Self::solution) returns. Computes that `x` first if necessary; each
+    /// call then costs O(row length). No stored residual is used.
     pub fn probe(&mut self) -> impl Fn(usize) -> RowProbe + '_ {
         let is_iterate = self.is_iterate_visible();
         if !is_iterate {
@@ -82,15 +81,16 @@ impl ColdSolve {
         }
     }
 
-    /// Whether the caller sees the iterate's own `x`.
+    /// Returns whether `iterate.x` can be returned to the caller as it is.
     fn is_iterate_visible(&self) -> bool {
         let is_same_vector = self.scaled.is_none() && !self.method.has_deferred_solution();
-        // A measured residual of finite norm has a finite x.
+        // A finite true residual norm implies a finite `x`.
         is_same_vector
             && (self.iterate.is_true_residual || self.iterate.x.iter().all(|x| x.is_finite()))
     }
 
-    /// Whether the norm is that of `b − A x` in all rows of the system that was given.
+    /// Returns whether `iterate.norm` is the true residual norm over all rows of the original
+    /// system.
     pub(super) fn has_true_norm(&self) -> bool {
         self.iterate.is_true_residual && self.pinned.is_none() && self.row_limits.is_empty()
     }
@@ -105,11 +105,11 @@ impl ColdSolve {
                 self.make_view(formed, norm).or_else(best).unwrap_or_else(|| self.zero_view());
             self.view = Some(view);
         }
-        self.view.as_ref().expect("formed just now")
+        self.view.as_ref().expect("the view was set above")
     }
 
-    /// How the caller sees `x`, given in the engine's scale with the norm of its residual where that is known; none when
-    /// one of them is not finite.
+    /// Converts `x` and its residual norm from the internal scale to the caller's, computing the
+    /// norm if it is not given. Returns `None` if either is not finite.
     fn make_view(&self, mut x: Vec<f64>, norm: Option<f64>) -> Option<SolutionView> {
         if x.iter().any(|x| !x.is_finite()) {
             return None;
@@ -134,12 +134,12 @@ impl ColdSolve {
         SolutionView { x: vec![0.0; self.system.order()], norm: self.rhs_norm }
     }
 
-    /// `x` from `x̂`, cut off at the largest f64.
+    /// Converts an entry of `x̂` to `x`, clamped to the finite range of f64.
     fn unscale_clamped(&self, x: f64) -> f64 {
         self.scaling.unscale_x(x).clamp(f64::MIN, f64::MAX)
     }
 
-    /// Replaces each `x̂` by the nearest one that f64 holds in the caller's scale.
+    /// Rounds each entry of `x̂` to the nearest value that is representable in the caller's scale.
     fn round_to_range(&self, x: &mut [f64]) -> Rounding {
         let mut rounding = Rounding::default();
         if self.scaled.is_none() {
@@ -154,8 +154,8 @@ impl ColdSolve {
         rounding
     }
 
-    /// Moves the settled iterate to what the caller will see of it and measures it there. True when an
-    /// entry exceeds the largest f64.
+    /// Rounds the final iterate to values that are representable in the caller's scale, and updates
+    /// its residual. Returns `true` if an entry overflowed.
     pub(super) fn fit_to_range(&mut self) -> bool {
         let mut x = std::mem::take(&mut self.iterate.x);
         let rounding = self.round_to_range(&mut x);
@@ -168,7 +168,7 @@ impl ColdSolve {
     }
 }
 
-/// What bringing `x̂` into the caller's range changed.
+/// The effect of rounding `x̂` to the caller's range.
 #[derive(Debug, Default)]
 struct Rounding {
     changed: bool,

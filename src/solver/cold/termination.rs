@@ -1,5 +1,5 @@
-//! How a method, and with it perhaps the solve, ends: with the answer, with the next candidate of
-//! `hybrid`, or with the reason why there is none.
+//! Handles the end of a method: the solve converges, switches to the next `hybrid` candidate, or
+//! stops with a reason.
 
 use crate::cold::ColdSolve;
 use crate::cold::false_convergence::FalseConvergence;
@@ -10,13 +10,14 @@ use crate::types::options::MethodName;
 use crate::types::outcome::{MethodSwitch, Outcome, Step, StopReason};
 
 impl ColdSolve {
-    /// Ends a method that failed: with the answer, if it is one; with the next candidate of `hybrid`;
-    /// or for good.
+    /// Handles a method failure. Converges if the best iterate solves the system, otherwise
+    /// switches to another method if one is available, and otherwise stops.
     pub(super) fn fail_method(&mut self, reason: StopReason) -> Step {
         self.sync_iterate();
         self.target_factor = 1.0;
         if matches!(reason, StopReason::PrecisionLimit { .. }) {
-            // A factorisation has given what it can, however much of a residual that leaves.
+            // Keep the refined `x` of a factorization, even if an earlier iterate had a smaller
+            // residual.
             self.best = None;
         }
         self.restore_best();
@@ -36,7 +37,7 @@ impl ColdSolve {
             return self.stop(reason);
         }
         if self.choice.is_direct() {
-            // No later factorisation would find anything else.
+            // Another factorization would fail in the same way.
             self.choice.candidates.retain(|next| next.method != MethodName::Direct);
             self.factorization_failure = Some(reason.clone());
         }
@@ -57,7 +58,8 @@ impl ColdSolve {
         }
     }
 
-    /// Whether a method that was asked for by name gives way to another one.
+    /// Returns whether auto-correction may replace an explicitly requested method that failed with
+    /// `reason`.
     fn may_switch_method(&self, reason: &StopReason) -> bool {
         let is_method_failure = matches!(
             reason,
@@ -70,7 +72,8 @@ impl ColdSolve {
             && self.choice.options.method != MethodName::Hybrid
     }
 
-    /// Whether rounding explains why the residual does not fall.
+    /// Returns [`StopReason::PrecisionLimit`] if rounding errors explain why the method failed with
+    /// `reason`.
     pub(super) fn precision_limit(&self, reason: &StopReason) -> Option<StopReason> {
         match reason {
             StopReason::Stagnated { .. }
@@ -111,7 +114,7 @@ impl ColdSolve {
         Step::Switched(MethodSwitch { from, to, cause, reason })
     }
 
-    /// Ends for a reason that no other method can mend. `x` becomes the best state.
+    /// Stops the solve for a reason that no other method can fix, and restores the best iterate.
     pub(super) fn stop(&mut self, reason: StopReason) -> Step {
         self.sync_iterate();
         self.target_factor = 1.0;
@@ -127,17 +130,18 @@ impl ColdSolve {
             return cancelled_step();
         }
         match (&reason, self.inconsistency()) {
-            // The best x there is tells what does not balance.
+            // `x` is as accurate as possible, so the remaining residual shows the imbalance.
             (StopReason::PrecisionLimit { .. }, Some(inconsistent)) => {
                 return self.finish(Outcome::Stopped(inconsistent));
             }
-            // An x that solves nothing tells nothing of the kind.
+            // An unconverged `x` is no evidence of an imbalance.
             _ => self.undetermined.iter_mut().for_each(|component| component.excess = 0.0),
         }
         self.fit_to_range();
         let final_norm = self.scaling.unscale_norm(self.iterate.norm);
         let reason = match reason {
-            // More iterations would not help a matrix that a factorization has found to be singular.
+            // More iterations would not help if a factorization has found the matrix to be
+            // singular.
             StopReason::IterationLimit { max_iterations, .. } => (self
                 .factorization_failure
                 .take())
@@ -159,8 +163,8 @@ impl ColdSolve {
         self.finish(Outcome::Stopped(reason))
     }
 
-    /// Claims the answer, if it is still one where the caller sees it: a scaled solution may lie outside
-    /// the range of f64.
+    /// Finishes a converged solve, after checking that `x` also solves the original system in the
+    /// caller's scale, where it may overflow f64.
     pub(super) fn finish_converged(&mut self) -> Step {
         if let Some(step) = self.drop_redundant_pins() {
             return step;
@@ -171,8 +175,8 @@ impl ColdSolve {
         let overflowed = self.fit_to_range();
         let residual_norm = self.scaling.unscale_norm(self.iterate.norm);
         if overflowed {
-            let evidence = "it would exceed the largest number of 64 bits".to_owned();
-            let hint = "use larger units for b, so that its numbers are smaller".to_owned();
+            let evidence = "the solution would overflow double precision".to_owned();
+            let hint = "rescale b to smaller values, for example by using larger units".to_owned();
             return self.finish(Outcome::Stopped(StopReason::Inconsistent { evidence, hint }));
         }
         if let Some(reason) = self.inconsistency() {
@@ -190,7 +194,7 @@ impl ColdSolve {
         let outcome = match outcome {
             Outcome::Stopped(StopReason::Inconsistent { .. }) if self.is_imbalance_unproven() => {
                 (self.undetermined, self.undetermined_omitted) = (vec![], 0);
-                let evidence = "and its null space was only partly found".to_owned();
+                let evidence = "and its null space could only be partly determined".to_owned();
                 Outcome::Stopped(StopReason::Singular { evidence })
             }
             Outcome::Stopped(StopReason::PrecisionLimit { residual_norm, .. })
@@ -206,8 +210,8 @@ impl ColdSolve {
         Step::Finished(outcome)
     }
 
-    /// Whether `x` has the best attainable accuracy: every row is solved, and either refinement has converged or the
-    /// residual is no larger than its own rounding error.
+    /// Returns whether `x` has the best attainable accuracy: every row is solved, and either
+    /// refinement has converged or the residual is no larger than its own rounding error.
     fn is_at_rounding_floor(&self) -> bool {
         let mut rows = self.iterate.r.iter().zip(self.compute_row_limits());
         rows.all(|(r, limit)| r.abs() <= limit)
@@ -215,7 +219,7 @@ impl ColdSolve {
                 || residual::attained_rounding_limit(&self.problem(), &self.iterate).is_some())
     }
 
-    /// A reason found in the engine's scale, in the caller's.
+    /// Converts the norms in `reason` from the internal scale to the caller's.
     pub(super) fn unscale_reason(&self, reason: StopReason) -> StopReason {
         let unscale = |norm| self.scaling.unscale_norm(norm);
         match reason {

@@ -1,12 +1,14 @@
-//! A scalar for faer whose arithmetic can be told to stop. A factorisation in faer is one call that
-//! may last minutes and takes no callback; but it is generic over its scalar. It asks that scalar for
-//! its `1` before every dense block and at every column of LU, for the root of every pivot of LLᵀ and
-//! whether every pivot of LDLᵀ is finite. Ours looks around when it is asked, and unwinds when nobody
-//! wants the result any more. All else is handed to `f64`, so the bits are those of `f64`.
+//! A scalar type that makes faer's factorizations cancellable.
 //!
-//! The ordering before the factorisation works on integers alone, so it cannot be stopped. Instead, `separator` keeps
-//! graphs from being ordered whose factor cannot fit into the memory limit. With a limit of tens of gigabytes an
-//! ordering may still take half a minute.
+//! A faer factorization is a single call that can take minutes and accepts no callback, but it is
+//! generic over its scalar type. It requests the scalar's `1` before every dense block and at every
+//! column of LU, takes the square root of every LLᵀ pivot, and tests every LDLᵀ pivot for
+//! finiteness. [`CancellableF64`] checks for cancellation in those three operations and unwinds if
+//! it was requested. All arithmetic is delegated to `f64`, so results are bit-identical.
+//!
+//! The fill-reducing ordering uses only integers and cannot be cancelled. Instead, `separator`
+//! rejects graphs whose factor cannot fit in the memory limit before they are ordered. With a limit
+//! of tens of gigabytes, an ordering can still take half a minute.
 
 use std::cell::RefCell;
 use std::ops::{
@@ -21,17 +23,20 @@ use pulp::Simd;
 use crate::types::cancel::CancelToken;
 
 thread_local! {
-    /// What the work under way on this thread looks at. A scalar's `1` is made from nothing, so there
-    /// is no other way to hand it anything.
+    /// The token of the computation running on this thread. It is thread-local because `one_impl`
+    /// takes no arguments.
     static CANCEL_TOKEN: RefCell<Option<CancelToken>> = const { RefCell::new(None) };
 }
 
-/// The work was left off because nobody wanted its result.
+/// The error and unwind payload of a cancelled computation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Cancelled;
 
-/// Runs faer on [`CancellableF64`] scalars until it is done or `unwanted` is set; whatever it had built is
-/// freed then. Looks at `unwanted` once for every dense block, thousands of times a second.
+/// Runs `work`, a faer computation on [`CancellableF64`] scalars, until it completes or `cancel` is
+/// triggered.
+///
+/// The token is checked once per dense block, thousands of times per second. Cancellation frees all
+/// partial results.
 pub(crate) fn run_cancellable<T>(
     cancel: &CancelToken,
     work: impl FnOnce() -> T,
@@ -45,7 +50,8 @@ pub(crate) fn run_cancellable<T>(
     })
 }
 
-/// Unwinds if the work under way is no longer wanted. Not a panic: no hook is run, nothing is printed.
+/// Unwinds if the computation running on this thread has been cancelled. The panic hook does not
+/// run, so nothing is printed.
 pub(crate) fn check_cancelled() {
     let cancel = CANCEL_TOKEN
         .with_borrow(|token| token.as_ref().is_some_and(|cancel| cancel.is_cancelled()));
@@ -54,21 +60,22 @@ pub(crate) fn check_cancelled() {
     }
 }
 
-/// An `f64` in memory and in every result.
+/// An `f64` that checks for cancellation. Its layout and arithmetic results are those of `f64`.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
 #[repr(transparent)]
 pub(crate) struct CancellableF64(f64);
 
 impl CancellableF64 {
-    /// The same numbers, for faer.
+    /// Reinterprets `values` without copying.
     pub fn from_slice(values: &[f64]) -> &[Self] {
-        // SAFETY: `repr(transparent)`: a `CancellableF64` is laid out as its only field, an `f64`.
+        // SAFETY: `CancellableF64` is `repr(transparent)` over `f64`.
         unsafe { std::slice::from_raw_parts(values.as_ptr().cast(), values.len()) }
     }
 
-    /// The same numbers, for faer to write.
+    /// Reinterprets `values` without copying.
     pub fn from_mut_slice(values: &mut [f64]) -> &mut [Self] {
-        // SAFETY: as above; every bit pattern is an `f64`.
+        // SAFETY: `CancellableF64` is `repr(transparent)` over `f64`, and every bit pattern is
+        // valid for both.
         unsafe { std::slice::from_raw_parts_mut(values.as_mut_ptr().cast(), values.len()) }
     }
 }
@@ -208,7 +215,7 @@ type MemoryMask<S> = <f64 as ComplexField>::SimdMemMask<S>;
 type Index<S> = <f64 as ComplexField>::SimdIndex<S>;
 type Context<S> = <f64 as ComplexField>::SimdCtx<S>;
 
-/// Functions of one value that `f64` answers.
+/// Implements scalar functions by delegating to `f64`.
 macro_rules! delegate_scalar {
     ($($name:ident($($argument:ident),*);)*) => {$(
         #[inline(always)]
@@ -218,7 +225,7 @@ macro_rules! delegate_scalar {
     )*};
 }
 
-/// Functions of vector registers, which are those of `f64`.
+/// Implements SIMD functions by delegating to `f64`.
 macro_rules! delegate_simd {
     ($($name:ident($($argument:ident: $kind:ident),*) -> $result:ty;)*) => {$(
         #[inline(always)]
@@ -248,7 +255,7 @@ impl ComplexField for CancellableF64 {
         Self(0.0)
     }
 
-    /// Where LU and all dense blocks can be left off.
+    /// Cancellation point for LU and for all dense blocks.
     fn one_impl() -> Self {
         check_cancelled();
         Self(1.0)
@@ -283,13 +290,13 @@ impl ComplexField for CancellableF64 {
         mul_pow2_impl(left, right);
     }
 
-    /// Where LLᵀ without dense blocks can be left off.
+    /// Cancellation point for simplicial LLᵀ.
     fn sqrt_impl(value: &Self) -> Self {
         check_cancelled();
         Self(f64::sqrt_impl(&value.0))
     }
 
-    /// Where LDLᵀ without dense blocks can be left off.
+    /// Cancellation point for simplicial LDLᵀ.
     fn is_finite_impl(value: &Self) -> bool {
         check_cancelled();
         value.0.is_finite()
@@ -334,7 +341,7 @@ impl ComplexField for CancellableF64 {
         mask: MemoryMask<S>,
         source: *const Vector<S>,
     ) -> Vector<S> {
-        // SAFETY: the caller keeps what `f64` asks for.
+        // SAFETY: the caller upholds the contract of the `f64` implementation.
         unsafe { f64::simd_mask_load_raw(context, mask, source) }
     }
 
@@ -345,7 +352,7 @@ impl ComplexField for CancellableF64 {
         target: *mut Vector<S>,
         values: Vector<S>,
     ) {
-        // SAFETY: the caller keeps what `f64` asks for.
+        // SAFETY: the caller upholds the contract of the `f64` implementation.
         unsafe { f64::simd_mask_store_raw(context, mask, target, values) }
     }
 
@@ -434,7 +441,7 @@ mod tests {
     fn cancellation_interrupts_running_work() {
         let cancel = CancelToken::new();
         let canceller = cancel.clone();
-        // Work without an end: only being left off ends it.
+        // Only cancellation ends this loop.
         let result = run_cancellable(&cancel, || {
             for round in 0_u64.. {
                 let product = sample_product(CancellableF64);
@@ -445,7 +452,7 @@ mod tests {
             }
         });
         assert_eq!(result, Err(Cancelled));
-        // Outside of it nothing looks around.
+        // The cancelled token has no effect outside `run_cancellable`.
         assert!(sample_product(CancellableF64)[(0, 0)].0.is_finite());
     }
 

@@ -1,4 +1,4 @@
-//! Estimates of the conditioning of a matrix, from its factorization.
+//! Condition number and stability estimates computed from a factorization.
 
 use super::factor::Factor;
 use super::{refinement, singularity, to_columns};
@@ -6,15 +6,17 @@ use crate::sparse::iterate::Problem;
 use crate::sparse::system::Rows;
 use crate::sparse::{convergence, kernel};
 
-/// Steps of Hager's method. It nearly always converges in two.
+/// Maximum number of iterations of Hager's method, which nearly always converges in two.
 const MAX_STEPS: usize = 4;
 
-/// Estimates `‖|A⁻¹| (|A| |x| + |b|)‖∞ / ‖x‖∞`, Skeel's condition number, from below as LAPACK's `xGERFS` does.
+/// Estimates `‖|A⁻¹| (|A| |x| + |b|)‖∞ / ‖x‖∞`, Skeel's condition number, from below as LAPACK's
+/// `xGERFS` does.
 ///
-/// Scaling the rows of the system does not change it. The solves are refined, so the pivot order of `factor` does not
-/// change it either. Each step costs two refined solves.
+/// Scaling the rows of the system does not change it. The solves are refined, so the pivot order of
+/// `factor` does not change it either. Each step costs two refined solves.
 ///
-/// Source: Skeel 1979; Hager 1984; Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd ed., Algorithm 15.1.
+/// Source: Skeel 1979; Hager 1984; Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd
+/// ed., Algorithm 15.1.
 pub(super) fn skeel_condition(problem: &Problem, factor: &Factor, x: &[f64]) -> f64 {
     let n = x.len();
     let weight = |row: usize| {
@@ -41,15 +43,15 @@ pub(super) fn skeel_condition(problem: &Problem, factor: &Factor, x: &[f64]) -> 
         estimate = largest;
         selector = perturbation.iter().map(|_| 0.0).collect();
         let row = perturbation.iter().position(|it| it.abs() == largest);
-        selector[row.expect("one entry is the largest")] = 1.0;
+        selector[row.expect("a finite vector attains its maximum")] = 1.0;
     }
     estimate / kernel::max_abs(x).max(f64::MIN_POSITIVE)
 }
 
 /// Returns `‖A⁻¹ p‖∞ / ‖p‖₂` for a fixed pseudorandom `p`, where `solve` applies `A⁻¹`.
 ///
-/// This is how much `A⁻¹` amplifies a residual without structure, such as rounding errors. The response to a particular
-/// `b` can be smaller by any factor.
+/// The ratio measures how much `A⁻¹` amplifies an unstructured residual, such as rounding errors.
+/// The amplification of a particular `b` can be arbitrarily smaller.
 pub(crate) fn estimate_inverse_norm(order: usize, solve: impl FnOnce(&mut [f64])) -> f64 {
     let mut probe = singularity::random_probe(order);
     let norm = kernel::norm2(&probe);
@@ -57,10 +59,11 @@ pub(crate) fn estimate_inverse_norm(order: usize, solve: impl FnOnce(&mut [f64])
     if probe.iter().all(|it| it.is_finite()) { kernel::max_abs(&probe) / norm } else { f64::MAX }
 }
 
-/// Whether a solve with the factor has a backward error below √ε in every row. Costs one solve and two products.
+/// Returns whether a solve with `factor` has a backward error below √ε in every row. Costs one
+/// solve and two matrix-vector products.
 ///
-/// Without pivoting, a tiny pivot can erase entries of `A`. Iterative refinement does not always notice: its corrections
-/// may be tiny although `x` is wrong.
+/// Without pivoting, a tiny pivot can wipe out entries of `A`. Iterative refinement does not always
+/// detect this: its corrections can be tiny although `x` is wrong.
 pub(super) fn is_backward_stable(problem: &Problem, factor: &Factor) -> bool {
     let rows = problem.rows;
     let mut rhs = vec![0.0; rows.count()];
@@ -70,7 +73,8 @@ pub(super) fn is_backward_stable(problem: &Problem, factor: &Factor) -> bool {
     let limit = f64::EPSILON.sqrt() * kernel::max_abs(&z);
     let mut product = vec![0.0; rows.count()];
     rows.product(&z, &mut product);
-    // The norm of a row is at least its entry of `rhs`, so it rarely has to be computed.
+    // The norm of a row is at least its entry of `rhs`, so the first test usually avoids computing
+    // it.
     (rhs.iter().zip(product).enumerate()).all(|(row, (rhs, product))| {
         let residual = (rhs - product).abs();
         residual <= limit * rhs.abs() || residual <= limit * convergence::row_norm(rows, row)

@@ -1,4 +1,4 @@
-//! A factorisation that has been made, and solves with it.
+//! A computed factorization and its triangular solves.
 
 use std::sync::Arc;
 
@@ -82,12 +82,14 @@ impl Factor {
         factor.solve_transpose_in_place_with_conj(Conj::No, r, par, stack);
     }
 
-    /// Whether dense rows of the matrix of order `n` were cut.
+    /// Returns whether the n × n matrix was stretched (its dense rows split) before it was
+    /// factorized.
     fn is_stretched(&self, n: usize) -> bool {
         matches!(self, Self::General { symbolic, .. } if symbolic.nrows() > n)
     }
 
-    /// Solves the stretched system for `(r, 0)` and keeps its first n unknowns.
+    /// Solves the stretched system for the right-hand side `(r, 0)` and overwrites `r` with the
+    /// first n unknowns.
     fn solve_stretched(&self, r: &mut [f64], solve: fn(&Self, &mut [f64])) {
         let Self::General { symbolic, .. } = self else { return };
         let mut stretched = r.to_vec();

@@ -1,4 +1,4 @@
-//! Predictions of a factorisation from its symbolic phase: entries, operations, bytes.
+//! Predicts the fill, operation count and memory of a factorization from its symbolic phase.
 
 use faer::dyn_stack::{MemBuffer, MemStack, StackReq};
 use faer::perm::PermRef;
@@ -9,38 +9,43 @@ use faer::sparse::linalg::qr;
 use crate::sparse::system::Rows;
 use crate::types::outcome::Work;
 
-/// Bytes of LU that stay for each entry of the bound: 8 for the value, the rest for indices, explicit
-/// zeros of dense blocks and spare capacity. Measured: 7.2 to 10.3.
+/// Bytes that an LU factor retains per entry of the fill bound: 8 for the value, the rest for
+/// indices, explicit zeros in dense blocks and spare capacity. Measured: 7.2 to 10.3.
 const LU_FACTOR_BYTES: f64 = 11.0;
 
-/// Bytes of LU at its peak for each entry of the bound: with the update blocks that wait for their
-/// parents, vectors that move as they grow, and freed pages that the allocator keeps. Measured as
-/// resident memory on grids, cubes, random graphs and rings of 1,000 to 490,000 unknowns, beyond the
-/// fixed part: 9 to 15.7, and far less where no dense blocks are formed.
+/// Peak bytes of an LU factorization per entry of the fill bound.
+///
+/// Includes pending update blocks, vector reallocations and freed pages that the allocator retains.
+/// Measured as resident memory beyond the fixed overhead, on grids, cubes, random graphs and rings
+/// with 1,000 to 490,000 unknowns: 9 to 15.7, and far less if no dense blocks form.
 const LU_PEAK_BYTES: f64 = 16.0;
 
-/// What the dense blocks of LU and the allocator need however large the matrix, unless it is small.
+/// Fixed overhead of an LU factorization, for dense blocks and the allocator.
 const LU_SCRATCH_BYTES: u64 = 16 << 20;
 
-/// The same for each entry of the bound of a small matrix.
+/// Overhead per entry of the fill bound. Replaces [`LU_SCRATCH_BYTES`] for matrices so small that
+/// it is less.
 const LU_SCRATCH_ENTRY_BYTES: f64 = 32.0;
 
-/// What a factorisation will need. For Cholesky it is exact; for LU entries and operations are bounds
-/// over all pivot choices, and bytes are what was measured for so many entries, rounded up.
+/// The predicted cost of a factorization.
+///
+/// Exact for Cholesky. For LU, entries and operations are upper bounds over all pivot choices, and
+/// byte counts extrapolate measurements, rounded up.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct FillEstimate {
-    /// Entries of the factors. A float, because a bound for LU can exceed every integer type.
+    /// Number of entries in the factors. A float because the bound for LU can overflow any integer
+    /// type.
     pub entries: f64,
-    /// Additions and multiplications of the numeric phase.
+    /// Floating-point operations in the numeric phase.
     pub flops: f64,
     pub symbolic_bytes: u64,
     pub factor_bytes: u64,
-    /// Factor, symbolic structure and working storage together.
+    /// Total bytes of the factor, the symbolic structure and the workspace.
     pub peak_bytes: u64,
 }
 
 impl FillEstimate {
-    /// Counts from the columns of the symbolic factor. O(n + supernodes).
+    /// Computes the exact cost from the column counts of the symbolic factor. O(n + supernodes).
     pub fn for_cholesky(symbolic: &SymbolicCholesky<u32>, scratch_bytes: u64) -> Self {
         let (mut entries, mut flops, mut indices) = (0.0, 0.0, 0_u64);
         let mut add_column = |count: f64| {
@@ -70,8 +75,11 @@ impl FillEstimate {
         Self { entries, flops, symbolic_bytes, factor_bytes, peak_bytes }
     }
 
-    /// Bounds for LU with partial pivoting from the Cholesky factor of `AᵀA`, whose pattern holds that
-    /// of `U` (George and Ng 1985). `rows` and `columns` are the patterns of `Aᵀ` and `A` by columns.
+    /// Bounds the cost of LU with partial pivoting using the Cholesky factor of `AᵀA`, whose
+    /// pattern contains that of `U` (George and Ng 1985).
+    ///
+    /// `rows` and `columns` are the CSC patterns of `Aᵀ` and `A`; `order` is the column
+    /// permutation.
     pub fn for_lu(
         rows: SymbolicSparseColMatRef<'_, u32>,
         columns: SymbolicSparseColMatRef<'_, u32>,
@@ -95,20 +103,20 @@ impl FillEstimate {
         Self { entries, flops, symbolic_bytes, factor_bytes, peak_bytes }
     }
 
-    /// The work of the numeric phase.
+    /// Returns the work of the numeric phase.
     pub fn numeric_work(&self) -> Work {
-        // Dense blocks reuse an entry about ten times while it is in cache.
+        // Dense blocks reuse each entry about ten times while it is in cache.
         Work { nonzeros: (self.flops / 10.0 + self.entries) as u64, flops: self.flops as u64 }
     }
 
-    /// The work of one forward and backward substitution.
+    /// Returns the work of one forward and one back substitution.
     pub fn solve_work(&self) -> Work {
         let entries = self.entries as u64;
         Work { nonzeros: 2 * entries, flops: 4 * entries }
     }
 }
 
-/// Column counts of the bounds on `U` and `L`.
+/// Returns the column counts of the bounds on `U` and `L`, in that order.
 fn lu_column_counts(
     rows: SymbolicSparseColMatRef<'_, u32>,
     columns: SymbolicSparseColMatRef<'_, u32>,
@@ -141,8 +149,10 @@ fn lu_column_counts(
     (upper, lower)
 }
 
-/// Whether elimination in the given order fills nothing in, as with chains, blocks and full bands: no other order is
-/// better. For a symmetric pattern. O(nnz), and less where something is filled in.
+/// Returns whether eliminating a symmetric pattern in its natural order creates no fill, as for
+/// chains, dense blocks and full bands. No other ordering is better in that case.
+///
+/// O(nnz); stops at the first fill entry.
 pub(crate) fn has_no_fill(rows: Rows) -> bool {
     let above = |row: usize| {
         let cols = rows.cols(row);
@@ -157,8 +167,8 @@ pub(crate) fn has_no_fill(rows: Rows) -> bool {
     })
 }
 
-/// How many pivots of `L D Lᵀ` are negative, which by Sylvester's law is the number of negative
-/// eigenvalues of `A`.
+/// Counts the negative pivots of `L D Lᵀ`. By Sylvester's law of inertia, this is the number of
+/// negative eigenvalues of `A`.
 pub(crate) fn negative_pivots(symbolic: &SymbolicCholesky<u32>, values: &[f64]) -> usize {
     match symbolic.raw() {
         SymbolicCholeskyRaw::Simplicial(simplicial) => {

@@ -1,10 +1,13 @@
-//! Sparse factorisation, on faer: LLᵀ, LDLᵀ and LU. How good its solutions are is `refinement`'s, whether the
-//! matrix is singular `dependence`'s.
+//! Sparse direct solver built on faer: LLᵀ, LDLᵀ and LU. `refinement` improves and assesses its
+//! solutions, and `singularity` detects singular matrices.
 //!
-//! A symmetric matrix with a positive diagonal is tried as LLᵀ; a non-positive pivot proves that it is
-//! not positive definite, and LDLᵀ on the same symbolic factor follows. LDLᵀ does not pivot, so when
-//! refinement shows that it is not accurate, LU with partial pivoting takes over. Factorisations run on
-//! one thread: faer's parallel products split by thread count, which would change the last bits.
+//! LLᵀ is tried first for a symmetric matrix with a positive diagonal. A nonpositive pivot proves
+//! that the matrix is not positive definite, and the solver falls back to LDLᵀ with the same
+//! symbolic factor. LDLᵀ does not pivot, so if it proves inaccurate, the solver falls back to LU
+//! with partial pivoting.
+//!
+//! Factorizations are single-threaded because faer partitions parallel products by thread count,
+//! which would change the last bits of the result.
 
 pub(crate) mod cancellable;
 mod condition;
@@ -43,44 +46,48 @@ use refinement::Refinement;
 pub(crate) use singularity::Pin;
 use singularity::{CheckOptions, Singularity};
 
-/// What the analysis knows about the matrix that decides the factorisation.
+/// The matrix properties that determine which factorization is tried first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SymmetryClass {
-    /// Symmetric with a positive diagonal: may be positive definite.
+    /// Symmetric with a positive diagonal, and therefore possibly positive definite.
     SymmetricPositiveDiagonal,
     Symmetric,
     General,
 }
 
-/// `A = L Lᵀ`, `L D Lᵀ` or `L U` with a fill-reducing ordering, then `x ← x + A⁻¹ r` until `x` is as good as
-/// the factor can make it.
+/// A direct solver: factorizes `A` as `L Lᵀ`, `L D Lᵀ` or `L U` with a fill-reducing ordering, then
+/// applies iterative refinement, `x ← x + A⁻¹ r`, until `x` stops improving.
 ///
-/// Each solve counts as one iteration and measures `r`. Set-up takes two steps or more: symbolic (which
-/// predicts fill and refuses what does not fit), numeric, and another numeric one for each fall-back.
+/// Each solve counts as one iteration and recomputes `r`. Setup takes at least two steps: the
+/// symbolic phase, which predicts the fill and enforces the limits, and the numeric phase. Each
+/// fallback adds further steps.
 ///
 /// # Errors
-/// [`StopReason::OutOfMemoryBudget`] before anything large is allocated, [`StopReason::Singular`] when
-/// a change of its entries within their rounding makes `A` singular ([`take_pins`](Self::take_pins) then tells
-/// how to go on), [`StopReason::PrecisionLimit`] when no `x` in 64 bits meets the tolerance.
+/// - [`StopReason::OutOfMemoryBudget`] if the factor would not fit, before any large allocation.
+/// - [`StopReason::Singular`] if `A` is singular to working precision.
+///   [`take_pins`](Self::take_pins) then returns the pins to add.
+/// - [`StopReason::PrecisionLimit`] if no double-precision `x` meets the tolerance.
 #[derive(Debug)]
 pub(crate) struct DirectSolver {
     symmetry: SymmetryClass,
     max_memory_bytes: u64,
-    /// Refuse to factorise above this; infinite when nothing else is left to try.
+    /// Maximum predicted operation count of a factorization. Infinite if there is no other method
+    /// to try.
     max_flops: f64,
     phase: Phase,
     refinement: Refinement,
-    /// Whether `x` is its own, and no longer the guess.
+    /// Whether the initial guess has been corrected at least once.
     has_solved: bool,
     perturbation: Perturbation,
-    /// By which part of itself some `x` changes when the entries of `A` are rounded; none before the factor was asked.
+    /// Estimated worst-case relative change in `x` caused by rounding the entries of `A`. `None`
+    /// until the singularity check has run.
     worst_sensitivity: Option<f64>,
     pins: Option<Vec<Pin>>,
     is_symmetric: bool,
     assume_nonsingular: bool,
-    /// Of the pattern that was ordered.
+    /// Hash of the sparsity pattern for which the ordering was computed.
     pattern_hash: u64,
-    /// Entries have changed since they were factorised.
+    /// Whether entries of `A` have changed since the factorization.
     is_stale: bool,
 }
 
@@ -92,7 +99,7 @@ enum Phase {
         fill: FillEstimate,
         kind: CholeskyKind,
     },
-    /// With the columns, where they were made for the ordering.
+    /// Ordered for LU. `matrix` caches the CSC form of `A` if it was built for the ordering.
     General {
         matrix: Option<CsrMatrix>,
         symbolic: Arc<SymbolicLu<u32>>,
@@ -101,12 +108,13 @@ enum Phase {
     Factorized(Factor),
 }
 
-/// Entries are moved a little before they are factorised, to find out in which ways the matrix is singular.
+/// State of the retry that factorizes a slightly perturbed matrix in order to find the null space
+/// of `A`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Perturbation {
     NotTried,
     Active,
-    /// It is not, as far as that told.
+    /// The perturbed factor revealed no null vector.
     Done,
 }
 
@@ -135,7 +143,8 @@ impl DirectSolver {
         }
     }
 
-    /// The same method for other numbers in the same pattern: its ordering stays. None where there is none to keep.
+    /// Returns a new solver that reuses this ordering for a matrix with the same pattern, or `None`
+    /// if there is no factor yet.
     pub fn reuse_ordering(&self) -> Option<Self> {
         let phase = match &self.phase {
             Phase::Factorized(Factor::Symmetric { symbolic, kind, fill, .. }) => {
@@ -155,12 +164,13 @@ impl DirectSolver {
         })
     }
 
-    /// An entry changed, so that what the factor cannot do tells nothing about the matrix.
+    /// Records that an entry of `A` has changed, so a refinement failure is not attributed to the
+    /// matrix.
     pub fn mark_stale(&mut self) {
         self.is_stale = true;
     }
 
-    /// See [`Method::step`](super::Method::step).
+    /// Performs the next setup or refinement step. See [`Method::step`](super::Method::step).
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         match std::mem::replace(&mut self.phase, Phase::Unordered) {
             Phase::Unordered => self.compute_ordering(problem),
@@ -192,7 +202,8 @@ impl DirectSolver {
         if !is_ordered && let Some(rejection) = self.check_front_size(problem.rows) {
             return rejection;
         }
-        // `Identity` would take entries below the diagonal for a second half of the matrix.
+        // With `SymmetricOrdering::Identity`, faer would treat the entries below the diagonal as a
+        // second half of the matrix.
         let identity: Vec<u32> =
             if is_ordered { (0..problem.order() as u32).collect() } else { vec![] };
         let ordering = match is_ordered {
@@ -212,8 +223,11 @@ impl DirectSolver {
         }
     }
 
-    /// What a quick look at a large graph has against ordering it. Minimum degree takes minutes on graphs without
-    /// separators, only to predict more than fits. Every ordering meets a dense block there.
+    /// Rejects a large graph before it is ordered if its estimated front exceeds the operation or
+    /// memory limit.
+    ///
+    /// On a graph without small separators, every ordering produces a large dense block, and
+    /// minimum degree would take minutes only to predict a factor that does not fit.
     fn check_front_size(&self, rows: Rows) -> Option<MethodStep> {
         if rows.count() < separator::MIN_ORDER {
             return None;
@@ -221,7 +235,7 @@ impl DirectSolver {
         let max_width = (3.0 * self.max_flops / separator::FRONT_COST_FACTOR).cbrt();
         let width = |cutoff| separator::estimate_front_fast(rows, cutoff) as f64;
         if self.max_flops.is_finite() && width(max_width as usize) > max_width {
-            let reason = "a factorisation would take too many operations".to_owned();
+            let reason = "a factorization would exceed the operation limit".to_owned();
             return Some(MethodStep::TooExpensive(reason));
         }
         let entry_bytes = match self.symmetry {
@@ -274,7 +288,7 @@ impl DirectSolver {
         step
     }
 
-    /// Compares the prediction with the budgets.
+    /// Checks the predicted cost against the memory and operation limits.
     fn check_budgets(&mut self, problem: &Problem, fill: FillEstimate, name: &str) -> MethodStep {
         if fill.peak_bytes > self.max_memory_bytes {
             return self.too_large(fill.peak_bytes);
@@ -282,7 +296,7 @@ impl DirectSolver {
         let (entries, flops) = (fill.entries, fill.flops);
         if flops > self.max_flops {
             let reason = format!(
-                "{name} would take {flops:.1e} operations and {entries:.1e} entries of fill"
+                "{name} would need {flops:.1e} operations and {entries:.1e} factor entries"
             );
             return MethodStep::TooExpensive(reason);
         }
@@ -325,7 +339,7 @@ impl DirectSolver {
                         params,
                     )
                     .map(drop)
-                    .map_err(|_| "LLᵀ met a pivot that is not positive: A is not positive definite")
+                    .map_err(|_| "LLᵀ found a nonpositive pivot, so A is not positive definite")
             }
             CholeskyKind::Ldlt => {
                 let regularization = LdltRegularization::default();
@@ -341,7 +355,7 @@ impl DirectSolver {
                         params,
                     )
                     .map(drop)
-                    .map_err(|_| "LDLᵀ met a vanishing pivot")
+                    .map_err(|_| "LDLᵀ found a zero pivot")
             }
         });
         let Ok(result) = result else { return self.abort() };
@@ -355,24 +369,24 @@ impl DirectSolver {
                 }
                 let factor = Factor::Symmetric { symbolic, values, kind, fill };
                 if kind == CholeskyKind::Ldlt && !condition::is_backward_stable(problem, &factor) {
-                    return self.fall_back_to_lu("LDLᵀ met a pivot that is too small", work);
+                    return self.fall_back_to_lu("LDLᵀ is unstable because of a small pivot", work);
                 }
                 self.phase = Phase::Factorized(factor);
                 MethodStep::Prepared(Preparation { description, work })
             }
             (Err(reason), CholeskyKind::Llt) => {
                 self.phase = Phase::Symmetric { symbolic, fill, kind: CholeskyKind::Ldlt };
-                let description = format!("{reason}; LDLᵀ follows");
+                let description = format!("{reason}; falling back to LDLᵀ");
                 MethodStep::Prepared(Preparation { description, work })
             }
             (Err(reason), CholeskyKind::Ldlt) => self.fall_back_to_lu(reason, work),
         }
     }
 
-    /// Nobody wants the result: what was built is gone, and a further step would begin anew.
+    /// Discards the setup after cancellation. A further step starts from scratch.
     fn abort(&mut self) -> MethodStep {
         self.phase = Phase::Unordered;
-        let description = "the factorisation was left off, nobody wants it any more".to_owned();
+        let description = "the factorization was cancelled".to_owned();
         MethodStep::Prepared(Preparation { description, work: Work::default() })
     }
 
@@ -380,7 +394,7 @@ impl DirectSolver {
         self.symmetry = SymmetryClass::General;
         self.phase = Phase::Unordered;
         self.refinement = Refinement::INITIAL;
-        let description = format!("{reason}; LU with partial pivoting follows");
+        let description = format!("{reason}; falling back to LU with partial pivoting");
         MethodStep::Prepared(Preparation { description, work })
     }
 
@@ -422,13 +436,15 @@ impl DirectSolver {
         MethodStep::Prepared(Preparation { description, work: fill.numeric_work() })
     }
 
-    /// `x ← x + A⁻¹ r`, until that no longer makes `x` better.
+    /// Performs one step of iterative refinement, `x ← x + A⁻¹ r`. Once refinement ends, checks for
+    /// singularity and falls back if necessary.
     fn refine(&mut self, problem: &Problem, iterate: &mut Iterate, factor: Factor) -> MethodStep {
         if self.refinement.is_done {
             self.refinement = Refinement::INITIAL;
         }
         if self.refinement.is_at_start() && iterate.x.iter().any(|x| *x != 0.0) {
-            // The rounding errors of an ordinary residual would look like a failure to converge.
+            // Rounding errors in a working-precision residual would look like a failure to
+            // converge.
             residual::measure_accurately(problem, iterate);
         }
         self.has_solved = true;
@@ -482,16 +498,20 @@ impl DirectSolver {
         })
     }
 
-    /// A pivot vanished, or nearly so: what depends on what is found out with entries that are a little off. The factor
-    /// of the matrix itself shows little but the direction of its smallest pivot.
+    /// Handles a zero or tiny pivot by refactorizing with slightly perturbed entries, or fails if
+    /// that was already tried.
+    ///
+    /// The perturbed factor reveals the null space, whereas the unperturbed one shows little more
+    /// than the direction of its smallest pivot.
     fn retry_perturbed(&mut self, work: Work) -> MethodStep {
         if self.perturbation != Perturbation::NotTried {
-            let evidence = "and a pivot of LU vanished".to_owned();
+            let evidence = "and LU found a zero pivot".to_owned();
             return MethodStep::Failed(StopReason::Singular { evidence });
         }
         self.perturbation = Perturbation::Active;
         self.fall_back_to_lu(
-            "the matrix looks singular, and entries are moved by 1e-8 to find out why",
+            "the matrix appears singular, so its entries are perturbed by 1e-8 to find the null \
+             space",
             work,
         )
     }
@@ -503,7 +523,7 @@ impl DirectSolver {
             return self.fail_singular(pins);
         }
         (self.perturbation, self.assume_nonsingular) = (Perturbation::Done, true);
-        self.fall_back_to_lu("the matrix is not clearly singular", factor.solve_work())
+        self.fall_back_to_lu("no null vector was found", factor.solve_work())
     }
 
     fn is_perturbed(&self) -> bool {
@@ -524,13 +544,15 @@ impl DirectSolver {
         MethodStep::Failed(StopReason::Singular { evidence })
     }
 
-    /// Where `A` has to be changed to be no longer singular, after it was found to be.
+    /// Takes the pins that remove the null vectors found, after a step has reported `A` as
+    /// singular.
     pub fn take_pins(&mut self) -> Option<Vec<Pin>> {
         self.pins.take()
     }
 
-    /// Estimates the relative change of `x` that rounding the entries of `A` and `b` can cause: the unit roundoff times
-    /// Skeel's condition number. Costs about ten solves. Returns 0 at no cost if `A` is well conditioned.
+    /// Estimates the relative change of `x` that rounding the entries of `A` and `b` can cause: the
+    /// unit roundoff times Skeel's condition number. Costs about ten solves. Returns 0 at no cost
+    /// if `A` is well conditioned.
     pub fn sensitivity(&self, problem: &Problem, x: &[f64]) -> f64 {
         let is_ill_conditioned =
             self.worst_sensitivity.is_some_and(|it| it >= singularity::SENSITIVITY_THRESHOLD);
@@ -545,7 +567,8 @@ impl DirectSolver {
         }
     }
 
-    /// Estimates `‖A⁻¹‖` with one solve: see [`inverse_norm`]. Returns 0 before there is a factor.
+    /// Estimates `‖A⁻¹‖` with one solve; see [`estimate_inverse_norm`]. Returns 0 if there is no
+    /// factor yet.
     pub fn inverse_norm(&self, order: usize) -> f64 {
         match &self.phase {
             Phase::Factorized(factor) => estimate_inverse_norm(order, |r| factor.solve(r)),
@@ -553,43 +576,46 @@ impl DirectSolver {
         }
     }
 
-    /// Takes `A` for regular, however near to a singular matrix it is.
+    /// Treats `A` as nonsingular, however ill-conditioned it is.
     pub fn assume_nonsingular(&mut self) {
         self.assume_nonsingular = true;
     }
 
-    /// Whether another step makes `x` better, whatever tolerance is met.
+    /// Returns whether refinement is in progress, so that another step would improve `x` even if
+    /// the tolerance is met.
     pub fn is_refining(&self) -> bool {
         self.has_solved && !self.refinement.is_done
     }
 
-    /// Whether `x` is as good as the factor can make it.
+    /// Returns whether refinement has ended, by converging or stalling.
     pub fn has_refined(&self) -> bool {
         self.has_solved && self.refinement.is_done
     }
 
-    /// Whether refinement has converged, so that `x` is accurate to its last digits.
+    /// Returns whether refinement has converged, so that `x` is accurate to working precision.
     pub fn has_converged(&self) -> bool {
         self.refinement.has_converged()
     }
 
-    /// See [`Method::restart`](super::Method::restart).
+    /// Restarts refinement and retains the factor.
     pub fn restart(&mut self) {
         self.refinement = Refinement::INITIAL;
     }
 
-    /// What `‖x* − x‖∞` is estimated to be at most, where `x` is `size`; none where no digit is certain.
+    /// Returns an estimated bound on `‖x* − x‖∞`, given `x_norm = ‖x‖∞`, or `None` unless
+    /// refinement has converged.
     pub fn error_estimate(&self, x_norm: f64) -> Option<f64> {
         self.refinement.error_estimate(x_norm)
     }
 
-    /// `A⁻¹ b` for another `b`, as good as refinement makes it. None before there is a factor.
+    /// Solves `A x = rhs` with iterative refinement. Returns `None` if there is no factor yet.
     pub fn solve_for(&self, problem: &Problem, rhs: &[f64]) -> Option<Vec<f64>> {
         let Phase::Factorized(factor) = &self.phase else { return None };
         Some(refinement::solve_refined(|r| factor.solve(r), problem, rhs))
     }
 
-    /// `A⁻ᵀ b`, as good as refinement makes it; `transposed` is `Aᵀ`. None before there is a factor.
+    /// Solves `Aᵀ x = rhs` with iterative refinement, where `transposed` is `Aᵀ`. Returns `None` if
+    /// there is no factor yet.
     pub fn solve_transposed_for(
         &self,
         problem: &Problem,
@@ -601,7 +627,7 @@ impl DirectSolver {
         Some(refinement::solve_refined(|r| factor.solve_transposed(r), &problem, rhs))
     }
 
-    /// See [`Method::next_work`](super::Method::next_work).
+    /// Returns the predicted work of the next step.
     pub fn next_work(&self, problem: &Problem) -> Work {
         match &self.phase {
             Phase::Unordered => ordering_work(problem),
@@ -614,7 +640,7 @@ impl DirectSolver {
         }
     }
 
-    /// What making the factor anew is expected to cost, for the same pattern.
+    /// Returns the predicted work of refactorizing a matrix with the same pattern.
     pub fn refactorization_work(&self, problem: &Problem) -> Work {
         match &self.phase {
             Phase::Unordered => ordering_work(problem),
@@ -626,7 +652,8 @@ impl DirectSolver {
         }
     }
 
-    /// What the next step takes at its peak beyond [`memory_bytes`](Self::memory_bytes), as predicted.
+    /// Returns the predicted peak memory of the next step, in addition to
+    /// [`memory_bytes`](Self::memory_bytes).
     pub fn next_step_bytes(&self, problem: &Problem) -> u64 {
         match &self.phase {
             Phase::Symmetric { fill, .. } | Phase::General { fill, .. } => {
@@ -639,7 +666,7 @@ impl DirectSolver {
         }
     }
 
-    /// See [`Method::is_ready`](super::Method::is_ready).
+    /// Returns whether the factorization is complete.
     pub fn is_ready(&self) -> bool {
         matches!(self.phase, Phase::Factorized(_))
     }
@@ -667,7 +694,7 @@ impl CholeskyKind {
 fn symmetric_scratch(symbolic: &SymbolicCholesky<u32>, kind: CholeskyKind) -> StackReq {
     let par = Par::Seq;
     match kind {
-        // LDLᵀ may follow, so the larger of both is asked for at once.
+        // Reserve enough for the LDLᵀ fallback too.
         CholeskyKind::Llt => StackReq::or(
             symbolic.factorize_numeric_llt_scratch::<CancellableF64>(par, Default::default()),
             symbolic.factorize_numeric_ldlt_scratch::<CancellableF64>(par, Default::default()),
@@ -678,23 +705,25 @@ fn symmetric_scratch(symbolic: &SymbolicCholesky<u32>, kind: CholeskyKind) -> St
     }
 }
 
-/// The rows as the columns of `Aᵀ`, which for a symmetric matrix are those of `A`.
+/// Views the CSR pattern of `A` as the CSC pattern of `Aᵀ`, which equals `A` if it is symmetric.
 pub(crate) fn pattern(rows: Rows<'_>) -> SymbolicSparseColMatRef<'_, u32> {
     let n = rows.count();
     SymbolicSparseColMatRef::new_checked(n, n, rows.pointers, None, rows.indices)
 }
 
-/// The matrix by columns.
+/// Returns `Aᵀ` in CSR form, which is `A` in CSC form.
 fn to_columns(rows: Rows<'_>) -> CsrMatrix {
     let Rows { pointers, indices, values, .. } = rows;
     let n = rows.count();
     assembly::transpose(n, pointers, indices, values).into_matrix(n, n)
 }
 
-/// Returns the values of a matrix, with a diagonal entry that only just dominates its column enlarged by one ε.
+/// Returns the matrix values, with each diagonal entry that only just dominates its column
+/// multiplied by `1 + ε`.
 ///
-/// Partial pivoting then prefers the diagonal in a tie, as SuperLU does. On an M-matrix that avoids all cancellation, so
-/// tiny entries of `x` keep their relative accuracy. Refinement removes the perturbation.
+/// Partial pivoting then breaks ties in favor of the diagonal, as SuperLU does. For an M-matrix
+/// this avoids all cancellation, so tiny entries of `x` keep their relative accuracy. Refinement
+/// removes the perturbation.
 fn with_diagonal_pivots(columns: Rows<'_>) -> Vec<f64> {
     const TIE_TOLERANCE: f64 = 1e-9;
     let mut values = columns.values.to_vec();
@@ -710,7 +739,7 @@ fn with_diagonal_pivots(columns: Rows<'_>) -> Vec<f64> {
     values
 }
 
-/// Tells a pattern from others. O(nnz), much less than an ordering takes.
+/// Hashes the sparsity pattern. O(nnz), much cheaper than an ordering.
 fn pattern_hash(problem: &Problem) -> u64 {
     let Rows { pointers, indices, .. } = problem.rows;
     let words = pointers.iter().chain(indices);
@@ -719,7 +748,7 @@ fn pattern_hash(problem: &Problem) -> u64 {
     })
 }
 
-/// Minimum degree touches every entry some tens of times.
+/// Estimates the work of a minimum degree ordering, which visits each entry a few dozen times.
 fn ordering_work(problem: &Problem) -> Work {
     let nonzeros = 40 * problem.rows.values.len() as u64;
     Work { nonzeros, flops: nonzeros }
@@ -733,7 +762,7 @@ mod tests {
     use crate::sparse::system::LinearSystem;
     use crate::types::cancel::CancelToken;
 
-    /// Sets up and solves; returns what was prepared.
+    /// Solves `system` and returns the descriptions of the setup steps.
     fn solve(direct: &mut DirectSolver, system: &LinearSystem) -> Vec<String> {
         let cancel = CancelToken::new();
         let rhs = system.rhs();

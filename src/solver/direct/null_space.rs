@@ -1,5 +1,8 @@
-//! What a matrix leaves open, where its factorisation says that it may be singular. How a pivot rounds decides nothing:
-//! the factor shows what is nearly open, and a small matrix made with it in how many ways it is.
+//! Numerical null spaces of matrices that appear singular.
+//!
+//! The rank is not decided by how a single pivot happens to round. For a sparse matrix, its factor
+//! is used to project random vectors onto the null space; for a small dense matrix, the singular
+//! values give the nullity.
 
 use faer::diag::Diag;
 use faer::dyn_stack::{MemBuffer, MemStack};
@@ -10,32 +13,37 @@ use crate::sparse::random::uniform_vector;
 use crate::sparse::system::Rows;
 use crate::sparse::{assembly, kernel};
 
-/// A graded triangle, which is regular, has directions that `A` takes to nearly 0, and entries would have to be changed by
-/// more than this part of themselves to make it 0.
+/// Maximum relative perturbation of the entries for which a null vector is accepted.
+///
+/// A graded triangular matrix is nonsingular, yet maps some vectors to nearly 0. Making the result
+/// exactly 0 takes a larger perturbation than this.
 const GRADED_THRESHOLD: f64 = 1e-2;
 
-/// Changes of entries that rounding explains, in parts of themselves.
+/// Largest relative perturbation of the entries that is attributed to rounding.
 const ROUNDING_PERTURBATION: f64 = 64.0 * f64::EPSILON;
 
-/// Passes that bring all rows and columns to one size. Source: Ruiz 2001.
+/// Number of row and column scaling passes. Source: Ruiz 2001.
 const EQUILIBRATION_PASSES: usize = 4;
 
-/// One way in which `A` is singular: `A z = 0` and `wᵀ A = 0`.
+/// A right and a left null vector: `A z = 0` and `wᵀ A = 0`.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct NullVectorPair {
-    /// An unknown that nothing determines, and a row that follows from the others: with an entry there `A` is
-    /// singular in one way less.
+    /// A linearly dependent row. `col` is an undetermined unknown, and adding an entry at (`row`,
+    /// `col`) reduces the nullity by one.
     pub row: usize,
     pub col: usize,
-    /// 1 at `col`, and 0 where others have theirs.
+    /// Right null vector: 1 at `col`, and 0 at the `col` of every other pair.
     pub z: Vec<f64>,
-    /// 1 at `row`, and 0 where others have theirs.
+    /// Left null vector: 1 at `row`, and 0 at the `row` of every other pair.
     pub w: Vec<f64>,
 }
 
-/// The ways in which a matrix is singular or nearly so, by a factorisation of it, or of entries that were moved a
-/// little so that it has one: `A` takes out of drawn vectors what it determines. At most [`MAX_BLOCK_SIZE`], and as many as
-/// there is memory for. Some fifty solves.
+/// Finds null vectors and near-null vectors of `A` by projecting random vectors onto its null
+/// space.
+///
+/// `solve` and `solve_transposed` apply a factorization of `A` or of a slightly perturbed `A`.
+/// Returns at most [`MAX_BLOCK_SIZE`] pairs, or fewer if limited by `max_bytes`. Costs about fifty
+/// solves.
 pub(crate) fn find_null_vectors(
     rows: Rows,
     is_symmetric: bool,
@@ -63,18 +71,22 @@ pub(crate) fn find_null_vectors(
     pair_null_vectors(z, w, &col_scales)
 }
 
-/// What rounding leaves of a 0, and what it may leave beside large entries.
+/// Singular values up to this threshold count as zero.
 const ZERO_SINGULAR_VALUE: f64 = 1e-13;
+/// Singular values up to this threshold count as zero if rounding explains their backward error,
+/// which happens next to large entries.
 const SMALL_SINGULAR_VALUE: f64 = 1e-3;
 
-/// The next singular value is larger by this, or nobody can tell how many are 0.
+/// Minimum ratio of the smallest nonzero singular value to the largest zero one. Without this gap,
+/// the rank is ambiguous.
 const MIN_RANK_GAP: f64 = 1e3;
 
-/// The ways in which a small square matrix is singular, each with a row and a column for itself. None where its singular
-/// values fade to 0 without a gap.
+/// Returns one pin `(row, col)` per null vector of a small square matrix, each with a distinct row
+/// and column. Returns no pins if the singular values decay to 0 without a gap.
 ///
-/// The matrix stands for a system `A`. `change(z)` tells by which part of themselves entries of `A` have to be changed so
-/// that `A z = 0`. `bilinear_backward_error(w, z)` tells the same for `wᵀ A z = 0`.
+/// `matrix` represents a system `A`. `backward_error(z)` returns the relative perturbation of the
+/// entries of `A` that is needed for `A z = 0`, and `bilinear_backward_error(w, z)` the one needed
+/// for `wᵀ A z = 0`.
 pub(crate) fn find_dense_pins(
     matrix: &Mat<f64>,
     is_symmetric: bool,
@@ -107,27 +119,30 @@ pub(crate) fn find_dense_pins(
     found.map(|found| (found.row, found.col)).collect()
 }
 
-/// Vectors that are drawn: at first, and twice as many each time that something is left of all of them.
+/// Initial number of random vectors. The block size doubles whenever all of them survive the
+/// projection.
 const INITIAL_BLOCK_SIZE: usize = 8;
 const MAX_BLOCK_SIZE: usize = 64;
 
-/// What the search takes at first, for a matrix of order n.
+/// Returns the initial workspace size of the null space search for an n × n matrix.
 pub(crate) fn search_bytes(n: usize) -> u64 {
     workspace_bytes(n, INITIAL_BLOCK_SIZE)
 }
 
-/// Of rows and of columns, and what is worked on.
+/// Returns the size of three blocks of vectors: the left basis, the right basis and a working copy.
 fn workspace_bytes(n: usize, block_size: usize) -> u64 {
     (3 * size_of::<f64>() * n * block_size) as u64
 }
 
-/// How often what `A` determines is taken out of them.
+/// Number of times that the random vectors are projected onto the null space.
 const PROJECTION_ROUNDS: usize = 3;
 
-/// What is left of a vector that `A` determines is less than this part of it by then.
+/// A unit vector whose norm falls below this threshold when projected is not a null vector and is
+/// dropped.
 const DROP_TOLERANCE: f64 = 1e-3;
 
-/// A basis of the `v` with `R M C v = 0`, or nearly so, where `r` and `c` are the diagonals of `R` and `C`.
+/// Returns an orthonormal basis of the approximate null space of the scaled matrix `R A C`, where
+/// `r` and `c` are the diagonals of `R` and `C`.
 fn null_space_basis(
     rows: Rows,
     (r, c): (&[f64], &[f64]),
@@ -172,7 +187,10 @@ fn null_space_basis(
     basis
 }
 
-/// An orthonormal basis of these vectors, largest first, without what is at most `least` or rounding of the first.
+/// Orthonormalizes `vectors` by Gram-Schmidt, largest remaining norm first.
+///
+/// If `min_norm` is positive, drops vectors whose remaining norm is below it or is negligible
+/// relative to the largest. Returns no vectors if any entry is not finite.
 fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
     const RELATIVE_DROP_TOLERANCE: f64 = 1e-10;
     let (mut basis, mut max_norm) = (vec![], 0.0_f64);
@@ -186,7 +204,8 @@ fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
         .max_by(|(_, unit), (_, other)| unit.total_cmp(other))
     {
         max_norm = max_norm.max(norm);
-        // Before anything is taken out, what is next to nothing is as good a direction as any.
+        // `min_norm` is 0 before the first projection, when even a tiny remainder is a useful
+        // direction.
         if norm == 0.0
             || norm < min_norm
             || (min_norm > 0.0 && norm < RELATIVE_DROP_TOLERANCE * max_norm)
@@ -206,7 +225,7 @@ fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
     basis
 }
 
-/// `U`, `V` and the singular values, which descend.
+/// Returns `U`, `V` and the singular values in descending order.
 fn full_svd(dense: &Mat<f64>) -> Option<(Mat<f64>, Mat<f64>, Vec<f64>)> {
     let n = dense.nrows();
     let (mut u, mut v, mut s) = (Mat::zeros(n, n), Mat::zeros(n, n), Diag::zeros(n));
@@ -219,7 +238,8 @@ fn full_svd(dense: &Mat<f64>) -> Option<(Mat<f64>, Mat<f64>, Vec<f64>)> {
     Some((u, v, values))
 }
 
-/// Directions, each with a place of its own, and rows of their own.
+/// Pairs right null vectors `z` with left null vectors `w`, giving each pair a distinct row and
+/// column, and undoes the column scaling of `z`.
 fn pair_null_vectors(
     mut z: Vec<Vec<f64>>,
     mut w: Vec<Vec<f64>>,
@@ -228,7 +248,7 @@ fn pair_null_vectors(
     let (cols, rows) = (reduce_to_echelon(&mut z), reduce_to_echelon(&mut w));
     let mut free: Vec<usize> = (0..z.len()).collect();
     let pairs = cols.into_iter().zip(z).map(|(col, mut z)| {
-        // What hangs together is paired, the first where several do.
+        // Choose the left vector that overlaps `z` the most, or the first in a near tie.
         let overlap =
             |index: &usize| -> f64 { w[*index].iter().zip(&z).map(|(w, z)| (w * z).abs()).sum() };
         let overlaps: Vec<f64> = free.iter().map(overlap).collect();
@@ -246,10 +266,11 @@ fn pair_null_vectors(
     found
 }
 
-/// Entries of a direction below this are rounding.
+/// Null vector entries below this magnitude are treated as rounding noise.
 const NOISE_FLOOR: f64 = 1e-9;
 
-/// The scales of rows and of columns by which the largest magnitude in each is about 1.
+/// Returns row and column scale factors that make the largest magnitude in each row and column
+/// about 1.
 fn equilibrate(rows: Rows) -> (Vec<f64>, Vec<f64>) {
     let n = rows.count();
     let (mut row_scales, mut col_scales) = (vec![1.0; n], vec![1.0; n]);
@@ -272,11 +293,12 @@ fn equilibrate(rows: Rows) -> (Vec<f64>, Vec<f64>) {
     (row_scales, col_scales)
 }
 
-/// Of the unknowns that could be told apart by it, the first one is taken whose part is at least this much of the most.
+/// Threshold for choosing a pivot position: the first one whose norm is at least this fraction of
+/// the largest is used.
 const PIVOT_THRESHOLD: f64 = 0.3;
 
-/// Mixes these vectors, which are orthonormal, so that each is 1 where all others are 0; returns where. Which places that
-/// are depends on what they span alone.
+/// Recombines orthonormal `vectors` so that each is 1 at a pivot position at which all others are
+/// 0, and returns the positions. The positions depend only on the span of the vectors.
 fn reduce_to_echelon(vectors: &mut [Vec<f64>]) -> Vec<usize> {
     let mut rest = vectors.to_vec();
     let mut positions = vec![];
@@ -301,7 +323,7 @@ fn reduce_to_echelon(vectors: &mut [Vec<f64>]) -> Vec<usize> {
         let magnitude = |v: &Vec<f64>| v[position].abs();
         let largest = (index..vectors.len())
             .max_by(|&i, &j| magnitude(&vectors[i]).total_cmp(&magnitude(&vectors[j])));
-        vectors.swap(index, largest.expect("there is one left"));
+        vectors.swap(index, largest.expect("`index` is in range, so a vector remains"));
         let pivot = vectors[index][position];
         vectors[index].iter_mut().for_each(|v| *v /= pivot);
         let direction = vectors[index].clone();

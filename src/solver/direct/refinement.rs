@@ -1,5 +1,7 @@
-//! What a factorisation gives: `x ← x + A⁻¹ r` with residuals in twice the digits, until `x` is as good as
-//! 64 bits hold it or the corrections no longer shrink. How they shrink tells how good `x` is.
+//! Iterative refinement, `x ← x + A⁻¹ r`, with residuals computed in twice the working precision.
+//!
+//! Refinement stops when `x` is accurate to double precision or the corrections stop shrinking.
+//! Their rate of contraction yields an error estimate.
 //!
 //! Source: Demmel, Hida, Kahan, Li, Mukherjee and Riedy, *Error bounds from extra-precise iterative
 //! refinement*, ACM TOMS 2006.
@@ -7,63 +9,69 @@
 use crate::sparse::iterate::{Iterate, Problem};
 use crate::sparse::{kernel, residual};
 
-/// Corrections that shrink by less than this are made of rounding.
+/// Ratio of successive corrections at which refinement has stalled and the corrections are rounding
+/// noise.
 const MAX_CONTRACTION: f64 = 0.5;
 
-/// `x` cannot be told more closely than this part of its largest entry.
+/// Best attainable accuracy of `x`, relative to its largest entry.
 const PRECISION: f64 = f64::EPSILON;
 
-/// An error that is stated has room for so many of these parts: corrections are rounded, too.
+/// Multiple of [`PRECISION`] added to error estimates, because the corrections are also rounded.
 const SAFETY_FACTOR: f64 = 32.0;
 
-/// The course of a refinement.
+/// The convergence state of iterative refinement.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Refinement {
-    /// `‖d‖∞` of the last correction; none before the first.
+    /// Infinity norm of the last correction, or `None` before the first.
     correction: Option<f64>,
-    /// What is left of an error after another solve, as seen so far.
+    /// Largest ratio of successive corrections so far, which estimates the fraction of the error
+    /// that remains after a solve.
     contraction: f64,
-    /// Corrections so far.
+    /// Number of corrections so far.
     count: u32,
-    /// Another solve would not help.
+    /// Whether refinement has converged or stalled.
     pub is_done: bool,
 }
 
 impl Refinement {
     pub const INITIAL: Self = Self { correction: None, contraction: 0.0, count: 0, is_done: false };
 
-    /// Whether no correction has been made yet.
+    /// Returns whether no correction has been made yet.
     pub fn is_at_start(&self) -> bool {
         self.correction.is_none()
     }
 
-    /// Takes in a correction of an `x` that is now `size` at most.
+    /// Records a correction. `correction` and `x_norm` are the infinity norms of the correction and
+    /// of the corrected `x`.
     pub fn record(&mut self, correction: f64, x_norm: f64) {
         self.count += 1;
-        // If the unknowns are in very different units, the second correction may replace most of the first. Only the
-        // third tells whether they shrink.
+        // If the unknowns are scaled very differently, the second correction may undo most of the
+        // first. Only the third shows whether they shrink.
         let is_restart = self.count == 2
             && correction.is_finite()
             && correction > PRECISION * x_norm
             && self.correction.is_some_and(|first| correction >= MAX_CONTRACTION * first);
         if let Some(last) = self.correction.filter(|_| !is_restart) {
             let contraction = match correction / last {
-                // A correction below the last digit only measures how `x` was rounded.
+                // A correction below working precision only reflects the rounding of `x`.
                 _ if correction <= PRECISION * x_norm => 0.0,
                 ratio if ratio.is_nan() => f64::INFINITY,
                 ratio => ratio,
             };
             self.contraction = self.contraction.max(contraction);
             let remaining_error = correction * self.contraction;
-            // Not so where one of them is no number.
+            // Negated so that a NaN ends the refinement.
             self.is_done =
                 !(self.contraction < MAX_CONTRACTION && remaining_error > PRECISION * x_norm);
         }
         self.correction = Some(correction);
     }
 
-    /// Goes on where the first corrections may have shrunk faster than later ones will: a small `b` beside large entries
-    /// is solved for more closely than what rounding leaves. `contraction` is what the condition of `A` allows.
+    /// Resumes a converged refinement if `contraction`, the rate implied by the condition number of
+    /// `A`, leaves an error above working precision.
+    ///
+    /// The first corrections can shrink faster than later ones: a `b` that is small relative to the
+    /// matrix entries is solved for more accurately than the rounding errors that remain.
     pub fn assume_contraction(&mut self, contraction: f64, x_norm: f64) {
         let can_improve = self.has_converged() && contraction < MAX_CONTRACTION;
         if let Some(correction) = self.correction.filter(|_| can_improve) {
@@ -72,17 +80,19 @@ impl Refinement {
         }
     }
 
-    /// Whether the corrections shrank: else the factor is none of this matrix.
+    /// Returns whether refinement ended with shrinking corrections. If they do not shrink, the
+    /// factor does not approximate this matrix.
     pub fn has_converged(&self) -> bool {
         self.is_done && self.contraction < MAX_CONTRACTION
     }
 
-    /// Whether corrections grow, or hardly shrink.
+    /// Returns whether refinement ended because the corrections grew or barely shrank.
     pub fn has_stalled(&self) -> bool {
         self.is_done && !self.has_converged()
     }
 
-    /// What `‖x* − x‖∞` is estimated to be at most, where `x` is `size`.
+    /// Returns an estimated bound on `‖x* − x‖∞`, given `x_norm = ‖x‖∞`, or `None` unless
+    /// refinement has converged.
     pub fn error_estimate(&self, x_norm: f64) -> Option<f64> {
         let correction = self.correction.filter(|_| self.has_converged())?;
         Some(
@@ -92,13 +102,14 @@ impl Refinement {
     }
 }
 
-/// `x + A⁻¹ r` and its residual, which is measured in twice the digits. Returns `‖A⁻¹ r‖∞`.
+/// Adds `A⁻¹ r` to `x` and recomputes the residual in twice the working precision. Returns
+/// `‖A⁻¹ r‖∞`.
 pub(super) fn correct(solve: impl Fn(&mut [f64]), problem: &Problem, iterate: &mut Iterate) -> f64 {
     let norm = iterate.norm;
     if norm == 0.0 {
         return 0.0;
     }
-    // Unit length keeps the solve clear of over- and underflow.
+    // Normalizing prevents overflow and underflow in the solve.
     let mut correction: Vec<f64> = iterate.r.iter().map(|r| r / norm).collect();
     solve(&mut correction);
     kernel::add_scaled(&mut iterate.x, norm, &correction);
@@ -106,7 +117,8 @@ pub(super) fn correct(solve: impl Fn(&mut [f64]), problem: &Problem, iterate: &m
     norm * kernel::max_abs(&correction)
 }
 
-/// `A⁻¹ b` for another `b` than that of the problem, where `solve` applies `A⁻¹` nearly.
+/// Solves `A x = rhs` by iterative refinement, where `solve` applies an approximation of `A⁻¹`.
+/// Ignores the right-hand side of `problem`.
 pub(super) fn solve_refined(
     solve: impl Fn(&mut [f64]),
     problem: &Problem,

@@ -1,27 +1,35 @@
-//! A quick look at how wide a graph is, which bounds what a factorisation will cost before the ordering
-//! is paid for: on a graph without small separators the ordering alone takes minutes.
+//! Cheap estimates of the largest front (dense block) in a factorization, based on graph
+//! separators.
+//!
+//! They predict the cost before the ordering is computed. On a graph without small separators, the
+//! ordering alone takes minutes.
 
 use std::collections::BTreeSet;
 
 use crate::sparse::system::Rows;
 
-/// A factorisation costs about this many times its widest front: there is a front at every cut, and
-/// minimum degree finds wider ones than a slice of a search. On a cube of 100³ the ordering alone took
-/// 4.8 s to predict 16 GB of factor, on a square of 1000² the whole factorisation takes 2 s.
+/// Approximate cost of a factorization as a multiple of the cost of its widest estimated front.
+///
+/// Every separator produces a front, and minimum degree produces wider fronts than the slices of a
+/// breadth-first search. On a 100³ grid, the ordering alone took 4.8 s and predicted a 16 GB
+/// factor; on a 1000² grid, the whole factorization takes 2 s.
 pub(crate) const FRONT_COST_FACTOR: f64 = 16.0;
 
-/// Below this order the ordering is cheap enough to be asked.
+/// Smallest matrix order for which the front is estimated. Smaller matrices are cheap enough to
+/// order directly.
 pub(crate) const MIN_ORDER: usize = 50_000;
 
-/// Unknowns with at most this many neighbours are eliminated before a front is estimated; what a tree,
-/// a chain of small blocks or a series-parallel network is made of vanishes.
+/// Unknowns of at most this degree are eliminated before the front is estimated. This removes
+/// trees, chains of small blocks and series-parallel networks entirely.
 const MAX_DEGREE: usize = 8;
 
-/// A dense block that every factorisation is likely to meet, as its order: the widest slice of what is
-/// left once unknowns of few neighbours are eliminated and hubs are set aside. An estimate, no bound: on
-/// grids it stays below the true front, on random graphs it is a fixed part of n.
+/// Estimates the order of the largest dense block that any factorization is likely to produce.
 ///
-/// O(nnz log nnz), and nothing but two searches where `enough` is not reached anyway.
+/// The estimate is the widest slice that remains after eliminating low-degree unknowns and removing
+/// hubs, plus the number of hubs. It is not a bound: on grids it is below the true front, and on
+/// random graphs it is a fixed fraction of n.
+///
+/// O(nnz log nnz), or only two breadth-first searches if the width is below `cutoff`.
 pub(crate) fn estimate_front(rows: Rows, cutoff: usize) -> usize {
     let upper_bound = widest_row_slice(rows, cutoff);
     if upper_bound < cutoff {
@@ -33,8 +41,9 @@ pub(crate) fn estimate_front(rows: Rows, cutoff: usize) -> usize {
     (graph.widest_slice(cutoff) + hubs).min(upper_bound)
 }
 
-/// As [`estimate_front`], but eliminates and sets aside only where that promises something: where many rows are
-/// short, or some are very long. A cube of a million unknowns is not worth the second it takes.
+/// Estimates the front like [`estimate_front`], but simplifies the graph only if many rows are
+/// short or some are very long. On a cubic grid with a million unknowns, simplifying takes a second
+/// and gains nothing.
 pub(crate) fn estimate_front_fast(rows: Rows, cutoff: usize) -> usize {
     let count = rows.count();
     let lengths = (0..count).map(|row| rows.cols(row).len());
@@ -46,29 +55,36 @@ pub(crate) fn estimate_front_fast(rows: Rows, cutoff: usize) -> usize {
     }
 }
 
-/// Entries of a row, with its diagonal, of which many promise that elimination gets far.
+/// Maximum number of entries, including the diagonal, in a short row. Many short rows suggest that
+/// low-degree elimination will be effective.
 const SHORT_ROW: usize = 4;
 
-/// A hub sees more unknowns than this: a few dense rows cost a factorisation little.
+/// Returns the degree above which an unknown is a hub. A few dense rows add little to the cost of a
+/// factorization.
 fn hub_degree(count: usize) -> usize {
     10 * count.isqrt()
 }
 
-/// Follows the stored entries of the rows, so it may see less than the whole graph.
+/// Returns the widest slice of the directed graph of `rows`. The pattern is not symmetrized, so the
+/// search may miss part of the graph.
 fn widest_row_slice(rows: Rows, cutoff: usize) -> usize {
     widest_slice(rows.count(), cutoff, |row| rows.cols(row as usize).iter().copied())
 }
 
-/// Widest slice of the level structure of a breadth-first search from a remote unknown, over all
-/// components: about √n for a square grid, n^⅔ for a cube, a good part of n for a random graph, and the
-/// width of one branch where the graph branches. A slice is what one connected piece of all levels from
-/// some level on has in that level; slices and their parents are the bags of a tree decomposition, so
-/// an order exists whose fronts are at most two neighbouring slices wide.
+/// Returns the size of the widest slice in a breadth-first level structure rooted at a
+/// pseudo-peripheral node, over all components.
 ///
-/// Where no level is as wide as `enough`, the widest level is answered instead, which is an upper bound.
+/// A slice is the intersection of a level with one connected component of that level and all deeper
+/// levels. Slices and their parents are the bags of a tree decomposition, so there is an ordering
+/// whose fronts span at most two adjacent slices. The result is about √n for a square grid, n^⅔ for
+/// a cubic grid, a large fraction of n for a random graph, and the width of one branch for a
+/// branching graph.
 ///
-/// O(nnz). Source: George and Liu's pseudo-peripheral node; for the slices, any text on layered tree
-/// decompositions.
+/// If every level is narrower than `cutoff`, returns the width of the widest level, which is an
+/// upper bound.
+///
+/// O(nnz). Source: George and Liu for the pseudo-peripheral node; any text on layered tree
+/// decompositions for the slices.
 fn widest_slice<I: Iterator<Item = u32>>(
     count: usize,
     cutoff: usize,
@@ -87,7 +103,7 @@ fn widest_slice<I: Iterator<Item = u32>>(
             UNVISITED => Some(LevelStructure::bfs(peripheral, &mut second_seen, &neighbors)),
             _ => None,
         };
-        // Where entries lead one way only, a remote unknown may see nothing.
+        // With an asymmetric pattern, the search from the peripheral node may reach nothing.
         let (levels, node_levels) = match second {
             Some(second) if second.order.len() >= first.order.len() => (second, &second_seen),
             Some(_) | None => (first, &seen),
@@ -103,16 +119,17 @@ fn widest_slice<I: Iterator<Item = u32>>(
 
 const UNVISITED: u32 = u32::MAX;
 
-/// What one search reaches.
+/// The nodes reached by one breadth-first search, grouped by level.
 struct LevelStructure {
-    /// Level by level.
+    /// Nodes in the order in which they were visited.
     order: Vec<u32>,
-    /// Where each level begins in `order`, and the end of the last.
+    /// Start of each level in `order`, followed by the end of the last level.
     starts: Vec<usize>,
 }
 
 impl LevelStructure {
-    /// Notes the level of whatever it reaches in `seen`.
+    /// Runs a breadth-first search from `start` and records the level of each node that it reaches
+    /// in `seen`.
     fn bfs<I: Iterator<Item = u32>>(
         start: u32,
         seen: &mut [u32],
@@ -140,7 +157,8 @@ impl LevelStructure {
         self.starts.windows(2).map(|ends| ends[1] - ends[0]).max().unwrap_or(0)
     }
 
-    /// Joins the unknowns from the last level to the first, and counts what each piece has in each.
+    /// Returns the size of the widest slice, by merging connected components from the last level to
+    /// the first.
     fn widest_slice<I: Iterator<Item = u32>>(
         &self,
         levels: &[u32],
@@ -165,7 +183,7 @@ impl LevelStructure {
     }
 }
 
-/// Disjoint sets of unknowns.
+/// A union-find structure over the unknowns.
 struct DisjointSets {
     parents: Vec<u32>,
     counts: Vec<u32>,
@@ -196,7 +214,7 @@ impl DisjointSets {
         self.parents[a.max(b) as usize] = a.min(b);
     }
 
-    /// How many of the members the piece with most of them has.
+    /// Returns the largest number of `members` that belong to the same set.
     fn max_set_count(&mut self, members: &[u32]) -> usize {
         let mut max = 0;
         for &member in members {
@@ -212,7 +230,7 @@ impl DisjointSets {
     }
 }
 
-/// The pattern of `A + Aᵀ` without its diagonal, while unknowns are eliminated from it.
+/// The elimination graph of `A + Aᵀ`, without self-loops.
 struct Graph {
     neighbors: Vec<BTreeSet<u32>>,
 }
@@ -229,7 +247,8 @@ impl Graph {
         Self { neighbors }
     }
 
-    /// Eliminates as Gauss would: the neighbours of an eliminated unknown become neighbours.
+    /// Symbolically eliminates unknowns of degree at most [`MAX_DEGREE`]. The neighbors of each
+    /// become a clique.
     fn eliminate_low_degree(&mut self) {
         let mut queue: Vec<u32> = (0..self.neighbors.len() as u32).collect();
         while let Some(unknown) = queue.pop() {
@@ -248,7 +267,7 @@ impl Graph {
         }
     }
 
-    /// Takes out the hubs; returns how many.
+    /// Removes the hubs and returns their number.
     fn remove_hubs(&mut self) -> usize {
         let max_degree = hub_degree(self.neighbors.len());
         let hubs: Vec<usize> = (0..self.neighbors.len())
@@ -282,7 +301,7 @@ mod tests {
         assert!(widest_row_slice(random.rows(), 1) > 900);
     }
 
-    /// A symmetric pattern with a full diagonal.
+    /// Builds a system with a symmetric pattern and a full diagonal.
     fn from_edges(n: usize, pairs: impl Iterator<Item = (usize, usize)>) -> LinearSystem {
         let entries = pairs.flat_map(|(i, j)| [(i, j), (j, i)]).chain((0..n).map(|i| (i, i)));
         let (row_indices, col_indices): (Vec<u32>, Vec<u32>) =
@@ -292,7 +311,7 @@ mod tests {
         LinearSystem::assemble(n, n, arrays, vec![1.0; n]).unwrap()
     }
 
-    /// Blocks of 20 unknowns that see each other and unknown 0.
+    /// Builds cliques of 20 unknowns, all of which are also connected to unknown 0.
     fn blocks_on_a_hub(blocks: usize) -> LinearSystem {
         let n = 20 * blocks + 1;
         let block_prefix = |i: usize| (i - 1) / 20 * 20 + 1..i;
@@ -309,7 +328,7 @@ mod tests {
         assert!(estimate_front(tree.rows(), 1) <= 1);
     }
 
-    /// `count` square grids whose first corners see unknown 0.
+    /// Builds `count` square grids, each connected to unknown 0 at one corner.
     fn star_of_grids(count: usize, side: usize) -> LinearSystem {
         let node = move |grid: usize, i: usize, j: usize| 1 + (grid * side + i) * side + j;
         let edges = (0..count * side * side).flat_map(move |cell| {
@@ -322,7 +341,7 @@ mod tests {
         from_edges(1 + count * side * side, edges)
     }
 
-    /// `count` paths of `length` unknowns between unknowns 0 and 1.
+    /// Builds `count` paths of `length` unknowns between unknowns 0 and 1.
     fn parallel_paths(count: usize, length: usize) -> LinearSystem {
         let path_edges = move |path: usize| {
             let first = 2 + path * length;
@@ -332,7 +351,7 @@ mod tests {
         from_edges(2 + count * length, (0..count).flat_map(path_edges))
     }
 
-    /// A band with one unknown that all see, in an order without any sense.
+    /// Builds a band matrix with one hub connected to every unknown, in a scrambled order.
     fn shuffled_band_with_a_hub(n: usize, half_width: usize) -> LinearSystem {
         let shuffled = move |i: usize| i * 7_919 % n;
         let band =
@@ -353,7 +372,7 @@ mod tests {
     #[test]
     fn locally_narrow_graph_has_small_front() {
         assert!(widest_row_slice(star_of_grids(500, 12).rows(), 1) <= 24);
-        // Every path is as long as the others, so a search from one end sees them all side by side.
+        // The paths have equal length, so each level of a search from one end crosses all of them.
         let paths = parallel_paths(2_000, 20);
         assert!(estimate_front(paths.rows(), 1) <= 4);
         let band = shuffled_band_with_a_hub(50_000, 12);

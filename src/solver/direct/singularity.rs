@@ -1,5 +1,7 @@
-//! Is a matrix singular, and where? Asked of its factor, by what a solve makes of small things: how the last
-//! pivot rounds decides nothing.
+//! Singularity detection from a factorization.
+//!
+//! The test measures how much a solve amplifies a random probe, so it does not depend on how the
+//! last pivot happens to round.
 
 use super::condition;
 use super::factor::Factor;
@@ -7,52 +9,58 @@ use crate::direct::null_space;
 use crate::sparse::iterate::{Iterate, Problem};
 use crate::sparse::{convergence, kernel, residual};
 
-/// Rounding of `A` that changes `x` by less than this part of itself leaves no doubt.
+/// A matrix is clearly nonsingular if rounding its entries changes `x` by less than this relative
+/// amount.
 pub(super) const SENSITIVITY_THRESHOLD: f64 = 1e-5;
 
-/// The factor of a regular matrix leaves less than this part of what it solves for, and rounding changes less of it.
+/// A matrix is nonsingular if both its sensitivity to rounding and the contraction factor of
+/// refinement are at most this value.
 const NONSINGULAR_TOLERANCE: f64 = 1e-2;
 
-/// A matrix is also nonsingular if refinement contracts by this factor, and its condition number times ε is below it:
-/// its entries would have to change by more than four units in their last place to make it singular.
+/// A matrix is also nonsingular if both the contraction factor of refinement and ε times its
+/// condition number are at most this value. Its entries would then have to change by more than four
+/// ulps to make it singular.
 const RESOLUTION_LIMIT: f64 = 0.25;
 
-/// What a shaken factor is asked, in most cases.
+/// Typical number of solves in a null space search with a perturbed factor.
 pub(super) const NULL_SPACE_SOLVES: u64 = 64;
 
-/// Entries are moved by at most this part of themselves.
+/// Maximum relative perturbation of a matrix entry.
 const PERTURBATION: f64 = 1e-8;
 
-/// `A` is no longer singular, or less so, when an entry is added here: `x[col]` is then held at 0 where the row
-/// follows from the others.
+/// A position at which adding an entry reduces the nullity of `A`. If `row` is linearly dependent
+/// on the other rows, the entry fixes `x[col]` at 0.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Pin {
     pub row: usize,
     pub col: usize,
 }
 
-/// What a factor says of its matrix.
+/// The result of a singularity check.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Singularity {
-    /// None: rounding of the entries of `A` changes `x` by about this part of itself.
+    /// `A` is nonsingular. `sensitivity` estimates the relative change in `x` caused by rounding
+    /// its entries.
     Nonsingular { sensitivity: f64 },
-    /// It may be singular: the factor of [`perturb`] entries tells.
+    /// `A` may be singular. To decide, factorize the values returned by [`perturb`] and check
+    /// again.
     Suspected,
-    /// It is singular or nearly so, in these ways.
+    /// `A` is singular or nearly so. Contains one pin per null vector found.
     Singular(Vec<Pin>),
 }
 
-/// What there is to know beside a factor.
+/// Options for [`check`].
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CheckOptions {
     pub is_symmetric: bool,
-    /// Whether the factor is that of [`perturb`] entries.
+    /// Whether the factor was computed from values returned by [`perturb`].
     pub is_perturbed: bool,
-    /// All that the matrix leaves open is pinned, or nothing is.
+    /// Whether to skip the test because the null space is known to be trivial or fully pinned.
     pub assume_nonsingular: bool,
 }
 
-/// Asks the factor. One solve where there is no doubt, two where `A` is regular.
+/// Checks whether the factorized matrix is singular. Costs one solve if it is well conditioned, and
+/// two for most other nonsingular matrices.
 pub(super) fn check(problem: &Problem, factor: &Factor, options: CheckOptions) -> Singularity {
     if options.is_perturbed {
         return find_pins(problem, factor, options.is_symmetric);
@@ -68,13 +76,13 @@ pub(super) fn check(problem: &Problem, factor: &Factor, options: CheckOptions) -
     if options.assume_nonsingular || sensitivity < SENSITIVITY_THRESHOLD {
         return Singularity::Nonsingular { sensitivity };
     }
-    // `A` is regular where its factor `F` solves for it: where `‖I − F⁻¹ A‖ < 1`.
+    // `A` is nonsingular if refinement with its factor `F` contracts: `‖I − F⁻¹ A‖ < 1`.
     let mut iterate = Iterate { r: vec![0.0; z.len()], x: z, norm: 0.0, is_true_residual: false };
     residual::measure_accurately(&Problem { rhs: &rhs, ..*problem }, &mut iterate);
     let Iterate { x: z, r: mut correction, .. } = iterate;
     factor.solve(&mut correction);
     let contraction = kernel::max_abs(&correction) / z_norm;
-    // `z` is close to a null vector if there is one, so its condition number is the worst.
+    // `z` is close to a null vector if one exists, so it gives the worst-case condition number.
     let is_resolved = || {
         let condition = condition::skeel_condition(&Problem { rhs: &rhs, ..*problem }, factor, &z);
         f64::EPSILON * condition <= RESOLUTION_LIMIT
@@ -103,7 +111,8 @@ fn find_pins(problem: &Problem, factor: &Factor, is_symmetric: bool) -> Singular
     }
 }
 
-/// The values, each moved by a part of itself of its own.
+/// Returns `values`, each with an independent pseudorandom relative perturbation of at most
+/// [`PERTURBATION`].
 pub(super) fn perturb(values: &[f64]) -> Vec<f64> {
     values
         .iter()
@@ -112,12 +121,13 @@ pub(super) fn perturb(values: &[f64]) -> Vec<f64> {
         .collect()
 }
 
-/// Magnitudes from 0.5 to 1 of either sign. All of one size could cancel each other in a whole-numbered null vector.
+/// Returns a fixed pseudorandom vector with magnitudes from 0.5 to 1 and random signs. With equal
+/// magnitudes, it could be orthogonal to an integer null vector.
 pub(super) fn random_probe(n: usize) -> Vec<f64> {
     random_values().take(n).map(|random| (0.5 + 0.5 * random.abs()).copysign(random)).collect()
 }
 
-/// Numbers from -1 to 1 without a pattern that a matrix could have. Source: Xorshift, Marsaglia 2003.
+/// Returns a fixed pseudorandom sequence in `[-1, 1)`. Source: Xorshift, Marsaglia 2003.
 fn random_values() -> impl Iterator<Item = f64> {
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
     std::iter::repeat_with(move || {

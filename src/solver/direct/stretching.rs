@@ -1,12 +1,13 @@
-//! Dense rows, cut into short ones before LU.
+//! Matrix stretching: splits dense rows into short ones before an LU factorization.
 //!
-//! Partial pivoting may fill whatever two columns share through a row, and faer stores blocks with room
-//! for all of it: one dense row takes n² entries, however sparse the others are. Cut into pieces that are
-//! joined by unknowns of their own, the row couples only columns that are eliminated beside each other.
-//! Dense columns need nothing of this: they are eliminated last.
+//! Partial pivoting can create fill between any two columns that share a row, and faer allocates
+//! blocks for all such fill. A single dense row therefore costs n² entries, however sparse the
+//! other rows are. Split into pieces that are linked by auxiliary unknowns, the row couples only
+//! columns that are close in the elimination order. Dense columns need no such treatment because
+//! they are eliminated last.
 //!
-//! The factors of an arrow then have three times the entries of the arrow. Those of a grid with one dense row have
-//! about one and a half times the entries of the factors without that row.
+//! The factors of a stretched arrow matrix have three times as many entries as the matrix. For a
+//! grid, one stretched dense row increases the size of the factors by about half.
 //!
 //! Source: Grcar, *Matrix Stretching for Linear Equations* (1990), arXiv:1203.2377.
 
@@ -18,19 +19,23 @@ use crate::direct::pattern;
 use crate::sparse::assembly::{self, CompressedArrays};
 use crate::sparse::system::{CsrMatrix, Rows};
 
-/// A row of fewer entries is never cut: its columns may fill a block of half a megabyte.
+/// Rows with at most this many entries are never split. The resulting fill is at most a block of
+/// half a megabyte.
 const MIN_DENSE_ROW_LEN: usize = 256;
 
-/// Entries of a piece for each row that is cut. Short pieces need many unknowns, long ones fill up.
+/// Length of a piece, as a multiple of the number of dense rows. Short pieces need many auxiliary
+/// unknowns, and long ones cause fill.
 const PIECE_ENTRIES: usize = 2;
 
-/// `A` with its dense rows cut into pieces, or nothing where there are none, or too many to gain by it.
+/// Returns `A` with its dense rows split into pieces, or `None` if it has no dense rows or too many
+/// to benefit.
 ///
-/// `aᵀ x = β` becomes `a₁ᵀ x − σ s₁ = 0`, `a₂ᵀ x + σ s₁ − σ s₂ = 0`, …, `aₘᵀ x + σ sₘ₋₁ = β`, where σ is the
-/// largest |aⱼ|. The last piece takes the place of the row, the other pieces and the unknowns `s` follow
-/// those of `A`. So the solution for `(b, 0)` is `(x, s)` with `A x = b`, and it exists where `x` does.
+/// `aᵀ x = β` becomes `a₁ᵀ x − σ s₁ = 0`, `a₂ᵀ x + σ s₁ − σ s₂ = 0`, …, `aₘᵀ x + σ sₘ₋₁ = β`, where
+/// σ is the largest |aⱼ|. The last piece replaces the row; the other pieces and the auxiliary
+/// unknowns `s` are appended to `A`. The solution for `(b, 0)` is then `(x, s)` with `A x = b`, and
+/// it exists whenever `x` does.
 ///
-/// O(nnz log n) and one ordering.
+/// Costs O(nnz log n) plus one ordering.
 pub(crate) fn stretch_dense_rows(rows: Rows) -> Option<CsrMatrix> {
     let dense = dense_rows(rows);
     if dense.is_empty() {
@@ -52,8 +57,8 @@ pub(crate) fn stretch_dense_rows(rows: Rows) -> Option<CsrMatrix> {
     stretched.into_matrix()
 }
 
-/// Cuts a row into pieces and joins each to the one before. All but the last go to `cut`, whose lines have
-/// an unknown each, behind those that have `positions`.
+/// Splits a row into linked pieces and returns the last piece. The others are appended to
+/// `extra_rows`, each with a new auxiliary unknown numbered after the original unknowns.
 fn split_row(
     mut entries: Vec<(u32, f64)>,
     positions: &[u32],
@@ -65,7 +70,7 @@ fn split_row(
     let mut link = None;
     let mut pieces = entries.chunks(piece_entries);
     loop {
-        let mut piece = pieces.next().expect("a dense row has entries").to_vec();
+        let mut piece = pieces.next().expect("a dense row is not empty").to_vec();
         piece.sort_unstable_by_key(|&(col, _)| col);
         piece.extend(link.map(|link| (link, scale)));
         if pieces.len() == 0 {
@@ -78,8 +83,8 @@ fn split_row(
     }
 }
 
-/// Rows so long that their columns alone may fill more than a sparse factor has, as UMFPACK has it. Where
-/// they are many for their length, their columns fill up in any case.
+/// Returns the rows that are long enough to dominate the fill, by a criterion like UMFPACK's.
+/// Returns no rows if there are so many that their columns would fill in anyway.
 fn dense_rows(rows: Rows) -> Vec<usize> {
     let max_len = MIN_DENSE_ROW_LEN.max((10 * rows.count()).isqrt());
     let is_dense = |&row: &usize| rows.cols(row).len() > max_len;
@@ -87,8 +92,11 @@ fn dense_rows(rows: Rows) -> Vec<usize> {
     if 8 * dense.len() > max_len { vec![] } else { dense }
 }
 
-/// The place of each column in a postorder of the column elimination tree of the other rows. Each branch
-/// of the tree lies in one piece there, so a row that is cut in this order passes through it once.
+/// Returns the position of each column in a postorder of the column elimination tree of the
+/// non-dense rows.
+///
+/// Every subtree is contiguous in a postorder, so a row that is split in this order passes through
+/// each subtree once.
 fn postorder_positions(rows: Rows, dense: &[usize]) -> Option<Vec<u32>> {
     let n = rows.count();
     let mut sparse = CsrBuilder::default();
@@ -121,8 +129,7 @@ fn postorder_positions(rows: Rows, dense: &[usize]) -> Option<Vec<u32>> {
     Some(postorder_positions)
 }
 
-/// Columns and values of a row.
-/// Compressed rows that grow.
+/// Builds a square CSR matrix row by row.
 struct CsrBuilder {
     pointers: Vec<u32>,
     cols: Vec<u32>,
@@ -155,7 +162,7 @@ impl CsrBuilder {
         self.values.extend(other.values);
     }
 
-    /// None where there are more entries than 32 bits count.
+    /// Returns the matrix, or `None` if its number of entries overflows `u32`.
     fn into_matrix(self) -> Option<CsrMatrix> {
         u32::try_from(self.cols.len()).ok()?;
         let n = self.count();
@@ -172,7 +179,7 @@ mod tests {
     use crate::direct::fill::FillEstimate;
     use crate::gallery;
 
-    /// Entries foreseen in the factors.
+    /// Returns the predicted number of entries in the LU factors.
     fn predicted_fill(matrix: &CsrMatrix) -> f64 {
         let rows = Rows::from_matrix(matrix);
         let n = rows.count();
@@ -183,7 +190,7 @@ mod tests {
         FillEstimate::for_lu(pattern(rows), columns, symbolic.col_perm(), n).entries
     }
 
-    /// `matrix` behind `borders` rows and columns without a zero, its unknowns in no order.
+    /// Adds `borders` dense rows and columns to `matrix` and scrambles the order of the unknowns.
     fn bordered(matrix: &CsrMatrix, borders: usize) -> CsrMatrix {
         let n = matrix.rows() + borders;
         let permute = |i: usize| i * 7_919 % n;
@@ -206,10 +213,10 @@ mod tests {
     fn stretched_arrow_matrix_has_little_fill() {
         for borders in 1..=5 {
             let arrow = bordered(&CsrMatrix::eye(1_500 - borders), borders);
-            // Eliminated last, they fill nothing.
+            // The borders cause no fill if they are eliminated last.
             let limit = 4.0 * arrow.nnz() as f64;
             let found = predicted_fill(&stretch_dense_rows(Rows::from_matrix(&arrow)).unwrap());
-            assert!(found <= limit, "{borders}: {found}, at most {limit}");
+            assert!(found <= limit, "borders: {borders}, fill: {found}, limit: {limit}");
         }
     }
 
@@ -221,7 +228,7 @@ mod tests {
             predicted_fill(grid.matrix()),
             predicted_fill(&stretch_dense_rows(Rows::from_matrix(&crossed)).unwrap()),
         );
-        assert!(found <= 2.5 * baseline, "{found}, alone {baseline}");
+        assert!(found <= 2.5 * baseline, "fill: {found}, without the dense row: {baseline}");
     }
 
     #[test]

@@ -1,20 +1,21 @@
-//! What a caller wants of one entry: how close, and for how long it is willing to wait.
+//! The accuracy target and the deadline of a query for a single entry.
 
 use std::fmt;
 
-/// How close an answer must come.
+/// The required accuracy of a computed entry.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum AccuracyTarget {
-    /// `|x*_i − value| ≤` this.
+    /// An upper limit on the absolute error `|x*_i − value|`.
     Absolute(f64),
-    /// `|x*_i − value| ≤` this part of `|x*_i|`, whose size is found out on the way. An entry that is 0
-    /// has no relative accuracy: its search ends with the budget.
+    /// An upper limit on the relative error `|x*_i − value| / |x*_i|`. An entry that is 0 cannot
+    /// meet a relative target, so its query runs until the budget is exhausted.
     Relative(f64),
 }
 
 impl AccuracyTarget {
-    /// The largest bound that suffices for an entry that is within `bound` of `value`.
+    /// Returns the largest absolute error that meets the target, for an entry known to be within
+    /// `bound` of `value`.
     pub fn max_error(self, value: f64, bound: f64) -> f64 {
         match self {
             Self::Absolute(accuracy) => accuracy,
@@ -22,12 +23,13 @@ impl AccuracyTarget {
         }
     }
 
-    /// What [`max_error`](Self::max_error) comes to for an entry of about this size: for predictions.
+    /// Estimates [`max_error`](Self::max_error) for an entry of about `magnitude`. For predictions
+    /// only.
     pub(super) fn max_error_at(self, magnitude: f64) -> f64 {
         self.max_error(magnitude, 0.0)
     }
 
-    /// The number that was asked for.
+    /// Returns the numeric limit, whether absolute or relative.
     pub fn value(self) -> f64 {
         match self {
             Self::Absolute(value) | Self::Relative(value) => value,
@@ -35,7 +37,8 @@ impl AccuracyTarget {
     }
 }
 
-/// Asked now and then whether to go on; `false` ends the search with what is known by then.
+/// A callback that a query polls periodically. If it returns `false`, the query ends with its
+/// current estimate.
 #[derive(Clone, Copy)]
 pub struct Deadline<'a>(pub &'a dyn Fn() -> bool);
 
@@ -49,6 +52,6 @@ impl Deadline<'_> {
 
 impl fmt::Debug for Deadline<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Patience")
+        f.write_str("Deadline")
     }
 }

@@ -1,19 +1,21 @@
-//! How far one entry of a computed `x` is off: `Aᵀ z = e_i` says what every residual does to it, and takes
-//! it away.
+//! Correction of one entry of `x` by the dual (adjoint) solution. If `Aᵀ z = e_i`, the error of
+//! `x_i` is `zᵀ r`.
 
 use crate::bounds::componentwise::Residual;
 use crate::bounds::rounding::{add_up, mul_up, sum_slack};
 use crate::entries::EntrySource;
 
-/// An entry brought closer.
+/// A corrected entry of `x` with a bound on its absolute error.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct CorrectedEntry {
     pub value: f64,
     pub bound: f64,
 }
 
-/// `x_i + zᵀ r`, where `dual_residual` tells `s = e_i − Aᵀ z` and `error_bound` bounds `|x* − x|`, each row by row.
-/// One pass over `A` beside that of `dual_residual`; none where it overflows.
+/// Returns the corrected entry `x_i + zᵀ r` with its error bound, or `None` on overflow.
+///
+/// For each row, `dual_residual` returns `s = e_i − Aᵀ z` and `error_bound` returns a bound on
+/// `|x* − x|`. Costs one pass over `A`, in addition to the cost of `dual_residual`.
 pub(crate) fn correct_entry<S: EntrySource>(
     source: S,
     entry: usize,

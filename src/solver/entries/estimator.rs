@@ -1,4 +1,5 @@
-//! Pushes and walks joined into an answer: how much of each, what may fail, and the bound of both.
+//! Combines backward push and random walks into an estimate of one entry: divides the work between
+//! them, allocates the failure probability, and computes the overall bound.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
@@ -9,20 +10,22 @@ use crate::entries::walk::{WalkSample, WalkStats, walk};
 use crate::entries::{AccuracyTarget, EntryEstimate, EntryOutcome, EntryQuery, EntrySource};
 use crate::sparse::random::uniform;
 
-/// The number of walks doubles from check to check, at most this often.
+/// Maximum number of accuracy checks. The number of walks doubles between checks.
 const MAX_CHECKS: u32 = 32;
 
-/// Walks before the first check.
+/// Number of walks before the first accuracy check.
 const MIN_WALKS: u64 = 64;
 
-/// Walks from which the cost of one is predicted.
+/// Number of trial walks used to estimate the cost of a walk.
 const TRIAL_WALKS: u64 = 32;
 
-/// Walks are worth it where they are foreseen to take this part of what pushes have: their spread shows only on the
-/// way, and a push that goes on is never far from its end.
+/// Pushing stops once the predicted cost of the walks is at most this fraction of the cost so far.
+/// The fraction is small because the variance of the walks is not known in advance, whereas pushing
+/// is usually close to finishing.
 const WALK_COST_RATIO: f64 = 0.125;
 
-/// The spread of walks is mostly this part of their range, or less; what a check may stop early by.
+/// Typical upper limit on the standard deviation of the walk samples, as a fraction of their range.
+/// Used to predict how early the walks can stop.
 const TYPICAL_SPREAD: f64 = 0.3;
 
 pub(super) fn push_only<S: EntrySource>(
@@ -41,7 +44,7 @@ pub(super) fn push_only<S: EntrySource>(
     EntryEstimate { outcome, ..proven }
 }
 
-/// Whether what is left may be left.
+/// Returns whether the remainder of the push is small enough to meet the accuracy target.
 fn is_done<S: EntrySource>(query: &EntryQuery<S>, push: &BackwardPush<S>) -> bool {
     let (value, remainder) = push.current_estimate();
     remainder <= 0.999 * query.accuracy.max_error(value, remainder)
@@ -91,7 +94,8 @@ pub(super) fn push_and_walk<S: EntrySource>(
     }
 }
 
-/// Entries that a walk from the entry reads, by a few that count for nothing else.
+/// Estimates the mean number of entries that a walk reads, from trial walks whose samples are
+/// discarded. Returns `None` if they exhaust the budget.
 fn measure_walk_cost<S: EntrySource>(
     query: &EntryQuery<S>,
     push: &mut BackwardPush<S>,
@@ -122,7 +126,8 @@ fn proven_estimate<S: EntrySource>(query: &EntryQuery<S>, push: &BackwardPush<S>
     }
 }
 
-/// Of the sum of what was known and what was found; nothing where that is 0.
+/// Returns a bound on the rounding error of adding the estimate to the base value. It is 0 if the
+/// sum `value` is 0.
 fn final_rounding(value: f64) -> f64 {
     2.0 * f64::EPSILON * value.abs()
 }
@@ -151,7 +156,7 @@ fn finish_with_walks<S: EntrySource>(
         }
         let range = query.quotient;
         let spread = stats.half_width(range, plan.failure_per_check) + stats.slack(range);
-        // The sum of what is left was rounded, too.
+        // The second term covers the rounding error of `starts.total`.
         let width =
             starts.total * spread + remainder * f64::EPSILON * (starts.rows.len() + 8) as f64;
         let mean = starts.total * stats.mean();
@@ -175,16 +180,17 @@ fn finish_with_walks<S: EntrySource>(
     EntryEstimate { touched_entries, walks: stats.walks, outcome, ..best }
 }
 
-/// How walks are spent.
+/// The sampling schedule and budget of the random walks.
 struct WalkPlan {
-    /// After each the walks may stop, because each may fail with an equal part of the probability.
+    /// Number of checks at which sampling may stop. Each gets an equal share of the failure
+    /// probability.
     checks: u32,
     failure_per_check: f64,
     entries: u64,
 }
 
 impl WalkPlan {
-    /// Enough checks for Hoeffding's bound to reach the accuracy at the last.
+    /// Plans enough checks that Hoeffding's bound meets the accuracy target at the last one.
     fn new<S: EntrySource>(
         query: &EntryQuery<S>,
         push: &BackwardPush<S>,
@@ -192,15 +198,16 @@ impl WalkPlan {
         failure_probability: f64,
     ) -> Self {
         let (value, _) = push.current_estimate();
-        // An entry may turn out smaller than it looks, so a relative accuracy gets more checks.
+        // The entry may be smaller than its current estimate, so a relative target gets more
+        // checks.
         let margin = if let AccuracyTarget::Relative(_) = query.accuracy { 0.1 } else { 1.0 };
         let accuracy = margin * query.accuracy.max_error_at(value);
         let ratio = starts.total * query.quotient / accuracy;
         let walks = 2.0 * ratio * ratio * (4.0 * f64::from(MAX_CHECKS) / failure_probability).ln();
         let doublings = (walks / MIN_WALKS as f64).log2().ceil();
         let checks = 1 + doublings.clamp(0.0, f64::from(MAX_CHECKS - 1)) as u32;
-        // Draws follow rounded probabilities: that a single one would have gone elsewhere with exact
-        // ones is `odd` at most. Of `failure` it may take half.
+        // Transitions use rounded probabilities. `bias` bounds the probability that any draw would
+        // differ under exact probabilities, and is deducted from the failure probability.
         let bias_per_entry = 8.0 * f64::EPSILON;
         let max_entries = (0.25 * failure_probability / bias_per_entry) as u64;
         let entries = (query.max_entries - push.touched_entries).min(max_entries);
@@ -213,11 +220,12 @@ impl WalkPlan {
     }
 }
 
-/// Where walks start: at `k` with probability `|s_k| v_k / Σ`.
+/// The distribution of starting rows for walks: row `k` has a probability proportional to
+/// `|s_k| v_k`.
 struct StartDistribution {
     rows: Vec<u32>,
     signs: Vec<f64>,
-    /// Sums of `|s_k| v_k` up to each row.
+    /// Prefix sums of `|s_k| v_k`.
     cumulative: Vec<f64>,
     total: f64,
 }
@@ -235,7 +243,8 @@ impl StartDistribution {
         Self { rows, signs, cumulative, total }
     }
 
-    /// Walks until there are `walks`; whether the entries left sufficed.
+    /// Samples until `stats` contains `walks` walks. Returns false if the budget or the time runs
+    /// out first.
     fn walk_until<S: EntrySource>(
         &self,
         walks: u64,

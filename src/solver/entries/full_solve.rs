@@ -1,5 +1,5 @@
-//! The whole system solved for the sake of some entries, as `weir solve` does it. Owns how far the solve has to
-//! go for an entry, and keeps to a budget.
+//! Computes entries by solving the whole system, as `weir solve` does. Chooses a tolerance that
+//! meets the accuracy target and enforces the work budget.
 
 use crate::analysis::Analysis;
 use crate::cold::ColdSolve;
@@ -10,28 +10,29 @@ use crate::types::accuracy::{self, ErrorBound};
 use crate::types::options::{MethodName, Options};
 use crate::types::outcome::{Outcome, Step, StopReason};
 
-/// Tolerance of a solve for one part of relative accuracy: entries are smaller than `‖x‖∞`, and errors larger than
-/// residuals.
+/// Ratio of the solve's tolerance to the relative accuracy target. It is small because an entry may
+/// be much smaller than `‖x‖∞`, and the error much larger than the residual.
 const TOLERANCE_FACTOR: f64 = 1e-5;
 const MIN_TOLERANCE: f64 = 1e-14;
 
-/// Solves, each from the `x` before, until bounds suffice.
+/// Maximum number of solves. Each is warm-started from the previous `x` and has a tighter
+/// tolerance.
 const MAX_ROUNDS: u32 = 3;
 
-/// What a search may still take.
+/// The work and time that remain for a query.
 #[derive(Debug)]
 pub(super) struct Budget<'a> {
-    /// Matrix entries read or written.
+    /// Number of matrix entries that may still be read or written.
     pub entries: u64,
     pub deadline: Deadline<'a>,
 }
 
-/// An `x` of the whole system.
+/// A solution of the whole system, from which entries are read.
 #[derive(Debug)]
 pub(super) struct FullSolve {
     solve: ColdSolve,
     x: Vec<f64>,
-    /// Of every entry.
+    /// Error bound that applies to every entry of `x`.
     bound: ErrorBound,
     /// How the solve ended.
     outcome: EntryOutcome,
@@ -39,10 +40,10 @@ pub(super) struct FullSolve {
 }
 
 impl FullSolve {
-    /// Solves, within the budget.
+    /// Solves the system within the budget.
     ///
     /// # Errors
-    /// Where the system is refused, or the solve stops without an answer.
+    /// Fails if the method cannot start or the solve stops without a solution.
     pub fn new(
         system: LinearSystem,
         options: &EntryOptions,
@@ -70,7 +71,8 @@ impl FullSolve {
     ) -> Result<Self, EntrySolveError> {
         let outcome = budget.drive(&mut solve)?;
         budget.charge(solve.system().nonzeros() as u64);
-        // Only a proof holds for an `x` that is on its way.
+        // Estimated bounds are unreliable for an unfinished solve, so only a proven bound is
+        // reported.
         let is_unfinished = matches!(outcome, EntryOutcome::OverBudget | EntryOutcome::OutOfTime);
         let bound = match solve.error_bound() {
             bound if is_unfinished && bound.kind != accuracy::BoundKind::Proven => ErrorBound::NONE,
@@ -80,7 +82,8 @@ impl FullSolve {
         Ok(Self { solve, x, bound, outcome, rounds })
     }
 
-    /// One entry of `x` with its bound. Where that does not suffice, the solve goes on, for all entries.
+    /// Returns one entry of `x` with its bound. If the bound misses the accuracy target, refines
+    /// the whole solution first.
     pub fn read(
         &mut self,
         entry: usize,
@@ -98,12 +101,12 @@ impl FullSolve {
         }
     }
 
-    /// Solves to a smaller tolerance, so that the bound becomes about `part` of what it is; whether that was worth
-    /// a try.
+    /// Solves again with a tighter tolerance, to reduce the bound to about `fraction` of its
+    /// current value. Returns whether a solve was attempted.
     fn refine(&mut self, fraction: f64, budget: &mut Budget) -> bool {
         let options = self.solve.options();
         let tolerance = (0.5 * fraction * options.tolerance).max(MIN_TOLERANCE);
-        // A factorisation has given what there is.
+        // A tighter tolerance does not improve a direct solution.
         let is_exact = self.solve.selection().method == MethodName::Direct;
         let can_refine =
             self.outcome == EntryOutcome::Reached && !is_exact && self.rounds < MAX_ROUNDS;
@@ -131,11 +134,11 @@ impl FullSolve {
             (false, _, EntryOutcome::Reached) => EntryOutcome::PrecisionLimit,
             (false, _, outcome) => outcome,
         };
-        // The entry of a solve that came to its end is worth telling without a bound; others are not.
+        // Without a bound, a value is reported only if the solve converged.
         let is_known = kind != BoundKind::None || self.outcome == EntryOutcome::Reached;
         let selection = self.solve.selection();
         let summary = format!(
-            "{} over the whole system, {} iterations",
+            "solved the whole system with {} (iterations: {})",
             selection.method,
             self.solve.iteration()
         );
@@ -159,12 +162,12 @@ impl FullSolve {
 }
 
 impl Budget<'_> {
-    /// Counts work, also where it is more than was left.
+    /// Deducts work from the budget, saturating at 0.
     fn charge(&mut self, entries: u64) {
         self.entries = self.entries.saturating_sub(entries);
     }
 
-    /// Steps the engine until it or the budget ends.
+    /// Steps `solve` until it finishes or the budget or the time runs out.
     fn drive(&mut self, solve: &mut ColdSolve) -> Result<EntryOutcome, StopReason> {
         loop {
             let work = solve.next_step_work().nonzeros;

@@ -1,9 +1,10 @@
-//! One entry of the solution without solving: backward push (proven), or pushes and walks joined (with a
-//! confidence). Cost is counted in matrix entries touched, never in n.
+//! Single entries of the solution without a full solve: by backward push, which gives a proven
+//! bound, or by push followed by random walks, which gives a probabilistic bound. The cost depends
+//! on the number of matrix entries touched, not on n.
 //!
-//! Everything rests on a witness: `|x*_k| ≤ v_k q` turns what is left over into a bound. Where the
-//! caller holds an `x` with residual `r`, the same is done for the error `e = x* − x`, which solves
-//! `A e = r` and has a far smaller `q`.
+//! Both methods need a scaling vector, because `|x*_k| ≤ v_k q` bounds the unexplored remainder. If
+//! the caller has an `x` with residual `r`, they are applied to the error `e = x* − x` instead,
+//! which solves `A e = r` and has a much smaller `q`.
 
 mod accuracy;
 mod dual;
@@ -24,60 +25,63 @@ pub use source::{Basis, CsrSource, EntrySource};
 
 use crate::bounds::scaling_vector::ScalingVector;
 
-/// What is asked: `x*_i` of `A x* = b` to an accuracy, within a budget.
+/// A query for the entry `x*_i` of the solution of `A x* = b`, with an accuracy target and a
+/// budget.
 #[derive(Debug, Clone, Copy)]
 pub struct EntryQuery<'a, S = CsrSource<'a>> {
     pub source: S,
-    /// Must hold for the matrix of `source`.
+    /// A scaling vector that is valid for the matrix of `source`.
     pub scaling: &'a ScalingVector,
-    /// At least `max_k |b_k| / w_k`, or `max_k |b − A x|_k / w_k` where an `x` is known: the
-    /// [`quotient_max`](super::ErrorBound::quotient_max) of that `x` (of `x = 0`).
+    /// Upper bound on `max_k |b − A x|_k / w_k` for the known `x`, or for `x = 0` if there is none.
+    /// See [`quotient_max`](crate::bounds::ComponentwiseBound::quotient_max).
     pub quotient: f64,
     pub entry: usize,
     pub accuracy: AccuracyTarget,
-    /// Matrix entries that may be read; hard.
+    /// Hard limit on the number of matrix entries read.
     pub max_entries: u64,
-    /// Weight of a push, in (0, 2). 1 is safe; more is faster where `A` is an M-matrix.
+    /// Relaxation factor of a push, in (0, 2). 1 is safe; larger values are faster if `A` is an
+    /// M-matrix.
     pub relaxation: f64,
     pub deadline: Deadline<'a>,
 }
 
-/// An answer. `|x*_i − value| ≤ bound`, always or with a confidence.
+/// An estimate of one entry. `|x*_i − value| ≤ bound` holds with a probability of at least
+/// `1 − failure_probability`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EntryEstimate {
     pub value: f64,
     pub bound: f64,
-    /// The bound may fail with at most this probability; 0 where it is proven.
+    /// Upper bound on the probability that `bound` does not hold. 0 for a proven bound.
     pub failure_probability: f64,
-    /// Standard error of the part that was sampled, 0 where nothing was.
+    /// Standard error of the Monte Carlo part of the estimate. 0 if no walks were used.
     pub standard_error: f64,
-    /// Matrix entries read.
+    /// Number of matrix entries read.
     pub touched_entries: u64,
     pub pushes: u64,
     pub walks: u64,
     pub outcome: EntryOutcome,
 }
 
-/// How an estimate ended. The bound is true in every case.
+/// Why the computation of an entry ended. The reported bound is valid in every case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum EntryOutcome {
-    /// The bound is at most the accuracy asked for.
+    /// The bound meets the requested accuracy.
     Reached,
-    /// The budget was used up before.
+    /// The work budget ran out before the requested accuracy was reached.
     OverBudget,
-    /// The caller's patience was.
+    /// The time limit expired before the requested accuracy was reached.
     OutOfTime,
-    /// Rounding alone keeps the bound above the accuracy.
+    /// Rounding errors keep the bound above the requested accuracy.
     PrecisionLimit,
-    /// Nothing bounds the error.
+    /// No error bound is available.
     Unknown,
 }
 
 impl EntryOutcome {
-    /// The name on the wire.
+    /// Returns the name used in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Reached => "reached",
@@ -89,30 +93,33 @@ impl EntryOutcome {
     }
 }
 
-/// A query that cannot be answered.
+/// Why an entry query is invalid.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EntryQueryError {
-    #[error("entry {entry} lies outside the {order} unknowns")]
+    #[error("expected an entry index less than {order}, found {entry}")]
     OutOfRange { entry: usize, order: usize },
-    #[error("{field} has length {found}, the system has order {expected}")]
+    #[error("`{field}`: expected length {expected}, found {found}")]
     Length { field: &'static str, expected: usize, found: usize },
-    #[error("the witness is sunk in {rows} rows, so nothing bounds the rest")]
+    #[error(
+        "the scaling vector is no longer valid (violated rows: {rows}); repair it or search for a \
+         new one"
+    )]
     InvalidScaling { rows: usize },
     #[error("`{field}` must be {expected}, found {found}")]
     Option { field: &'static str, expected: &'static str, found: f64 },
 }
 
-/// Backward push: a proven bound.
+/// Estimates one entry by backward push, with a proven bound.
 ///
-/// Solves `Aᵀ z = e_i` by pushes on rows, `z_k += s_k / a_kk`, and keeps `s = e_i − Aᵀ z`, so that
-/// `x*_i = zᵀ b + sᵀ x*`, of which the second part is at most `q Σ |s_k| v_k`. Every rounding is in the
-/// bound. `space` is scratch that many queries of one order can share.
+/// Solves `Aᵀ z = e_i` by pushes on rows, `z_k += s_k / a_kk`, while maintaining `s = e_i − Aᵀ z`.
+/// Then `x*_i = zᵀ b + sᵀ x*`, and the second term is at most `q Σ |s_k| v_k`. The bound includes
+/// all rounding errors. `workspace` can be reused for queries on systems of the same order.
 ///
 /// # Errors
 /// See [`EntryQueryError`].
 ///
 /// Source: Andersen, Borgs, Chayes, Hopcroft, Mirrokni and Teng, *Local computation of PageRank
-/// contributions*, WAW 2007, for general `A`.
+/// contributions*, WAW 2007, generalized to other matrices.
 pub fn push<S: EntrySource>(
     query: &EntryQuery<S>,
     workspace: &mut PushWorkspace,
@@ -121,15 +128,19 @@ pub fn push<S: EntrySource>(
     Ok(estimator::push_only(query, workspace))
 }
 
-/// Pushes until the walks that finish the job are predicted to cost no more than the pushes so far, then
-/// walks from what is left (Ulam and von Neumann). Unbiased, because the invariant of [`push`] is exact: the
-/// bound holds with probability `1 − failure` over the draws of ChaCha8 from `seed`.
+/// Estimates one entry by backward push followed by random walks (Ulam and von Neumann), with a
+/// probabilistic bound.
+///
+/// Pushes until the predicted cost of the walks is a small fraction of the cost so far, then
+/// estimates the remainder with walks. The estimate is unbiased because the invariant of [`push`]
+/// is exact. The bound holds with probability `1 − failure_probability` over the random numbers,
+/// which ChaCha8 generates from `seed`.
 ///
 /// # Errors
-/// See [`EntryQueryError`]; `failure` must lie in (0, 1).
+/// See [`EntryQueryError`]. `failure_probability` must be in (0, 1).
 ///
-/// Source: Lofgren, Banerjee and Goel, *Personalized PageRank estimation and search: a bidirectional
-/// approach*, WSDM 2016, for general `A`.
+/// Source: Lofgren, Banerjee and Goel, *Personalized PageRank estimation and search: a
+/// bidirectional approach*, WSDM 2016, generalized to other matrices.
 pub fn bidirectional<S: EntrySource>(
     query: &EntryQuery<S>,
     failure_probability: f64,
@@ -147,7 +158,7 @@ fn check_query<S: EntrySource>(query: &EntryQuery<S>) -> Result<(), EntryQueryEr
         true => Ok(()),
         false => Err(EntryQueryError::Length { field, expected: order, found }),
     };
-    check_length("witness", query.scaling.order())?;
+    check_length("scaling", query.scaling.order())?;
     query.source.lengths().into_iter().try_for_each(|(field, found)| check_length(field, found))?;
     if query.entry >= order {
         return Err(EntryQueryError::OutOfRange { entry: query.entry, order });
@@ -162,13 +173,18 @@ fn check_query<S: EntrySource>(query: &EntryQuery<S>) -> Result<(), EntryQueryEr
     let (quotient, weight) = (query.quotient, query.relaxation);
     check_option(
         "quotient",
-        "finite, 0 or more",
+        "finite and at least 0",
         quotient,
         quotient >= 0.0 && quotient.is_finite(),
     )?;
     let accuracy = query.accuracy.value();
-    check_option("accuracy", "0 or more", accuracy, accuracy >= 0.0)?;
-    check_option("relaxation", "between 0 and 2", weight, weight > 0.0 && weight < 2.0)
+    check_option("accuracy", "at least 0", accuracy, accuracy >= 0.0)?;
+    check_option(
+        "relaxation",
+        "greater than 0 and less than 2",
+        weight,
+        weight > 0.0 && weight < 2.0,
+    )
 }
 
 fn check_failure_probability(failure_probability: f64) -> Result<(), EntryQueryError> {
@@ -176,8 +192,8 @@ fn check_failure_probability(failure_probability: f64) -> Result<(), EntryQueryE
         return Ok(());
     }
     Err(EntryQueryError::Option {
-        field: "failure",
-        expected: "between 0 and 1",
+        field: "failure_probability",
+        expected: "greater than 0 and less than 1",
         found: failure_probability,
     })
 }

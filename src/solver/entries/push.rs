@@ -1,21 +1,22 @@
-//! Backward push: keeps `x*_i = zᵀ b + sᵀ x*` while `s` shrinks, and what rounding did to it. Owns the
-//! order of pushes; when to stop is the caller's.
+//! Backward push: reduces `s` while maintaining the invariant `x*_i = zᵀ b + sᵀ x*` and a bound on
+//! its rounding error. This module orders the pushes, and the caller decides when to stop.
 
 use crate::bounds::rounding::{add_up, mul_up, sum_slack};
 use crate::entries::{EntryQuery, EntrySource};
 
-/// A row is worth a push from this part of the mean of what the touched rows hold.
+/// A row is pushed if its weight `|s_k| v_k` exceeds this fraction of the mean over all touched
+/// rows.
 const THRESHOLD_FRACTION: f64 = 0.5;
 
-/// Entries between two looks at the caller's patience.
+/// Number of entries read between deadline checks.
 const DEADLINE_CHECK_INTERVAL: u64 = 1 << 16;
 
-/// Scratch for queries on systems of one order: 16 bytes a row, of which a query touches only what it
-/// reaches, and 8 bytes for each row reached.
+/// Reusable scratch memory for queries on systems of the same order. Takes 16 bytes per row, of
+/// which a query accesses only the rows it reaches, plus 8 bytes per row reached.
 #[derive(Debug, Default)]
 pub struct PushWorkspace {
     nodes: Vec<Node>,
-    /// Rows whose node is not clean.
+    /// Rows whose node must be reset before the next query.
     pub(super) touched: Vec<u32>,
     queue: Vec<u32>,
 }
@@ -32,7 +33,8 @@ impl PushWorkspace {
         Self { nodes: vec![Node::default(); order], touched: vec![], queue: vec![] }
     }
 
-    /// Clean, for `order` rows. Costs what the last query reached.
+    /// Clears the workspace for a system with `order` rows. The cost is proportional to the rows
+    /// that the last query reached.
     fn reset(&mut self, order: usize) {
         if self.nodes.len() != order {
             *self = Self::new(order);
@@ -44,35 +46,37 @@ impl PushWorkspace {
     }
 }
 
-/// Why pushing paused.
+/// Why a backward push stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PushStop {
-    /// The caller has enough.
+    /// The caller's stopping condition was met.
     Satisfied,
     OverBudget,
     OutOfTime,
-    /// What is left cannot be pushed in f64.
+    /// The remainder is too small to push in `f64`.
     Exhausted,
 }
 
-/// A backward push under way.
+/// The state of a backward push in progress.
 pub(super) struct BackwardPush<'a, S> {
     query: &'a EntryQuery<'a, S>,
     workspace: &'a mut PushWorkspace,
-    /// `Σ |s_k| v_k`, tracked.
+    /// `Σ |s_k| v_k`, updated incrementally.
     pub potential: f64,
     /// `zᵀ b`.
     estimate: f64,
     estimate_magnitude: f64,
-    /// What the rounding of `b − A x` can do to the estimate.
+    /// Bound on the error of the estimate due to rounding in `b − A x`.
     rhs_slack: f64,
-    /// `Σ v_j (|a_kj t| + |s_j|)` over all that was written to `s`.
+    /// `Σ v_j (|a_kj t| + |s_j|)` over all writes to `s`, where `t` is the step of the push. Used
+    /// to bound the rounding error of `s`.
     written_magnitude: f64,
     pub touched_entries: u64,
     pub pushes: u64,
 }
 
-/// `x*_i` (or `e_i`) is `estimate + sᵀ x*`, to within `slack`; `|sᵀ x*| ≤ rest`.
+/// The proven result of a push: `x*_i` (or its error `e_i`) is within `slack` of
+/// `estimate + sᵀ x*`, and `|sᵀ x*| ≤ remainder`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PushBounds {
     pub estimate: f64,
@@ -98,7 +102,8 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         }
     }
 
-    /// Pushes in rounds, each over the rows that hold more than half of the mean, until `should_stop`.
+    /// Pushes in rounds until `should_stop` returns true or a limit is reached. Each round covers
+    /// the rows whose weight exceeds half of the mean.
     pub fn run(&mut self, should_stop: impl Fn(&Self) -> bool) -> PushStop {
         loop {
             self.potential = self.remainder().0;
@@ -143,7 +148,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         None
     }
 
-    /// Queues the touched rows that hold more than `worth`.
+    /// Queues the touched rows whose weight `|s_k| v_k` exceeds `threshold`.
     fn fill_queue(&mut self, threshold: f64) {
         let PushWorkspace { nodes, touched, queue } = &mut *self.workspace;
         queue.clear();
@@ -162,7 +167,8 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         nodes[row].is_queued = false;
         let Some(diagonal) = source.diagonal(row) else { return };
         let step = self.query.relaxation * nodes[row].s / diagonal;
-        // Below the normal numbers its rounding is not relative; what it would move is nothing.
+        // Skip subnormal steps: they are negligible, and their relative rounding error is
+        // unbounded.
         if !step.is_normal() {
             return;
         }
@@ -194,7 +200,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         self.touched_entries += entries;
     }
 
-    /// `Σ |s_k| v_k` as computed, and at least that.
+    /// Returns the computed value of `Σ |s_k| v_k` and an upper bound on its exact value.
     fn remainder(&self) -> (f64, f64) {
         let v = self.query.scaling.v();
         let weight = |&row: &u32| self.workspace.nodes[row as usize].s.abs() * v[row as usize];
@@ -202,16 +208,18 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         (sum, add_up(sum, sum_slack(self.workspace.touched.len(), sum)))
     }
 
-    /// The entry as far as it is known, and what is left, both as tracked.
+    /// Returns the current estimate of the entry and the size of the remainder, without accounting
+    /// for rounding errors.
     pub fn current_estimate(&self) -> (f64, f64) {
         let base = self.query.source.base(self.query.entry);
         (base + self.estimate, self.potential * self.query.quotient)
     }
 
-    /// What has been proven so far.
+    /// Returns the current estimate with rigorous bounds on the remainder and the rounding errors.
     pub fn bounds(&self) -> PushBounds {
         let quotient = self.query.quotient;
-        // Each write of `s` rounds a product and a sum; twice the unit covers both and this sum.
+        // Each write to `s` rounds a product and a sum. `2 ε` covers both, and the rounding of
+        // `written_magnitude` itself.
         let underflow =
             mul_up(self.touched_entries as f64 * f64::MIN_POSITIVE, self.query.scaling.v_max());
         let s_slack = add_up(mul_up(2.0 * f64::EPSILON, self.written_magnitude), underflow);
@@ -225,7 +233,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         }
     }
 
-    /// The rows reached, each with `s_k`.
+    /// Returns each touched row `k` with its residual `s_k`.
     pub fn residuals(&self) -> impl Iterator<Item = (u32, f64)> + '_ {
         self.workspace.touched.iter().map(|&row| (row, self.workspace.nodes[row as usize].s))
     }

@@ -1,6 +1,6 @@
-//! Entries of one system, asked for one after the other: pushes where rows are dominant by a margin, one
-//! solve of the whole system elsewhere and where pushes do not get there in their budget. Owns that choice;
-//! the solve and its bounds stand in `solved`.
+//! Computes a sequence of entries of one system and chooses the method for each. Uses backward push
+//! if the rows are diagonally dominant by a margin. Otherwise, or if pushing exhausts its budget,
+//! solves the whole system once (`full_solve`).
 
 use crate::analysis::Analysis;
 use crate::bounds::ScalingVector;
@@ -15,32 +15,32 @@ use crate::sparse::system::LinearSystem;
 use crate::types::accuracy;
 use crate::types::outcome::{MethodError, StopReason};
 
-/// What an answer must be, and what everything together may take.
+/// The accuracy target for each entry, and the resource limits for all entries together.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryOptions {
     pub accuracy: AccuracyTarget,
-    /// The probability with which a bound may fail; 0 asks for proofs.
+    /// Allowed probability that a bound does not hold. 0 disables probabilistic bounds.
     pub failure_probability: f64,
-    /// Of the walks.
+    /// Seed for the random walks.
     pub seed: u64,
-    /// Matrix and factor entries read or written. Hard for pushes and walks; a solve is looked at between
-    /// its steps.
+    /// Maximum number of matrix and factor entries read or written. This is a hard limit for pushes
+    /// and walks; a full solve checks it between steps.
     pub max_entries: u64,
-    /// For factors and what methods hold, beside two copies of the system.
+    /// Memory limit for factors and work vectors. Does not include two copies of the system.
     pub max_memory_bytes: u64,
 }
 
-/// What is known of an error.
+/// How reliable the error bound of an entry is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum BoundKind {
-    /// Every rounding is counted: it cannot fail.
+    /// A rigorous bound that includes all rounding errors.
     Proven,
-    /// Fails with at most the probability allowed, over the draws of the walks.
+    /// A bound from random walks, which fails with at most the allowed probability.
     Probabilistic,
-    /// What first-order analysis says; nothing is proven.
+    /// An estimate from first-order error analysis, without a guarantee.
     Estimated,
     None,
 }
@@ -56,7 +56,7 @@ impl From<accuracy::BoundKind> for BoundKind {
 }
 
 impl BoundKind {
-    /// The name on the wire.
+    /// Returns the name used in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Proven => "proven",
@@ -67,25 +67,25 @@ impl BoundKind {
     }
 }
 
-/// A way to an entry.
+/// The method by which an entry was computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum EntryMethod {
-    /// What is known already suffices.
+    /// The entry was already known accurately enough, so nothing was computed.
     Read,
     BackwardPush,
-    /// Pushes, and walks from what they leave.
+    /// Backward push, followed by random walks that estimate the remainder.
     Bidirectional,
-    /// A solve with the factor that a session holds.
+    /// A solve with the session's existing factorization.
     FactorUpdate,
-    /// The whole system, because that is cheaper.
+    /// A solve of the whole system.
     Solve,
 }
 
 impl EntryMethod {
-    /// The name on the wire.
+    /// Returns the name used in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -97,65 +97,69 @@ impl EntryMethod {
     }
 }
 
-/// One entry, as far as it is known.
+/// A computed entry of the solution, with its error bound and cost.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryResult {
     pub entry: usize,
-    /// None where the search ended before anything was known.
+    /// The value of the entry. `None` if the query ended before there was a usable estimate.
     pub value: Option<f64>,
     pub kind: BoundKind,
-    /// `|x*_i − value|` is at most this, as `kind` says; infinite where that is none.
+    /// Bound on `|x*_i − value|`, with the reliability given by `kind`. Infinite if `kind` is
+    /// [`BoundKind::None`].
     pub bound: f64,
-    /// 0 where the bound is proven.
+    /// Upper bound on the probability that a probabilistic bound does not hold. 0 for other kinds.
     pub failure_probability: f64,
     pub method: EntryMethod,
-    /// For people, most important first.
+    /// Human-readable explanations of the result, most important first.
     pub reasons: Vec<String>,
-    /// Matrix and factor entries read or written for this entry.
+    /// Number of matrix and factor entries read or written for this entry.
     pub touched_entries: u64,
     pub pushes: u64,
     pub walks: u64,
     pub outcome: EntryOutcome,
 }
 
-/// What was done before the first entry.
+/// The setup work done before the first entry was computed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EntrySetup {
-    /// For people.
+    /// Human-readable summary of the setup.
     pub description: String,
     pub touched_entries: u64,
 }
 
-/// Why entries cannot be told at all.
+/// Why an entry could not be computed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EntrySolveError {
     #[error(transparent)]
     Entry(#[from] EntryQueryError),
-    /// Only a solve would tell the entry, and it was refused.
-    #[error("the system has to be solved for this entry: {0}")]
+    /// The entry requires a full solve, which could not start.
+    #[error("this entry requires a full solve, which could not start: {0}")]
     Rejected(#[from] MethodError),
-    #[error("the system has to be solved for this entry: {0}")]
+    #[error("this entry requires a full solve, which failed: {0}")]
     Stopped(#[from] StopReason),
 }
 
-/// From this relative gap on `v = 1` is a good witness, and what is far from an entry hardly matters to it.
+/// Smallest relative gap for which pushing is used. With this gap, `v = 1` is a good scaling
+/// vector, and distant rows have little influence on an entry.
 const MIN_RELATIVE_GAP: f64 = 1.0 / 64.0;
 
-const LOCAL_REASON: &str = "what is far from the entry hardly matters to it, and is bounded";
+const LOCAL_REASON: &str =
+    "computed locally: the influence of distant rows is small and is included in the bound";
 
-/// Entries of `A x = b`, one at a time.
+/// Computes individual entries of the solution of `A x = b`.
 ///
-/// Where rows are dominant by a margin, pushes read what lies around an entry, and may read as many entries as
-/// `A` has for all entries asked for: a small part of what a solve takes. Elsewhere, and where that does not
-/// suffice, the system is solved, once for all entries.
+/// If the rows are diagonally dominant by a margin, backward push reads only the neighborhood of
+/// each entry. All queries together may read as many entries as `A` has, which is a small fraction
+/// of the cost of a solve. If the rows are not dominant, or that budget is not enough, the whole
+/// system is solved once for all entries.
 #[derive(Debug)]
 pub struct EntrySolver<'a> {
     options: EntryOptions,
     deadline: Deadline<'a>,
     order: usize,
     setup: EntrySetup,
-    /// None from when it is solved.
+    /// `None` once the full solve has started.
     unsolved: Option<UnsolvedSystem>,
     solved: Option<Result<FullSolve, EntrySolveError>>,
     touched_entries: u64,
@@ -164,28 +168,30 @@ pub struct EntrySolver<'a> {
 #[derive(Debug)]
 struct UnsolvedSystem {
     system: LinearSystem,
-    /// Where rows are dominant by a margin.
+    /// Present if the rows are diagonally dominant by a margin.
     push_context: Option<PushContext>,
 }
 
-/// What pushes stand on.
+/// The state shared by all backward pushes on one system.
 #[derive(Debug)]
 struct PushContext {
-    /// `v = 1`.
+    /// The scaling vector `v = 1`.
     scaling: ScalingVector,
     relative_gap: f64,
-    /// `max_k |b_k| / w_k`, which no entry of `x` exceeds.
+    /// `max_k |b_k| / w_k`, an upper bound on every `|x_i|`.
     quotient: f64,
     workspace: PushWorkspace,
-    /// What pushes may still read.
+    /// Number of matrix entries that pushes may still read.
     push_budget: u64,
 }
 
 impl<'a> EntrySolver<'a> {
-    /// Looks whether rows are dominant. One pass over `A`.
+    /// Creates a solver and checks whether the rows are diagonally dominant by a margin. One pass
+    /// over `A`.
     ///
     /// # Errors
-    /// [`EntryQueryError::Option`] for an accuracy or a probability that is none.
+    /// Returns [`EntryQueryError::Option`] if the accuracy or the failure probability is out of
+    /// range.
     pub fn new(
         system: LinearSystem,
         options: EntryOptions,
@@ -196,9 +202,14 @@ impl<'a> EntrySolver<'a> {
         let push_context = PushContext::new(&system);
         let description = match &push_context {
             Some(PushContext { relative_gap, quotient, .. }) => format!(
-                "rows are dominant by {relative_gap:.1e} of their diagonal or more; no entry of x is above {quotient:.1e}: proven"
+                "rows are diagonally dominant with a relative gap of at least {relative_gap:.1e}; \
+                 every entry of x is proven to be at most {quotient:.1e} in magnitude"
             ),
-            None => "rows are not dominant by a margin: the system is solved".to_owned(),
+            None => {
+                "rows are not diagonally dominant by a sufficient margin, so the whole system is \
+                 solved"
+                    .to_owned()
+            }
         };
         let setup = EntrySetup { description, touched_entries };
         let unsolved = Some(UnsolvedSystem { system, push_context });
@@ -209,16 +220,17 @@ impl<'a> EntrySolver<'a> {
         &self.setup
     }
 
-    /// Entries read or written so far, by everything.
+    /// Returns the number of entries read or written so far, by the setup and all queries.
     pub fn touched_entries(&self) -> u64 {
         self.touched_entries
     }
 
-    /// Tells `x*_entry`. `push_budget` entries will be asked for, this one included, and share what pushes
-    /// may read.
+    /// Computes one entry of the solution. `remaining_queries` is the number of entries still to be
+    /// requested, including this one. They share the remaining push budget equally.
     ///
     /// # Errors
-    /// See [`EntrySolveError`]; where rows are dominant by a margin, only an entry out of range is one.
+    /// Fails if `entry` is out of range, or if a full solve is needed and fails. See
+    /// [`EntrySolveError`].
     pub fn solve_entry(
         &mut self,
         entry: usize,
@@ -243,7 +255,9 @@ impl<'a> EntrySolver<'a> {
         self.options.max_entries.saturating_sub(self.touched_entries)
     }
 
-    /// Pushes, with walks from what they leave where a bound may fail; none where they get nowhere.
+    /// Estimates an entry by backward push, followed by random walks if probabilistic bounds are
+    /// allowed. Returns `None` if the rows are not dominant enough or the full solve has already
+    /// run.
     fn push(
         &mut self,
         entry: usize,
@@ -276,13 +290,13 @@ impl<'a> EntrySolver<'a> {
         Ok(Some(estimate))
     }
 
-    /// Whether what is left of the budget allows to begin a solve.
+    /// Returns whether the remaining budget is enough to start a full solve.
     fn can_solve(&self) -> bool {
         let nonzeros = self.unsolved.as_ref().map_or(0, |unsolved| unsolved.system.nonzeros());
         self.remaining_budget() > Analysis::PASSES * nonzeros as u64
     }
 
-    /// The entry of the solution of the whole system, which is found now if it was not before.
+    /// Reads an entry from the solution of the whole system. The first call runs the solve.
     fn read_from_full_solve(&mut self, entry: usize) -> Result<EntryResult, EntrySolveError> {
         if self.unsolved.is_some() && !self.can_solve() {
             return Ok(over_budget_result(entry));
@@ -292,7 +306,7 @@ impl<'a> EntrySolver<'a> {
         if let Some(UnsolvedSystem { system, .. }) = self.unsolved.take() {
             self.solved = Some(FullSolve::new(system, &self.options, &mut budget));
         }
-        let solved = self.solved.as_mut().expect("what is not unsolved is solved");
+        let solved = self.solved.as_mut().expect("`solved` is set when `unsolved` is taken");
         let solved = solved.as_mut().map_err(|error| error.clone())?;
         let result = solved.read(entry, self.options.accuracy, &mut budget);
         let touched_entries = remaining - budget.entries;
@@ -302,7 +316,8 @@ impl<'a> EntrySolver<'a> {
 }
 
 impl PushContext {
-    /// None where no margin is found. One pass.
+    /// Returns `None` unless the rows are diagonally dominant by at least `MIN_RELATIVE_GAP`. One
+    /// pass over `A`.
     fn new(system: &LinearSystem) -> Option<Self> {
         let rows = system.rows();
         let scaling = ScalingVector::verify(rows, vec![1.0; system.order()]).ok()?;
@@ -321,13 +336,13 @@ impl PushContext {
 fn check_options(options: &EntryOptions) -> Result<(), EntryQueryError> {
     let accuracy = options.accuracy.value();
     if !(accuracy >= 0.0 && accuracy.is_finite()) {
-        let expected = "finite, 0 or more";
+        let expected = "finite and at least 0";
         return Err(EntryQueryError::Option { field: "accuracy", expected, found: accuracy });
     }
     if !(0.0..1.0).contains(&options.failure_probability) {
-        let expected = "at least 0, below 1";
+        let expected = "at least 0 and less than 1";
         return Err(EntryQueryError::Option {
-            field: "failure",
+            field: "failure_probability",
             expected,
             found: options.failure_probability,
         });
@@ -367,7 +382,7 @@ fn bound_kind(estimate: &EntryEstimate) -> BoundKind {
     }
 }
 
-/// Nothing is known, and there is no budget to find anything out.
+/// Returns a result without a value, for when the budget does not allow any computation.
 fn over_budget_result(entry: usize) -> EntryResult {
     EntryResult {
         entry,
@@ -376,7 +391,7 @@ fn over_budget_result(entry: usize) -> EntryResult {
         bound: f64::INFINITY,
         failure_probability: 0.0,
         method: EntryMethod::Solve,
-        reasons: vec!["the budget does not allow a solve".to_owned()],
+        reasons: vec!["the work budget is too small for a full solve".to_owned()],
         touched_entries: 0,
         pushes: 0,
         walks: 0,
@@ -384,11 +399,13 @@ fn over_budget_result(entry: usize) -> EntryResult {
     }
 }
 
-/// What a solve told after pushes were not enough.
+/// Returns whichever has the tighter bound: the result of the full solve, or the push estimate that
+/// preceded it.
 fn best_result(solved: EntryResult, estimate: &EntryEstimate) -> EntryResult {
     let touched_entries = solved.touched_entries + estimate.touched_entries;
     let mut reasons = vec![format!(
-        "pushes touched {} entries, their share, and the bound is {:.1e} by then: the system is solved",
+        "backward push used up its budget ({} entries read) at a bound of {:.1e}, so it fell back \
+         to a full solve",
         estimate.touched_entries, estimate.bound
     )];
     reasons.extend(solved.reasons.iter().cloned());

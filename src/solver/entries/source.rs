@@ -1,46 +1,48 @@
-//! What pushes and walks read: `A` by rows, and what an entry is put together from, the right-hand side or
-//! the residual of a known `x`.
+//! The data that pushes and walks read: the rows of `A`, and either the right-hand side or the
+//! residual of a known `x`.
 
 use crate::bounds::componentwise::Residual;
 use crate::sparse::system::Rows;
 
-/// A system of which an entry is asked, n by n.
+/// Row access to an n × n system, for entry queries.
 pub trait EntrySource: Copy {
-    /// n.
+    /// Returns the number of unknowns, n.
     fn order(self) -> usize;
 
-    /// Stored entries of a row.
+    /// Returns the number of stored entries in a row.
     fn row_len(self, row: usize) -> usize;
 
-    /// `A[row, row]`; none where it is not stored.
+    /// Returns `A[row, row]`, or `None` if it is not stored.
     fn diagonal(self, row: usize) -> Option<f64>;
 
-    /// Columns and values of a row, each column once.
+    /// Returns the `(column, value)` pairs of a row. Each column occurs at most once.
     fn row(self, row: usize) -> impl Iterator<Item = (u32, f64)>;
 
-    /// The right-hand side of the system that is solved, `b` or `b − A x`, in one row.
+    /// Returns one entry of the effective right-hand side: `b`, or `b − A x` if an `x` is known.
     fn rhs(self, row: usize) -> Residual;
 
-    /// What the solution of that system is added to.
+    /// Returns the value to which the computed correction is added: the entry of the known `x`, or
+    /// 0.
     fn base(self, entry: usize) -> f64;
 
-    /// The vectors that must have length n, by name.
+    /// Returns the name and length of each vector that must have length n.
     fn lengths(self) -> Vec<(&'static str, usize)>;
 }
 
-/// A system in compressed rows and what is known of its solution.
+/// An [`EntrySource`] backed by a CSR matrix.
 #[derive(Debug, Clone, Copy)]
 pub struct CsrSource<'a> {
     pub rows: Rows<'a>,
     pub basis: Basis<'a>,
 }
 
-/// What is known of the solution.
+/// The starting point from which entries are computed.
 #[derive(Debug, Clone, Copy)]
 pub enum Basis<'a> {
-    /// Nothing: entries are put together from `b`.
+    /// No approximate solution is known, so entries are computed from `b`.
     Rhs { rhs: &'a [f64] },
-    /// An `x`, whose error is put together from `b − A x`, computed row by row where it is needed.
+    /// An approximate solution `x` is known. Its error is computed from `b − A x`, which is
+    /// evaluated on demand for each row.
     #[cfg_attr(not(test), expect(dead_code, reason = "only tests construct it"))]
     Solution { rhs: &'a [f64], x: &'a [f64] },
 }

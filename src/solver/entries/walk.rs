@@ -1,5 +1,6 @@
-//! Walks that end: from row `k` to `j` with probability `|a_kj| v_j / (|a_kk| v_k)`, to an end with what
-//! is left. Owns one walk and the statistics of many with their bound; where walks start is the caller's.
+//! Absorbing random walks, and sample statistics with confidence bounds. A walk moves from row `k`
+//! to row `j` with probability `|a_kj| v_j / (|a_kk| v_k)`, and terminates with the remaining
+//! probability. The caller chooses the starting rows.
 
 use rand_chacha::ChaCha8Rng;
 
@@ -7,17 +8,18 @@ use crate::bounds::rounding::sum_slack;
 use crate::entries::{EntryQuery, EntrySource};
 use crate::sparse::random::uniform;
 
-/// What a walk brought home.
+/// The sample produced by one random walk.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WalkSample {
-    /// Its mean over walks from `k` is `x*_k / v_k`; within `±q` but for `slack`.
+    /// The sampled value. For walks from row `k`, its expectation is `x*_k / v_k`. Its magnitude is
+    /// at most `q`, up to `slack`.
     pub value: f64,
-    /// How far rounding can have taken it.
+    /// Bound on the rounding error of `value`.
     pub slack: f64,
 }
 
-/// Walks from `row` to an end. `left` is what may be read, and falls by what was; none when it does not
-/// suffice.
+/// Runs one random walk from `row` until it terminates. Deducts the entries read from `remaining`,
+/// and returns `None` if that budget runs out.
 pub(super) fn walk<S: EntrySource>(
     query: &EntryQuery<S>,
     mut row: usize,
@@ -54,7 +56,7 @@ pub(super) fn walk<S: EntrySource>(
     }
 }
 
-/// What a walk that ends in `row` brings home: `± b_row / (⟨A⟩ v)_row`.
+/// Returns the sample of a walk that terminates in `row`: `± b_row / (⟨A⟩ v)_row`.
 fn terminal_sample<S: EntrySource>(
     query: &EntryQuery<S>,
     row: usize,
@@ -72,7 +74,7 @@ fn terminal_sample<S: EntrySource>(
     WalkSample { value: sign * value, slack: slack * (1.0 + 8.0 * f64::EPSILON) }
 }
 
-/// Mean and spread of what walks brought home.
+/// Running mean and variance of walk samples.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct WalkStats {
     pub walks: u64,
@@ -97,7 +99,7 @@ impl WalkStats {
         self.mean
     }
 
-    /// How far rounding can have taken the mean, of values within `±range`.
+    /// Returns a bound on the rounding error of the mean, for samples within `±range`.
     pub fn slack(&self, range: f64) -> f64 {
         let walks = self.walks.max(1) as f64;
         2.0 * self.slack / walks + 4.0 * f64::EPSILON * range * (walks + 8.0)
@@ -108,9 +110,11 @@ impl WalkStats {
         if self.walks < 2 { 0.0 } else { (self.squares / (walks - 1.0) / walks).max(0.0).sqrt() }
     }
 
-    /// Bounds `|mean − expectation|` but for probability `failure`, for values within `±range`: the less of
-    /// Hoeffding's bound and the empirical Bernstein bound (Maurer and Pontil 2009, Theorem 4), each with
-    /// half of `failure`.
+    /// Returns a bound on `|mean − expectation|` that fails with at most `failure_probability`, for
+    /// samples within `±range`.
+    ///
+    /// It is the smaller of Hoeffding's bound and the empirical Bernstein bound (Maurer and Pontil
+    /// 2009, Theorem 4), each of which gets half of the failure probability.
     pub fn half_width(&self, range: f64, failure_probability: f64) -> f64 {
         if self.walks < 2 {
             return 2.0 * range;
@@ -118,7 +122,8 @@ impl WalkStats {
         let walks = self.walks as f64;
         let hoeffding = range * (2.0 * (4.0 / failure_probability).ln() / walks).sqrt();
         let log_term = (8.0 / failure_probability).ln();
-        // The spread of the exact values may be larger by that of what rounding did to them.
+        // The standard deviation of the exact samples may be larger by that of their rounding
+        // errors.
         let rounding = (self.slack_squares / (walks - 1.0) / walks).sqrt();
         let spread = (self.standard_error() + rounding) * (2.0 * log_term).sqrt();
         let bernstein = spread + 14.0 * range * log_term / (3.0 * (walks - 1.0));

@@ -1,10 +1,12 @@
-//! DC power flow on the European transmission grid (9,241 buses) while its loads change and a line trips.
+//! DC power flow on the European transmission grid (9,241 buses) while its loads change and a line
+//! trips.
 //!
-//! `A` is the susceptance matrix, `b` the power injected at each bus in per unit, and `x` the voltage angles in radians.
+//! `A` is the susceptance matrix, `b` the power injected at each bus in per unit, and `x` the
+//! voltage angles in radians.
 //!
 //! Run it with `cargo run --release -p weir-solver --example power_grid`.
 
-#![allow(clippy::disallowed_methods, reason = "the example times itself")]
+#![allow(clippy::disallowed_methods, reason = "the example measures its own run time")]
 
 use std::error::Error;
 use std::time::Instant;
@@ -21,7 +23,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     solver.settle()?;
     report("base case", &mut solver);
 
-    // Each change moves 1 MW of load (0.01 per unit) from one bus to another.
+    // Each update moves 1 MW of load (0.01 per unit) from one bus to another.
     let (buses, start) = (solver.order(), Instant::now());
     for update in 0..UPDATES as usize {
         let (from, to) = (update * 7_919 % buses, update * 104_729 % buses);
@@ -33,8 +35,11 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // A line between two buses contributes four entries to A.
     let a = solver.matrix();
-    let row = a.outer_view(BUS).ok_or("no such bus")?;
-    let (other, &entry) = row.iter().find(|(col, _)| *col != BUS).ok_or("the bus has no line")?;
+    let row = a.outer_view(BUS).ok_or("`BUS` is out of range; choose a bus of the grid")?;
+    let (other, &entry) = row
+        .iter()
+        .find(|(col, _)| *col != BUS)
+        .ok_or("no line is connected to `BUS`; choose another bus")?;
     let outage = Update::new()
         .set_entry(BUS, other, 0.0)
         .set_entry(other, BUS, 0.0)
@@ -43,7 +48,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     solver.apply(&outage)?;
     match solver.settle() {
         Ok(()) => report(&format!("without line {BUS}-{other}"), &mut solver),
-        // An outage that cuts off a load leaves a system without a solution. The error names the island.
+        // If the outage disconnects a load, the system has no solution. The error identifies the
+        // island.
         Err(error) if !error.undetermined().is_empty() => println!("{error:#}"),
         Err(error) => return Err(error.into()),
     }
@@ -51,7 +57,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 fn report(label: &str, solver: &mut Solver) {
-    let (angle, bound) = solver.entry(BUS).expect("the grid has this bus");
+    let (angle, bound) = solver.entry(BUS).expect("`BUS` is in range");
     println!("{label}: the angle at bus {BUS} is {angle:.6} rad ± {bound}");
 }
 

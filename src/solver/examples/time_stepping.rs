@@ -1,14 +1,14 @@
 //! The heat equation on an insulated square plate, with implicit Euler steps.
 //!
-//! Each step solves `(I + τ L) u' = u`, where `L` is the five-point Laplacian. `A` stays the same, and `b` is the
-//! previous solution. The total heat is conserved, which checks the result.
+//! Each step solves `(I + τ L) u' = u`, where `L` is the five-point Laplacian. `A` stays the same,
+//! and `b` is the previous solution. The total heat is conserved, which checks the result.
 //!
 //! Run it with `cargo run --release -p weir-solver --example time_stepping`.
 
 use weir_solver::{Error, Matrix, Options, Solver, Update};
 
 const SIDE: usize = 100;
-/// Diffusivity times the time step, over the squared mesh width.
+/// Diffusivity times the time step, divided by the squared mesh width.
 const TAU: f64 = 5.0;
 
 fn main() -> Result<(), Error> {
@@ -28,7 +28,7 @@ fn main() -> Result<(), Error> {
         solver.settle()?;
         let u = solver.x();
         let heat: f64 = u.iter().sum();
-        assert!((heat - 1_000.0).abs() < 1e-4, "heat is conserved");
+        assert!((heat - 1_000.0).abs() < 1e-4, "total heat must be conserved");
         if step % 20 == 0 {
             let bound = solver.error_bound();
             println!("step {step:3}: center {:.6} ± {bound}, total heat {heat:.6}", u[center]);

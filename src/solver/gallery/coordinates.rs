@@ -1,4 +1,4 @@
-//! Entries of a generated matrix in any order, and networks of resistors made of them.
+//! A COO builder for generated matrices, with support for resistor networks.
 
 use crate::sparse::assembly::assemble;
 use crate::sparse::system::{CsrMatrix, MatrixArrays};
@@ -26,7 +26,7 @@ impl CooBuilder {
         self.values.push(value);
     }
 
-    /// A resistor between two nodes; node 0 is the ground, so node k is unknown k − 1.
+    /// Adds a resistor between two nodes. Node 0 is ground, so node k is unknown k − 1.
     pub(super) fn add_resistor(&mut self, from: usize, to: usize, conductance: f64) {
         for (node, neighbor) in [(from, to), (to, from)] {
             if node > 0 {

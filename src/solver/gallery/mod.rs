@@ -19,16 +19,17 @@ use crate::sparse::system::{CsrMatrix, LinearSystem, MatrixArrays, Rows};
 use coordinates::CooBuilder;
 use validation::{check_integer_range, check_range, grid_cells};
 
-/// Entries of the largest system that is generated, about 2.4 GB.
+/// Maximum number of entries in a generated matrix (about 2.4 GB).
 pub const MAX_ENTRIES: usize = 200_000_000;
 
-/// `−Δu` on a `side` by `side` grid with zero boundary: the 5-point stencil 4, −1, unscaled.
+/// Generates the 2D Poisson problem: `−Δu` on a `side` × `side` grid with zero boundary values,
+/// using the unscaled 5-point stencil (4, −1).
 ///
-/// n = side². Symmetric positive definite M-matrix, irreducibly dominant, condition about `0.4 side²`.
-/// `b` is uniform in [−1, 1).
+/// n = side². `A` is a symmetric positive definite, irreducibly diagonally dominant M-matrix with a
+/// condition number of about `0.4 side²`. `b` is uniform in [−1, 1).
 ///
 /// # Errors
-/// `side` is 0 or makes more than [`MAX_ENTRIES`] entries.
+/// Fails if `side` is 0 or the matrix would have more than [`MAX_ENTRIES`] entries.
 pub fn poisson_2d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
     let cells = grid_cells("poisson_2d", side, 2)?;
     let rows = (0..cells).map(|cell| {
@@ -44,11 +45,13 @@ pub fn poisson_2d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
     Ok(build_system(stencil_matrix(cells, rows), uniform_vector(cells, seed)))
 }
 
-/// `−Δu` on a `side`³ grid with zero boundary: the 7-point stencil 6, −1, unscaled. n = side³. Otherwise
-/// as [`poisson_2d`].
+/// Generates the 3D Poisson problem: `−Δu` on a `side`³ grid with zero boundary values, using the
+/// unscaled 7-point stencil (6, −1).
+///
+/// n = side³. The other properties are as for [`poisson_2d`].
 ///
 /// # Errors
-/// As [`poisson_2d`].
+/// See [`poisson_2d`].
 pub fn poisson_3d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
     let cells = grid_cells("poisson_3d", side, 3)?;
     let layer = side * side;
@@ -67,14 +70,16 @@ pub fn poisson_3d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
     Ok(build_system(stencil_matrix(cells, rows), uniform_vector(cells, seed)))
 }
 
-/// One implicit step in time of heat on a `side` by `side` grid with a cold boundary: `(I + t L) x = b` with
-/// `L` of [`poisson_2d`]. `x` are the temperatures after the step, `b` those before, and `t` tells its length:
-/// heat gets about `√t` cells far.
+/// Generates one implicit Euler step of the heat equation on a `side` × `side` grid with zero
+/// boundary values: `(I + t L) x = b`, where `L` is the matrix of [`poisson_2d`]. `b` and `x` are
+/// the temperatures before and after the step. `t` is the step length; heat spreads about `√t`
+/// cells.
 ///
-/// n = side². Symmetric positive definite M-matrix, dominant by `1 / (1 + 4t)` of its diagonal.
+/// n = side². `A` is a symmetric positive definite M-matrix, diagonally dominant with a relative
+/// gap of `1 / (1 + 4t)`.
 ///
 /// # Errors
-/// As [`poisson_2d`]; `t` is negative, above 1e9 or not a number.
+/// Fails like [`poisson_2d`], or if `t` is negative, greater than 1e9 or NaN.
 pub fn heat_step(side: usize, t: f64, seed: u64) -> Result<LinearSystem, GalleryError> {
     check_range("heat_step", "t", t, 0.0, 1e9)?;
     let (mut matrix, rhs) = poisson_2d(side, seed)?.into_parts();
@@ -84,13 +89,15 @@ pub fn heat_step(side: usize, t: f64, seed: u64) -> Result<LinearSystem, Gallery
     Ok(build_system(matrix, rhs))
 }
 
-/// `−Δu + p (u_x + u_y / 2)` on the unit square, first-order upwind, `side` by `side`, times h²: a wind
-/// of strength `peclet` carries what diffuses.
+/// Generates the convection-diffusion problem `−Δu + p (u_x + u_y / 2)` on the unit square, where
+/// `p` is the Péclet number `peclet`. Uses first-order upwind differences on a `side` × `side`
+/// grid, scaled by h².
 ///
-/// n = side². Nonsymmetric M-matrix, weakly dominant. `b` is uniform in [−1, 1).
+/// n = side². `A` is a nonsymmetric, weakly diagonally dominant M-matrix. `b` is uniform in [−1,
+/// 1).
 ///
 /// # Errors
-/// As [`poisson_2d`]; `peclet` is negative, above 1e9 or not a number.
+/// Fails like [`poisson_2d`], or if `peclet` is negative, greater than 1e9 or NaN.
 pub fn convection_diffusion(
     side: usize,
     peclet: f64,
@@ -99,7 +106,7 @@ pub fn convection_diffusion(
     const KIND: &str = "convection_diffusion";
     let cells = grid_cells(KIND, side, 2)?;
     check_range(KIND, "peclet", peclet, 0.0, 1e9)?;
-    // Multiples of 2⁻²⁰ keep row sums exact, so that the matrix is as dominant as the operator is.
+    // Multiples of 2⁻²⁰ keep the row sums exact, so rounding cannot destroy diagonal dominance.
     let exact = |value: f64| (value * 1_048_576.0).round() / 1_048_576.0;
     let spacing = 1.0 / (side + 1) as f64;
     let (west, south) = (exact(peclet * spacing), exact(0.5 * peclet * spacing));
@@ -116,15 +123,16 @@ pub fn convection_diffusion(
     Ok(build_system(stencil_matrix(cells, rows), uniform_vector(cells, seed)))
 }
 
-/// Random asymmetric matrix, strictly dominant by rows, not by columns: `entries` in all, the
-/// off-diagonal ones at uniform places with values uniform in [−1, 1), and
-/// `a_ii = (1 + g_i) Σ |a_ij|` with `g_i` uniform in [0.05, 1).
+/// Generates a random nonsymmetric matrix that is strictly diagonally dominant by rows, but
+/// generally not by columns. Off-diagonal entries have uniform random positions and values in [−1,
+/// 1), and `a_ii = (1 + g_i) Σ |a_ij|` with `g_i` uniform in [0.05, 1).
 ///
-/// Places drawn twice add up and places on the diagonal are left out, so slightly fewer than `entries`
-/// are stored. An expander: direct factorisation fills in. `b` is uniform in [−1, 1).
+/// Duplicate positions are summed and draws on the diagonal are skipped, so slightly fewer than
+/// `entries` entries are stored. The graph is an expander, so a direct factorization has heavy
+/// fill-in. `b` is uniform in [−1, 1).
 ///
 /// # Errors
-/// `order` is 0, or `entries` lies outside `order..=min(order², MAX_ENTRIES)`.
+/// Fails if `order` is 0, or `entries` is outside `order..=min(order², MAX_ENTRIES)`.
 pub fn diagonally_dominant(
     order: usize,
     entries: usize,
@@ -156,14 +164,16 @@ pub fn diagonally_dominant(
     Ok(build_system(matrix, (0..order).map(|_| uniform_signed(&mut rng)).collect()))
 }
 
-/// PageRank `(I − α Pᵀ) x = (1 − α)/n` with α = 0.85 on an R-MAT graph of 2^`scale` pages and `links`
-/// links drawn (Chakrabarti, Zhan and Faloutsos 2004; quadrants 0.57, 0.19, 0.19, 0.05).
+/// Generates the PageRank system `(I − α Pᵀ) x = (1 − α)/n` with α = 0.85, for an R-MAT graph with
+/// 2^`scale` pages and `links` random links (Chakrabarti, Zhan and Faloutsos 2004; quadrant
+/// probabilities 0.57, 0.19, 0.19, 0.05).
 ///
-/// Self-links and repeated links are dropped; a page without links passes its rank to nobody. Strictly
-/// dominant by columns with gap 0.15; hubs make a few rows very long.
+/// Self-links and duplicate links are dropped, and the rank of a dangling page is not
+/// redistributed. `A` is strictly diagonally dominant by columns with a gap of 0.15. Hubs make a
+/// few rows very long.
 ///
 /// # Errors
-/// `scale` lies outside 1..=27, `links` outside `0..=MAX_ENTRIES − 2^scale`.
+/// Fails if `scale` is outside 1..=27, or `links` is outside `0..=MAX_ENTRIES − 2^scale`.
 pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
     const KIND: &str = "page_rank";
     const ALPHA: f64 = 0.85;
@@ -191,18 +201,19 @@ pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, Ga
         row_indices: rows.indices.to_vec(),
         values,
     };
-    let matrix = assemble(pages, pages, arrays).expect("columns of a graph are well formed");
+    let matrix = assemble(pages, pages, arrays).expect("the arrays come from an assembled matrix");
     Ok(build_system(matrix, vec![(1.0 - ALPHA) / pages as f64; pages]))
 }
 
-/// A `side` by `side` grid of nodes joined by resistors, one corner grounded, 1 A fed into the opposite
-/// one: `x` holds voltages, its last entry the resistance between the corners.
+/// Generates a `side` × `side` resistor grid with one corner grounded and 1 A injected at the
+/// opposite corner. `x` contains the node voltages, and its last entry is the effective resistance
+/// between the two corners.
 ///
-/// n = side² − 1. Conductances are k/1024 S with k uniform in 64..=16384, so that row sums are exact:
-/// symmetric positive definite M-matrix, irreducibly dominant.
+/// n = side² − 1. Conductances are k/1024 S with k uniform in 64..=16384, so row sums are exact.
+/// `A` is a symmetric positive definite, irreducibly diagonally dominant M-matrix.
 ///
 /// # Errors
-/// `side` is below 2 or makes more than [`MAX_ENTRIES`] entries.
+/// Fails if `side` is less than 2 or the matrix would have more than [`MAX_ENTRIES`] entries.
 pub fn resistor_grid(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
     const KIND: &str = "resistor_grid";
     check_integer_range(KIND, "side", side, 2, usize::MAX)?;
@@ -220,12 +231,14 @@ pub fn resistor_grid(side: usize, seed: u64) -> Result<LinearSystem, GalleryErro
     Ok(with_unit_current(network, nodes - 1))
 }
 
-/// A random network: `nodes` in a ring, and `resistors − nodes` chords between uniform pairs. Node 0 is
-/// grounded, 1 A is fed into the last; n = nodes − 1. Conductances and properties as
-/// [`resistor_grid`], but an expander.
+/// Generates a random resistor network: a ring of `nodes` nodes, plus `resistors − nodes` chords
+/// between uniform random pairs. Node 0 is grounded, and 1 A is injected at the last node.
+///
+/// n = nodes − 1. Conductances and matrix properties are as for [`resistor_grid`], but the graph is
+/// an expander.
 ///
 /// # Errors
-/// `nodes` is below 3, or `resistors` lies outside `nodes..=MAX_ENTRIES / 4`.
+/// Fails if `nodes` is less than 3, or `resistors` is outside `nodes..=MAX_ENTRIES / 4`.
 pub fn resistor_graph(
     nodes: usize,
     resistors: usize,
@@ -247,9 +260,11 @@ pub fn resistor_graph(
     Ok(with_unit_current(network, nodes - 1))
 }
 
-/// The system with `b` replaced by `A x` for a seeded `x` uniform in [−1, 1), and that `x`.
+/// Replaces `b` with `A x` for a seeded random `x`, uniform in [−1, 1). Returns the new system and
+/// `x`.
 ///
-/// `b` is rounded, so `x` is the solution up to the condition number times 1e-16.
+/// `b` is rounded, so `x` matches the exact solution only to about 1e-16 times the condition
+/// number.
 pub fn with_known_solution(system: LinearSystem, seed: u64) -> (LinearSystem, Vec<f64>) {
     let solution = uniform_vector(system.order(), seed);
     let rows = system.rows();
@@ -262,14 +277,16 @@ pub fn with_known_solution(system: LinearSystem, seed: u64) -> (LinearSystem, Ve
     (build_system(system.into_parts().0, rhs), solution)
 }
 
-/// Unknowns that each equal one entry of `b`, in a cycle: `x[(i + 1) mod n] = b[i]`, `b = e₀`. Solved by
-/// looking at it, and what restarted Krylov methods stand still on: of fewer than n products with `A` no
-/// combination is nearer to `b` than zero is.
+/// Generates a cyclic shift: `x[(i + 1) mod n] = b[i]`, with `b = e₀`.
+///
+/// The solution is trivial, but restarted Krylov methods stagnate completely: no combination of
+/// fewer than n products with `A` is closer to `b` than zero is.
 ///
 /// # Errors
-/// `unknowns` is 0 or makes more than [`MAX_ENTRIES`] entries.
+/// Fails if `unknowns` is 0 or greater than [`MAX_ENTRIES`].
 ///
-/// Source: Nachtigal, Reddy and Trefethen, *How fast are nonsymmetric matrix iterations?*, 1992, §4.
+/// Source: Nachtigal, Reddy and Trefethen, *How fast are nonsymmetric matrix iterations?*, 1992,
+/// §4.
 pub fn cycle(unknowns: usize) -> Result<LinearSystem, GalleryError> {
     check_integer_range("cycle", "unknowns", unknowns, 1, MAX_ENTRIES)?;
     let order = unknowns;
@@ -279,7 +296,8 @@ pub fn cycle(unknowns: usize) -> Result<LinearSystem, GalleryError> {
     Ok(build_system(stencil_matrix(order, rows), rhs))
 }
 
-/// Rows given as cells in ascending order; `None` lies beyond the boundary.
+/// Builds a matrix from rows of `(column, value)` pairs in ascending column order. `None` marks a
+/// neighbor outside the grid.
 fn stencil_matrix<const N: usize>(
     order: usize,
     rows: impl Iterator<Item = [Option<(usize, f64)>; N]>,
@@ -303,7 +321,7 @@ fn build_system(matrix: CsrMatrix, rhs: Vec<f64>) -> LinearSystem {
     LinearSystem::new(matrix, rhs).expect("a generated system is square and finite")
 }
 
-/// 1 A into the last node.
+/// Builds the system of a network with 1 A injected at its last node.
 fn with_unit_current(network: CooBuilder, order: usize) -> LinearSystem {
     let mut currents = vec![0.0; order];
     currents[order - 1] = 1.0;
@@ -384,7 +402,8 @@ mod tests {
 
     #[test]
     fn series_resistances_add() {
-        // A 2 by 2 grid: two paths of two resistors each between the corners.
+        // A 2 × 2 grid has two parallel paths between opposite corners, each with two resistors in
+        // series.
         let system = resistor_grid(2, 3).unwrap();
         let conductance_at = |row, col| -system.matrix().get(row, col).copied().unwrap_or(0.0);
         let (right, down) = (conductance_at(0, 2), conductance_at(1, 2));

@@ -1,8 +1,8 @@
-//! Which parameters a generated system may have.
+//! Range checks for the parameters of generated systems.
 
 use super::MAX_ENTRIES;
 
-/// A parameter outside its range.
+/// A generator parameter that is out of range.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{kind}: `{parameter}` must be {expected}, found {found}")]
 pub struct GalleryError {
@@ -25,7 +25,7 @@ pub(super) fn grid_cells(
         _ => {
             let max_cells = (MAX_ENTRIES / entries_per_cell) as f64;
             let max_side = max_cells.powf(1.0 / f64::from(dimensions)).floor();
-            let expected = format!("1 to {max_side}");
+            let expected = format!("from 1 to {max_side}");
             Err(GalleryError { kind, parameter: "side", expected, found: side.to_string() })
         }
     }
@@ -41,7 +41,7 @@ pub(super) fn check_integer_range(
     if (min..=max).contains(&found) {
         return Ok(());
     }
-    let expected = format!("{min} to {max}");
+    let expected = format!("from {min} to {max}");
     Err(GalleryError { kind, parameter, expected, found: found.to_string() })
 }
 
@@ -55,6 +55,6 @@ pub(super) fn check_range(
     if (min..=max).contains(&found) {
         return Ok(());
     }
-    let expected = format!("{min} to {max}");
+    let expected = format!("from {min} to {max}");
     Err(GalleryError { kind, parameter, expected, found: found.to_string() })
 }

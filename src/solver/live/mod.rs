@@ -1,8 +1,8 @@
-//! A system that stays solved while `A` and `b` change.
+//! The live solver, which keeps a system solved while `A` and `b` change.
 //!
-//! [`system`] holds `A`, `b`, `x` and the residual. Three strategies reduce that residual: [`relax`], [`factor_update`] and
-//! [`warm`]. [`strategy`] runs them and decides when the system is settled, [`planner`] chooses among them, and [`solve`]
-//! is the loop that joins the two.
+//! [`system`] holds `A`, `b`, `x` and the residual. Three strategies reduce that residual:
+//! [`relax`], [`factor_update`] and [`warm`]. [`state`] runs them and decides when the system is
+//! settled, [`planner`] chooses among them, and [`solve`] is the loop that connects the two.
 
 pub(crate) mod factor_update;
 pub(crate) mod planner;

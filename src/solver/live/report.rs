@@ -1,4 +1,4 @@
-//! What a live engine says of itself: who can work, what was done, why it ended, what is proven.
+//! The types that the live solver reports: strategies, cost estimates, work reports and errors.
 
 use std::fmt;
 
@@ -7,24 +7,25 @@ use crate::types::options::MethodName;
 use crate::types::outcome::{MethodError, Preparation, StopReason, Work};
 use crate::types::update::EditError;
 
-/// Who works changes into `x`. All share `(x, r)`, so changing costs nothing.
+/// How a live solver brings `x` up to date after an update. All strategies share `x` and the
+/// residual, so switching between them is free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Strategy {
-    /// Residual push, and ordered sweeps where many rows are to be relaxed.
+    /// Local relaxation: residual push, or Gauss-Seidel sweeps when many rows are affected.
     Relaxation,
-    /// The factors on the elimination tree.
+    /// Update of a sparse factorization along paths of its elimination tree.
     FactorUpdate,
-    /// The method of the solve with its preconditioner, warm.
+    /// The selected solver method with its preconditioner, warm-started from the current `x`.
     Iteration,
 }
 
 impl Strategy {
     pub const ALL: [Self; 3] = [Self::Relaxation, Self::FactorUpdate, Self::Iteration];
 
-    /// The name on the wire.
+    /// Returns the name used in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Relaxation => "relaxation",
@@ -40,66 +41,69 @@ impl fmt::Display for Strategy {
     }
 }
 
-/// What an engine would take, in matrix entries, as foreseen from the residual.
+/// The work that a strategy would need, in matrix entries, as predicted from the residual.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CostEstimate {
     pub strategy: Strategy,
-    /// Until settled, beside the set-up. Zero while the system is settled.
+    /// The work until the system is settled, excluding the setup. Zero while the system is settled.
     pub predicted: Work,
-    /// What has to be set up before; zero when the engine is ready.
+    /// The work of the setup that must run first. Zero if the strategy is ready.
     pub setup: Work,
-    /// The least that is worth asking for at a time.
+    /// The smallest amount of work that is worth requesting in one call.
     pub step: Work,
-    /// Of the system that it is for: [`Solver::version`](crate::Solver::version).
+    /// The [`Solver::version`](crate::Solver::version) that the estimate is for.
     pub version: u64,
 }
 
-/// What one call of [`LiveState::work`](super::strategy::LiveState::work) did.
+/// The result of one call of a strategy.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WorkReport {
     pub work: Work,
     pub end: WorkEnd,
 }
 
-/// Why a call of [`LiveState::work`](super::strategy::LiveState::work) ended.
+/// Why a call of a strategy ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum WorkEnd {
     /// `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`.
     Settled,
-    /// The entries allowed are used up; what was reached stays.
+    /// The work limit was reached. The progress so far is retained.
     Paused,
-    /// Something was set up: a preconditioner, a factor, a witness.
+    /// A preconditioner, a factorization or an H-matrix proof was set up.
     Prepared(Preparation),
-    /// This engine cannot go on, another may. It is not offered again before the next change.
+    /// This strategy cannot continue, but another may. It is not tried again until the next update.
     Failed(StrategyError),
 }
 
-/// Why an engine cannot settle the system as it stands.
+/// Why a strategy cannot settle the current system.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum StrategyError {
-    /// The last method there was ended so.
+    /// The last available method stopped for this reason.
     #[error(transparent)]
     Method(#[from] StopReason),
-    /// The changed matrix is none for the method that was asked for.
+    /// The updated matrix is unsuitable for the requested method.
     #[error(transparent)]
     Rejected(#[from] MethodError),
-    /// The method that was asked for converges where the diagonal dominates, which it does no longer.
-    #[error("{method} needs an H-matrix, but {reason}; try {alternative}")]
+    /// The requested method relies on generalized diagonal dominance, which can no longer be
+    /// proven.
+    #[error("method `{method}` requires an H-matrix: {reason}; try `{alternative}`")]
     DominanceLost { method: MethodName, reason: String, alternative: MethodName },
-    #[error("relaxation needs the proof that the matrix is an H-matrix: {reason}")]
+    #[error("relaxation requires a proof that the matrix is an H-matrix: {reason}")]
     NoRelaxationProof { reason: String },
-    #[error("relaxation cannot go on: {0}")]
+    #[error("no strategy can solve the updated system")]
+    NoStrategy,
+    #[error("relaxation failed: {0}")]
     Relaxation(RelaxationFailure),
     #[error(transparent)]
     FactorUpdate(#[from] FactorizationError),
-    #[error("no path is worth its factor here: {reason}")]
+    #[error("factor updates are unavailable: {reason}")]
     NoFactorUpdate { reason: String },
-    /// What was set up in the background did not come home.
-    #[error("the set-up of {method} was lost: {reason}")]
+    /// A background setup ended without a result.
+    #[error("the background setup of `{method}` failed: {reason}")]
     SetupLost { method: MethodName, reason: String },
 }
 
-/// An end of relaxation that is none of its relaxation proof's.
+/// A [`RelaxationEnd`] that is reported as an error.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RelaxationFailure(pub RelaxationEnd);
 
@@ -108,13 +112,19 @@ impl fmt::Display for RelaxationFailure {
         match self.0 {
             RelaxationEnd::Settled => write!(f, "every row is below its threshold"),
             RelaxationEnd::NormReached { norm } => write!(f, "the residual norm is {norm:.2e}"),
-            RelaxationEnd::OverBudget => write!(f, "the entries allowed are used up"),
+            RelaxationEnd::OverBudget => write!(f, "the work limit was reached"),
             RelaxationEnd::RoundingLimit { rows } => {
-                write!(f, "{rows} rows are at the rounding limit")
+                write!(f, "the rounding floor was reached (unsolved rows: {rows})")
             }
-            RelaxationEnd::NeedsMeasurement => write!(f, "rounding may outweigh the thresholds"),
-            RelaxationEnd::ZeroDiagonal { row } => write!(f, "row {row} has no diagonal"),
-            RelaxationEnd::NotFinite { row } => write!(f, "row {row} leaves the range of numbers"),
+            RelaxationEnd::NeedsMeasurement => {
+                write!(f, "rounding errors may exceed the row thresholds")
+            }
+            RelaxationEnd::ZeroDiagonal { row } => {
+                write!(f, "the diagonal entry of row {row} is zero")
+            }
+            RelaxationEnd::NotFinite { row } => {
+                write!(f, "row {row} produced a NaN or infinite value")
+            }
             RelaxationEnd::Diverging { row, residual } => {
                 write!(f, "the residual of row {row} has grown to {residual:.2e}")
             }
@@ -122,11 +132,11 @@ impl fmt::Display for RelaxationFailure {
     }
 }
 
-/// Why a solve cannot become live.
+/// Why a solver cannot accept updates.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum LiveStartError {
-    /// Squares of such numbers leave the range of numbers.
-    #[error("values lie outside 1e-30 to 1e30, which a live system does not scale")]
+    /// The values are so large or so small that their squares could overflow or underflow.
+    #[error("a live system requires magnitudes between 1e-30 and 1e30; rescale `A` and `b`")]
     Magnitude,
     #[error(transparent)]
     TooManyEntries(#[from] EditError),
@@ -135,46 +145,46 @@ pub enum LiveStartError {
 /// A version of the system that `x` is known to solve.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Settlement {
-    /// [`Solver::version`](crate::Solver::version) at that time.
+    /// The [`Solver::version`](crate::Solver::version) that was solved.
     pub version: u64,
-    /// At least `‖b − A x‖₂` of that version; where it is not the present one, rounding is included.
+    /// An upper bound on `‖b − A x‖₂` for that version. For an earlier version, it includes
+    /// rounding errors.
     pub residual_norm: f64,
-    /// `tolerance · ‖b‖₂` of that version, up to what its own rounding may come to.
+    /// `tolerance · ‖b‖₂` for that version, up to rounding.
     pub residual_threshold: f64,
 }
 
-/// Why relaxation ended. `(x, r)` is valid after each of them, and rows still at or above their
-/// threshold are still known.
+/// Why relaxation ended. In every case, `(x, r)` and the set of active rows remain valid.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum RelaxationEnd {
     /// Every row is below its threshold.
     Settled,
-    /// `‖r‖₂` as measured is as small as was asked for; rows may be at or above their threshold.
+    /// The measured `‖r‖₂` meets the goal. Some rows may still be at or above their threshold.
     NormReached { norm: f64 },
-    /// The next step would have touched more entries than were allowed.
+    /// The next step would have exceeded the work limit.
     OverBudget,
-    /// What is left is below the spacing of the numbers in `x`; so many rows stay at or above their
-    /// threshold.
+    /// The remaining steps are smaller than the spacing of floats in `x`. `rows` rows stay at or
+    /// above their threshold.
     RoundingLimit { rows: usize },
-    /// Every row is below its threshold, but so large a number went through the residual that its
-    /// rounding could be a threshold: measure, and go on.
+    /// Every row is below its threshold, but intermediate residuals were so large that their
+    /// rounding errors may exceed it. Measure the residual and continue.
     NeedsMeasurement,
-    /// The row has no diagonal to divide by, so the relaxation proof was wrong.
+    /// The row has no diagonal entry to divide by, so the relaxation proof was wrong.
     ZeroDiagonal { row: usize },
-    /// The step, or what it would leave, is no finite number.
+    /// The step or its result is NaN or infinite.
     NotFinite { row: usize },
-    /// The residual of the row has grown beyond all bounds, so the relaxation proof was wrong.
+    /// The residual of the row exceeded the divergence limit, so the relaxation proof was wrong.
     Diverging { row: usize, residual: f64 },
 }
 
 /// The kind of a background setup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SetupKind {
-    /// The method in force, or one that is to take its place.
+    /// The setup of the current method or of its replacement.
     Method,
-    /// The choice of a method.
+    /// A new analysis of the matrix, to choose a method.
     Analysis,
     FactorUpdate,
-    /// The proof that relaxation needs.
+    /// The search for a scaling vector, which relaxation requires.
     Scaling,
 }

@@ -1,5 +1,5 @@
-//! The live loop: asks the engine for cost estimates, lets the planner choose, runs one piece of work, and reports the
-//! time back to the planner.
+//! The live loop: collects cost estimates, lets the planner choose a strategy, runs one piece of
+//! work, and reports its duration back to the planner.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::types::update::{Update, UpdateError};
 /// Entries touched between two readings of the timer, about 0.2 ms of work.
 const SLICE_ENTRIES: u64 = 1 << 17;
 
-/// A live engine with its planner.
+/// The state of a live system together with its planner.
 pub(crate) struct LiveSolve {
     state: LiveState,
     planner: Planner,
@@ -27,9 +27,9 @@ pub(crate) struct LiveSolve {
     work_stats: WorkStats,
     /// Why no strategy settles the current version.
     stop: Option<StrategyError>,
-    /// The latest failure of a strategy. That of the warm-started method takes precedence.
+    /// The latest failure of a strategy. A failure of the warm-started method takes precedence.
     failure: Option<(Strategy, StrategyError)>,
-    /// An iterative run has replaced `x` since the caller last asked.
+    /// Whether an iterative run has replaced `x` since the last call of `take_run_ended`.
     has_run_ended: bool,
     /// The planner's choice, cached until the state changes.
     decision: Option<Decision>,
@@ -56,7 +56,7 @@ pub struct WorkStats {
     pub touched_entries: u64,
 }
 
-/// What the updates of some period did to the system.
+/// Counts of the updates applied during some period.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct UpdateStats {
     pub updates: u64,
@@ -72,7 +72,7 @@ pub struct UpdateStats {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NextStep {
     pub work: Work,
-    /// Whether it is a setup, whose length only the size of the system bounds.
+    /// Whether the step is a setup, whose duration is bounded only by the size of the system.
     pub is_setup: bool,
 }
 
@@ -101,7 +101,7 @@ pub enum StepReport {
 }
 
 impl LiveSolve {
-    /// Takes over a cold solve in any state. Its system counts as `version`.
+    /// Converts a cold solve, in any state, into a live solve that starts at `version`.
     pub fn from_cold(cold: ColdSolve, version: u64) -> Result<Self, LiveStartError> {
         let stop = match cold.outcome() {
             Some(Outcome::Stopped(reason)) => Some(StrategyError::Method(reason.clone())),
@@ -205,7 +205,7 @@ impl LiveSolve {
             Ok(setup) => self.install(setup, elapsed),
             Err(failure) => {
                 self.state.fail_setup(failure);
-                let description = format!("a set-up failed: {failure}");
+                let description = format!("a background setup failed: {failure}");
                 let preparation = Preparation { description, work: Work::default() };
                 StepReport::Prepared { preparation, elapsed }
             }
@@ -254,7 +254,8 @@ impl LiveSolve {
         })
     }
 
-    /// Whether this many pending edits should wait until the current run has settled the system.
+    /// Returns whether a batch of `edits` pending edits should wait until the current run has
+    /// settled the system.
     pub fn should_defer(&self, edits: usize) -> bool {
         self.next.is_some_and(|next| !next.is_setup)
             && self.deferral.should_defer(self.state.version(), edits)
@@ -274,7 +275,7 @@ impl LiveSolve {
         cost_estimates
     }
 
-    /// Whether the solver is free to search for the proof of an error bound.
+    /// Returns whether the solver is idle and should search for the proof of an error bound.
     fn wants_proof(&self) -> bool {
         self.state.pending_strategy().is_none() && self.state.wants_proof()
     }
@@ -287,7 +288,7 @@ impl LiveSolve {
             && self.state.can_detach(chosen.strategy)
     }
 
-    /// The work of copying `A` and `b`.
+    /// Returns the work of copying `A` and `b`.
     fn snapshot_work(&self) -> Work {
         let nonzeros = (self.state.nonzeros() + self.state.order()) as u64;
         Work { nonzeros, flops: 0 }
@@ -344,7 +345,7 @@ impl LiveSolve {
         }
     }
 
-    /// Does one piece of a solve from scratch.
+    /// Does one piece of a cold solve.
     fn advance_cold_solve(&mut self, timer: &mut dyn Timer) -> StepReport {
         match self.state_mut().advance_cold_solve(SLICE_ENTRIES) {
             FallbackStep::Advanced(work) => {
@@ -360,7 +361,7 @@ impl LiveSolve {
                 self.has_run_ended = true;
                 StepReport::Settled(work)
             }
-            // That was an earlier version. The present one gets a solve of its own.
+            // The solve was for an earlier version. The current version gets its own.
             FallbackStep::Stopped(reason) if self.state.needs_cold_solve() => {
                 StepReport::Stuck(StrategyError::Method(reason))
             }
@@ -408,7 +409,8 @@ impl LiveSolve {
         }
     }
 
-    /// Whether the system is unsettled and no background setup could help. Asked when no strategy is available.
+    /// Returns whether the system is unsettled and no background setup could help. Called when no
+    /// strategy is available.
     fn is_stuck(&self) -> bool {
         self.state.pending_strategy().is_none() && !self.state.is_settled()
     }
@@ -418,11 +420,7 @@ impl LiveSolve {
         if self.state_mut().request_cold_solve() {
             return StepReport::Advanced { work: Work::default(), has_moved: false };
         }
-        let reason = "no engine can work on the changed matrix".to_owned();
-        let stop = match self.failure.take() {
-            Some((_, stop)) => stop,
-            None => StrategyError::NoRelaxationProof { reason },
-        };
+        let stop = self.failure.take().map_or(StrategyError::NoStrategy, |(_, stop)| stop);
         self.stop_with(stop)
     }
 }

@@ -1,9 +1,10 @@
-//! How small a residual has to be while `b` changes: `‖b‖₂`, the residual norm that follows from it,
-//! and the threshold of a single row.
+//! The convergence thresholds of a live system: tracks `‖b‖₂` under updates, and derives the
+//! thresholds for the residual norm and for a single row.
 
 use crate::sparse::kernel;
 
-/// Thresholds are set for this part of `‖b‖₂`, so that they hold until it has fallen by a tenth.
+/// Thresholds are computed for this fraction of `‖b‖₂`, so that they stay valid until it has fallen
+/// by 10%.
 const HYSTERESIS: f64 = 0.9;
 
 /// `‖b‖₂` may grow by this factor before thresholds are loosened.
@@ -12,30 +13,34 @@ const MAX_GROWTH: f64 = 1.5;
 /// The update limit may grow by this factor before thresholds are loosened, which costs O(n).
 const MAX_UPDATE_GROWTH: f64 = 16.0;
 
-/// `‖b‖₂²` is summed up afresh when rounding may have cost more than this part of it.
+/// `‖b‖₂²` is recomputed when its relative rounding error may exceed this.
 const MAX_RELATIVE_ERROR: f64 = 1e-6;
 
-/// Squares outside `1/RANGE..=RANGE` are not followed, but summed up afresh.
+/// A sum of squares outside `1/RANGE..=RANGE` is recomputed instead of being tracked.
 const RANGE: f64 = 1e280;
 
-/// Done means `‖r‖₂ ≤ tolerance · ‖b‖₂`. Rows below `threshold()` are enough for it, because all of
-/// them together have at most `√n` times that.
+/// The thresholds for the convergence test `‖r‖₂ ≤ tolerance · ‖b‖₂`. It suffices that every row is
+/// below `row_threshold()`, because the norm is then at most `√n` times that.
 #[derive(Debug, Clone)]
 pub(crate) struct Tolerance {
     tolerance: f64,
     sqrt_order: f64,
-    /// `Σ bᵢ²`, and how far rounding of its changes may have taken it.
+    /// `Σ bᵢ²`, and a bound on its accumulated rounding error. If the sum is out of range, it is
+    /// NaN and `rounding_error` holds `‖b‖₂`.
     sum_of_squares: f64,
     rounding_error: f64,
-    /// `‖b‖₂` when the row threshold was set.
+    /// `‖b‖₂` at the time when the row threshold was set.
     reference_norm: f64,
-    /// The largest residual that solves every row by its own scale.
+    /// The largest residual that is acceptable in every row, relative to that row's own scale.
     cap: f64,
-    /// The largest residual that resolves the pending updates; infinite if they impose no threshold.
+    /// The largest residual that resolves the pending updates; infinite if they impose no
+    /// threshold.
     update_cap: f64,
-    /// Whether the last norm was small enough while one row was not solved. Norms must then stay below the cap, too.
+    /// Whether the last residual met the norm threshold although a row was unsolved. The norm must
+    /// then be below the cap too.
     is_strict: bool,
-    /// The largest entry of the last residual whose norm was small enough, in parts of that; 0 before one was looked at.
+    /// `‖r‖∞ / ‖r‖₂` of the last residual whose norm met the threshold but exceeded the cap. 0
+    /// until there is one.
     peak_ratio: f64,
 }
 
@@ -57,15 +62,15 @@ impl Tolerance {
         new
     }
 
-    /// `bᵢ` was `old` and is `new`. O(1).
+    /// Records that an entry of `b` changed from `old` to `new`. O(1).
     pub fn rhs_changed(&mut self, old: f64, new: f64) {
         let (before, after) = (old * old, new * new);
         self.sum_of_squares += after - before;
         self.rounding_error += 2.0 * f64::EPSILON * (before + after + self.sum_of_squares.abs());
     }
 
-    /// To be called after changes of `b`: whether thresholds are to be set anew. O(1), O(n) where the
-    /// sum of squares has lost its digits.
+    /// Returns whether the row threshold must be updated. Call this after changing `b`. O(1), or
+    /// O(n) if the sum of squares has lost accuracy.
     pub fn refresh(&mut self, rhs: &[f64]) -> bool {
         let is_accurate = self.rounding_error <= MAX_RELATIVE_ERROR * self.sum_of_squares
             && (1.0 / RANGE..=RANGE).contains(&self.sum_of_squares);
@@ -81,7 +86,8 @@ impl Tolerance {
         !is_in_band
     }
 
-    /// Takes in the largest residual that solves every row; whether thresholds are to be set anew.
+    /// Sets the largest residual that is acceptable in every row. Returns whether the row threshold
+    /// has changed.
     pub fn set_cap(&mut self, cap: f64) -> bool {
         let before = self.row_threshold();
         let is_in_band = HYSTERESIS * self.cap <= cap && cap <= MAX_GROWTH * self.cap;
@@ -91,8 +97,8 @@ impl Tolerance {
         self.row_threshold() != before
     }
 
-    /// Follows the update limit, unless it is too close to `reachable` to serve as a threshold. Returns whether the row
-    /// threshold has changed.
+    /// Sets the update limit, unless it is too close to `attainable` to serve as a threshold.
+    /// Returns whether the row threshold has changed.
     pub fn set_update_limit(&mut self, limit: f64, attainable: f64) -> bool {
         let before = self.row_threshold();
         if limit < 2.0 * attainable {
@@ -103,13 +109,13 @@ impl Tolerance {
         self.row_threshold() != before
     }
 
-    /// A residual that solves every row, until the next is taken in.
+    /// Returns the largest `|rᵢ|` that satisfies both the per-row test and the update limit.
     pub fn cap(&self) -> f64 {
         (HYSTERESIS * self.cap).min(self.update_cap)
     }
 
-    /// Takes in a residual by its norm and its largest entry. Norms have to be within the cap as well where one is small
-    /// enough and a row is beyond the cap.
+    /// Records the 2-norm and the ∞-norm of a residual. If the 2-norm meets the threshold but a row
+    /// exceeds the cap, the 2-norm must meet the cap too.
     pub fn observe_residual(&mut self, norm: f64, max: f64) {
         let is_small = norm <= self.norm_threshold();
         self.is_strict = is_small && max > self.cap();
@@ -118,7 +124,8 @@ impl Tolerance {
         }
     }
 
-    /// The residual norm at which every row is solved as well, if the next residual is as uneven as the last.
+    /// Returns the residual norm at which every row is also solved, assuming that the next residual
+    /// is as peaked as the last.
     pub fn target_norm(&self) -> f64 {
         let threshold = self.safe_threshold();
         if self.peak_ratio > 0.0 { threshold.min(self.cap() / self.peak_ratio) } else { threshold }
@@ -129,13 +136,13 @@ impl Tolerance {
         self.sum_of_squares = norm * norm;
         self.rounding_error = 0.0;
         if !(1.0 / RANGE..=RANGE).contains(&self.sum_of_squares) {
-            // Kept as it is: the next change asks for a fresh sum anyway.
+            // Store the norm itself. The next update recomputes it anyway.
             self.sum_of_squares = if norm == 0.0 { 0.0 } else { f64::NAN };
             self.rounding_error = norm;
         }
     }
 
-    /// `‖b‖₂`.
+    /// Returns `‖b‖₂`.
     pub fn rhs_norm(&self) -> f64 {
         if self.sum_of_squares.is_nan() {
             self.rounding_error
@@ -144,36 +151,40 @@ impl Tolerance {
         }
     }
 
-    /// The residual norm at which the system is settled.
+    /// Returns `tolerance · ‖b‖₂`.
     pub fn threshold(&self) -> f64 {
         self.tolerance * self.rhs_norm()
     }
 
-    /// The residual norm that is certain to be small enough whatever rounding did to `‖b‖₂`.
+    /// Returns the residual norm that strategies must reach:
+    /// [`norm_threshold`](Self::norm_threshold), lowered by the caps that apply.
     pub fn safe_threshold(&self) -> f64 {
         let threshold = self.norm_threshold();
         if self.is_strict { threshold.min(self.cap()) } else { threshold.min(self.update_cap) }
     }
 
-    /// The residual norm that is certain to meet the tolerance relative to `‖b‖₂`.
+    /// Returns the residual norm that is certain to meet the tolerance, despite rounding errors in
+    /// `‖b‖₂`.
     pub fn norm_threshold(&self) -> f64 {
         self.threshold() * (1.0 - MAX_RELATIVE_ERROR)
     }
 
-    /// The threshold of a row, positive and normal; for `b = 0` one that means nothing.
+    /// Returns the threshold for one row, a positive normal number. It is meaningless for `b = 0`.
     pub fn row_threshold(&self) -> f64 {
         let by_norm = self.tolerance * self.reference_norm / self.sqrt_order;
         let exact = HYSTERESIS * by_norm.min(self.cap());
         exact.clamp(f64::MIN_POSITIVE, f64::MAX)
     }
 
-    /// Whether `|rᵢ|` below the row threshold, each kept up to `slack`, is certain to be enough.
+    /// Returns whether the tolerance is certain to be met if every tracked `|rᵢ|` is below the row
+    /// threshold and accurate to `slack`.
     pub fn is_met_by_rows(&self, slack: f64) -> bool {
         self.norm_bound_from_rows(slack) <= self.norm_threshold()
             && self.row_threshold() + slack <= self.cap()
     }
 
-    /// At least `‖r‖₂` when every row is below its threshold and kept up to `slack`.
+    /// Returns an upper bound on `‖r‖₂` if every tracked `|rᵢ|` is below the row threshold and
+    /// accurate to `slack`.
     pub fn norm_bound_from_rows(&self, slack: f64) -> f64 {
         (self.row_threshold() + slack) * self.sqrt_order * (1.0 + 4.0 * f64::EPSILON)
     }
@@ -197,7 +208,10 @@ mod tests {
             assert!((tolerance.rhs_norm() - norm).abs() <= 1e-6 * norm, "step {step}");
             assert!(tolerance.is_met_by_rows(0.0), "step {step}");
             assert!(tolerance.norm_bound_from_rows(0.0) <= 1e-8 * norm);
-            assert!(tolerance.norm_bound_from_rows(0.0) >= 0.5e-8 * norm, "needlessly strict");
+            assert!(
+                tolerance.norm_bound_from_rows(0.0) >= 0.5e-8 * norm,
+                "the row threshold is needlessly strict"
+            );
         }
     }
 
@@ -209,7 +223,7 @@ mod tests {
         tolerance.observe_residual(8e-8, 4e-8);
         assert!(
             (tolerance.target_norm() / tolerance.cap() - 1.0).abs() < 1e-12,
-            "as long as one row is open"
+            "the target equals the cap while a row is unsolved"
         );
         tolerance.observe_residual(8e-9, 4e-9);
         assert!((tolerance.target_norm() / tolerance.cap() - 2.0).abs() < 1e-12);

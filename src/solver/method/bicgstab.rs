@@ -1,4 +1,4 @@
-//! Stabilised bi-conjugate gradients, preconditioned from the right.
+//! The biconjugate gradient stabilized method (BiCGStab) with right preconditioning.
 
 use crate::method::rate::ConvergenceRate;
 use crate::preconditioner::{DirtyDiagonal, Preconditioner, PreconditionerSpec};
@@ -9,14 +9,16 @@ use crate::sparse::system::Rows;
 use crate::types::options::MethodName;
 use crate::types::outcome::{Preparation, Work};
 
-/// `|r̂ · r|` below this fraction of `‖r̂‖ ‖r‖` means that the shadow residual has worn out.
+/// The method restarts when `|r̂ · r|` falls below this fraction of `‖r̂‖ ‖r‖`: the shadow residual
+/// `r̂` is then numerically orthogonal to `r`.
 const MIN_SHADOW_COSINE: f64 = 1e-14;
 
 /// BiCGStab for general `A`.
 ///
-/// One step costs two products with `A`, two `M⁻¹ r` and six passes over vectors; dot products are taken
-/// in the passes that write their operands. When the shadow residual `r̂` has become orthogonal to `r`,
-/// the step starts again with `r̂ = r`; a breakdown right after that ends the method.
+/// One iteration costs two matrix-vector products, two preconditioner solves and six vector passes;
+/// dot products are fused into the passes that write their operands. When the shadow residual `r̂`
+/// becomes orthogonal to `r`, the method restarts with `r̂ = r`. A breakdown immediately after a
+/// restart is fatal.
 ///
 /// Source: van der Vorst, *SIAM J. Sci. Stat. Comput.* 13 (1992) 631; Saad, Algorithm 7.7.
 #[derive(Debug)]
@@ -34,9 +36,9 @@ pub(crate) struct Bicgstab {
     /// `M⁻¹ p` and `M⁻¹ s`; empty without a preconditioner.
     p_hat: Vec<f64>,
     s_hat: Vec<f64>,
-    /// Coefficients of the last step; none when the next one starts afresh.
+    /// Coefficients of the previous iteration; `None` if the next iteration restarts.
     previous: Option<Coefficients>,
-    /// Whether the present step started with `r̂ = r`.
+    /// Whether the current iteration started with `r̂ = r`.
     just_restarted: bool,
 }
 
@@ -45,7 +47,7 @@ struct Coefficients {
     rho: f64,
     alpha: f64,
     omega: f64,
-    /// `r̂ · r` of the present residual, where the last update already yielded it.
+    /// `r̂ · r` for the current residual, if the previous iteration already computed it.
     rho_next: Option<f64>,
 }
 
@@ -109,7 +111,7 @@ impl Bicgstab {
         MethodStep::Prepared(preparation)
     }
 
-    /// One iteration; names the quantity that vanished, if one did.
+    /// Runs one iteration. On a fatal breakdown, returns the name of the quantity that became zero.
     fn iterate(
         &mut self,
         preconditioner: &mut Preconditioner,
@@ -129,7 +131,7 @@ impl Bicgstab {
         if !alpha.is_finite() {
             return self.restart_after_breakdown("r̂ · A M⁻¹ p");
         }
-        // From here on iterate.r is s = r − α v.
+        // From here on, `iterate.r` holds `s = r − α v`.
         let half_square = match preconditioner {
             Preconditioner::Jacobi(inverse) => {
                 half_step(alpha, &self.v, inverse, &mut iterate.r, &mut self.s_hat)
@@ -166,8 +168,8 @@ impl Bicgstab {
         None
     }
 
-    /// `p = r + β (p − ω v)` and, where `M` is a diagonal, `M⁻¹ p` in the same pass; returns `ρ = r̂ · r`.
-    /// Starts afresh where the shadow has worn out.
+    /// Computes `p = r + β (p − ω v)`, fused with `M⁻¹ p` if `M` is diagonal, and returns
+    /// `ρ = r̂ · r`. Restarts if the shadow residual is numerically orthogonal to `r`.
     fn next_direction(&mut self, preconditioner: &Preconditioner, iterate: &Iterate) -> f64 {
         let r = &iterate.r;
         let current_rho = self
@@ -212,7 +214,8 @@ impl Bicgstab {
         kernel::dot(r, r)
     }
 
-    /// `x += α M⁻¹ p + ω M⁻¹ s` and `r = s − ω t` in one pass; returns `r · r` and `r̂ · r`.
+    /// Computes `x += α M⁻¹ p + ω M⁻¹ s` and `r = s − ω t` in one pass. Returns `r · r` and
+    /// `r̂ · r`.
     fn finish_step(
         &self,
         preconditioner: &Preconditioner,
@@ -245,7 +248,8 @@ impl Bicgstab {
         })
     }
 
-    /// Forgets the directions after a breakdown; a breakdown of a fresh start is final.
+    /// Schedules a restart after a breakdown. Returns `quantity` if the method had just restarted,
+    /// which makes the breakdown fatal.
     fn restart_after_breakdown(&mut self, quantity: &'static str) -> Option<&'static str> {
         self.previous = None;
         self.just_restarted.then_some(quantity)
@@ -297,7 +301,7 @@ impl Bicgstab {
     }
 }
 
-/// `p = next(p, i)` and `p̂ = M⁻¹ p` with a diagonal `M`, in one pass.
+/// Computes `p = next(p, i)` and `p̂ = M⁻¹ p` for diagonal `M` in one pass.
 #[inline(always)]
 fn update_scaled(
     p: &mut [f64],
@@ -316,7 +320,8 @@ fn update_scaled(
     });
 }
 
-/// `s = r − α v` in place of `r` and `ŝ = M⁻¹ s` with a diagonal `M`, in one pass; returns `s · s`.
+/// Overwrites `r` with `s = r − α v` and computes `ŝ = M⁻¹ s` for diagonal `M`, in one pass.
+/// Returns `s · s`.
 fn half_step(alpha: f64, v: &[f64], inverse: &[f64], r: &mut [f64], s_hat: &mut [f64]) -> f64 {
     let entries = 4 * r.len();
     let [square] = kernel::fold_chunks_pair(r, s_hat, entries, |start, r, s_hat| {

@@ -12,15 +12,18 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 
 /// Preconditioned conjugate gradients for symmetric positive definite `A`.
 ///
-/// One step costs one product with `A`, one `M⁻¹ r` and two passes over the vectors: the dot products
-/// are taken in the passes that write their operands. `p` stays when the engine replaces `r` by a
-/// measured one, which keeps the conjugacy that was won (van der Vorst and Ye 2000).
+/// One iteration costs one matrix-vector product, one preconditioner solve and two vector passes;
+/// dot products are fused into the passes that write their operands. The search direction `p` is
+/// retained when `r` is replaced by the true residual, which preserves conjugacy (van der Vorst and
+/// Ye 2000).
 ///
-/// With multigrid, which rounds to f32, `β = −(z · A p) / (pᵀ A p)` makes the direction conjugate to the
-/// last one whatever `M` did to the residual before (Notay, *SIAM J. Sci. Comput.* 22 (2000) 1444).
+/// Multigrid rounds to f32 and is thus a variable preconditioner. With it, the flexible formula
+/// `β = −(z · A p) / (pᵀ A p)` keeps each direction conjugate to the previous one (Notay, *SIAM J.
+/// Sci. Comput.* 22 (2000) 1444).
 ///
 /// # Errors
-/// [`StopReason::Indefinite`] when `pᵀ A p ≤ 0`: `A` is not positive definite. `x` keeps its last value.
+/// Stops with [`StopReason::Indefinite`] if `pᵀ A p ≤ 0`: `A` is not positive definite. `x` keeps
+/// its last value.
 ///
 /// Source: Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed., Algorithm 9.1.
 #[derive(Debug)]
@@ -31,13 +34,13 @@ pub(crate) struct Cg {
     p: Vec<f64>,
     /// `A p`.
     q: Vec<f64>,
-    /// `M⁻¹ r` where it cannot be formed on the fly.
+    /// `M⁻¹ r`; empty if it is computed on the fly.
     z: Vec<f64>,
-    /// `r · z` of the last direction; none before the first.
+    /// `r · z` of the previous iteration; `None` before the first.
     rho: Option<f64>,
-    /// `pᵀ A p` of the last direction.
+    /// `pᵀ A p` of the previous iteration.
     curvature: f64,
-    /// `r · z` of the present residual, where the last update already yielded it.
+    /// `r · z` for the current residual, if the previous iteration already computed it.
     rho_next: Option<f64>,
 }
 
@@ -107,7 +110,7 @@ impl Cg {
         None
     }
 
-    /// `p = z + β p`; returns `ρ = r · z`.
+    /// Computes `p = z + β p` and returns `ρ = r · z`.
     fn next_direction(&mut self, preconditioner: &mut Preconditioner, iterate: &Iterate) -> f64 {
         let r = &iterate.r;
         let rho = match (&mut *preconditioner, self.rho_next.take()) {
@@ -138,7 +141,7 @@ impl Cg {
         rho
     }
 
-    /// `x += α p`, `r −= α A p`, with the norms that fall out of the same pass.
+    /// Computes `x += α p`, `r −= α A p` and the new residual norm in one pass.
     fn update(&mut self, alpha: f64, preconditioner: &Preconditioner, iterate: &mut Iterate) {
         let square = match preconditioner {
             Preconditioner::Identity => {
@@ -201,7 +204,7 @@ impl Cg {
     }
 }
 
-/// `p = z + β p` with `z` given entry by entry.
+/// Computes `p = z + β p`, where `z(i)` yields entry `i` of `z`.
 fn update_direction(p: &mut [f64], beta: f64, entries: usize, z: impl Fn(usize) -> f64 + Sync) {
     kernel::fold_chunks(p, entries, |start, part| {
         for (offset, p) in part.iter_mut().enumerate() {
@@ -211,7 +214,7 @@ fn update_direction(p: &mut [f64], beta: f64, entries: usize, z: impl Fn(usize) 
     });
 }
 
-/// `Σ wᵢ rᵢ²`.
+/// Returns `Σ wᵢ rᵢ²`.
 fn weighted_square(r: &[f64], weights: &[f64]) -> f64 {
     r.chunks(kernel::CHUNK)
         .zip(weights.chunks(kernel::CHUNK))

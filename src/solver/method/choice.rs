@@ -1,4 +1,5 @@
-//! Which method is in force, and what stands ready behind it. A solve hands it over to the live system that it becomes.
+//! The current method and the remaining candidates. A cold solve hands this state over to the live
+//! solve.
 
 use std::collections::VecDeque;
 
@@ -7,16 +8,16 @@ use crate::method::{Method, method_label};
 use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::StopReason;
 
-/// What was chosen for a system, and why.
+/// The method and preconditioner chosen for a system, with the reasons.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Selection {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
-    /// Sentences for people, most important first.
+    /// Human-readable reasons, most important first.
     pub reasons: Vec<String>,
 }
 
-/// The candidate in force, and those that are tried next.
+/// The current candidate, and the queue of candidates to try if it fails.
 #[derive(Debug)]
 pub(crate) struct MethodChoice {
     pub options: Options,
@@ -35,7 +36,7 @@ impl MethodChoice {
         Self { options, candidate, candidates, selection }
     }
 
-    /// The method in force, before its set-up.
+    /// Creates the method of the current candidate, not yet set up.
     pub fn new_method(&self) -> Method {
         Method::new(&self.candidate, &self.options)
     }
@@ -44,7 +45,7 @@ impl MethodChoice {
         self.candidate.method == MethodName::Direct
     }
 
-    /// Puts a candidate in force, with its reason before those of earlier ones.
+    /// Makes `next` the current candidate, and prepends its reason to the selection.
     pub fn switch_to(&mut self, next: Candidate) {
         self.selection.method = next.method;
         self.selection.preconditioner = next.preconditioner;
@@ -52,22 +53,22 @@ impl MethodChoice {
         self.candidate = next;
     }
 
-    /// The next candidate that is not the one that failed.
+    /// Dequeues the next candidate that differs from the current one in method or preconditioner.
     pub fn pop_next(&mut self) -> Option<Candidate> {
         let failed = (self.candidate.method, self.candidate.preconditioner);
         std::iter::from_fn(|| self.candidates.pop_front())
             .find(|next| (next.method, next.preconditioner) != failed)
     }
 
-    /// Lowers the memory that factors may take to what there is.
+    /// Lowers the memory limit to at most `max_bytes`.
     pub fn limit_memory(&mut self, max_bytes: u64) {
         self.options.max_memory_bytes = self.options.max_memory_bytes.min(max_bytes.max(1));
     }
 
-    /// Learns from why the candidate in force failed for those that are left.
+    /// Adjusts the remaining candidates if the current one failed because of its preconditioner.
     ///
-    /// If nobody asked for ILU(0), the same method goes on with the diagonal. Otherwise all candidates with the failed
-    /// preconditioner are dropped.
+    /// If ILU(0) failed and was not explicitly requested, the same method is retried with the
+    /// Jacobi preconditioner. Otherwise, all candidates with the failed preconditioner are dropped.
     pub fn record_failure(&mut self, reason: &StopReason) {
         let Self { options, candidate: failed, candidates, .. } = self;
         let StopReason::Unsuitable { preconditioner: unsuitable, .. } = reason else { return };
@@ -77,7 +78,8 @@ impl MethodChoice {
             return;
         }
         candidates.push_front(failed.clone());
-        // For `cg` it is IC(0), which needs positive pivots and says nothing of ILU(0).
+        // `cg` uses IC(0), which needs positive pivots, so its failure implies nothing about
+        // ILU(0).
         let is_incomplete_cholesky = |candidate: &Candidate| candidate.method == MethodName::Cg;
         let uses_same_factor = |next: &&mut Candidate| {
             next.preconditioner == ilu
@@ -86,7 +88,7 @@ impl MethodChoice {
         for candidate in candidates.iter_mut().filter(uses_same_factor) {
             candidate.preconditioner = PreconditionerName::Jacobi;
             let name = method_label(candidate.method, candidate.preconditioner);
-            candidate.reason = format!("{name}: ILU(0) does not suit the matrix");
+            candidate.reason = format!("{name}: ILU(0) is unsuitable for this matrix");
         }
     }
 }

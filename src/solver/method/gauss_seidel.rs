@@ -1,4 +1,4 @@
-//! Gauss-Seidel sweeps, forward or symmetric, with damping as the SOR or SSOR weight.
+//! Forward and symmetric Gauss-Seidel. The damping factor is the SOR or SSOR weight.
 
 use crate::preconditioner::{DirtyDiagonal, inverse_diagonal, refresh_diagonal};
 use crate::sparse::huge_pages;
@@ -8,23 +8,27 @@ use crate::sparse::system::Rows;
 use crate::types::options::Sweep;
 use crate::types::outcome::{Preparation, Work};
 
-/// Row by row, `xᵢ ← xᵢ + ω/aᵢᵢ (bᵢ − aᵢ · x)` with the entries of `x` that are already new.
+/// The Gauss-Seidel method: `xᵢ ← xᵢ + ω/aᵢᵢ (bᵢ − aᵢ · x)` for each row in turn, using the entries
+/// of `x` already updated.
 ///
-/// The method stays one sweep ahead of the iterate: the pass over `A` that makes the next sweep also
-/// measures `b − A x` for the state before it. So a step costs one pass, its residual is never tracked
-/// but measured, and a solve does one sweep more than it announces.
+/// The method runs one sweep ahead of the iterate: the pass over `A` that computes the next sweep
+/// also computes `b − A x` for the current iterate. Each step thus costs one pass and yields a true
+/// residual, and a solve does one more sweep than it reports.
 ///
-/// Certain to converge for strictly dominant `A` with ω ≤ 1 and for symmetric positive definite `A`
-/// with 0 < ω < 2. Sequential: row `i` needs the rows before it.
+/// Convergence is guaranteed for strictly diagonally dominant `A` with ω ≤ 1, and for symmetric
+/// positive definite `A` with 0 < ω < 2. A sweep is sequential, because each row depends on the
+/// preceding ones.
 ///
 /// Source: Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed., §4.1.
 #[derive(Debug)]
 pub(crate) struct GaussSeidel {
     weight: f64,
     sweep: Sweep,
-    /// `ω / aᵢᵢ`, empty before the first step: a division would sit in the chain from row to row.
+    /// `ω / aᵢᵢ`; empty before the first step. Precomputed to keep the division out of the
+    /// dependency chain between rows.
     scaled_inverse_diagonal: Vec<f64>,
-    /// Each unknown after the sweep ahead and before it, `[ahead, iterate]`: one access fetches both.
+    /// `[ahead, iterate]` for each unknown: its values after and before the look-ahead sweep,
+    /// interleaved so that one load fetches both.
     states: Vec<Pair>,
     is_ahead: bool,
 }
@@ -62,7 +66,8 @@ impl GaussSeidel {
         Preparation { description: "diagonal".to_owned(), work: problem.vector_work(1) }
     }
 
-    /// Sweeps ahead, measures `r = b − A x` of the state before and returns `r · r`.
+    /// Runs the look-ahead sweep, computes `r = b − A x` for the iterate before that sweep, and
+    /// returns `r · r`.
     fn sweep_ahead(&mut self, problem: &Problem, r: &mut [f64]) -> f64 {
         match problem.rows.access_pattern() {
             AccessPattern::Cached => self.sweep::<{ AccessPattern::CACHED }>(problem, r),
@@ -83,7 +88,7 @@ impl GaussSeidel {
             let mut square = 0.0;
             for (offset, r) in chunk.iter_mut().enumerate() {
                 let i = chunk_index * CHUNK + offset;
-                // SAFETY: `i` is a position of `r`, and everything has length n.
+                // SAFETY: `i` is an index into `r`, and all vectors have length n.
                 *r = unsafe { relax_row::<ACCESS>(problem, scaled_inverse_diagonal, states, i) };
                 square += *r * *r;
             }
@@ -91,7 +96,7 @@ impl GaussSeidel {
         }
         if *sweep == Sweep::Symmetric {
             for i in (0..n).rev() {
-                // SAFETY: `i` is below n, the length of everything.
+                // SAFETY: `i < n`, and all vectors have length n.
                 unsafe { relax_row::<ACCESS>(problem, scaled_inverse_diagonal, states, i) };
             }
         }
@@ -111,7 +116,7 @@ impl GaussSeidel {
         if self.is_ahead { sweep } else { sweep + sweep }
     }
 
-    /// Forgets the sweep ahead: the next step starts from the iterate.
+    /// Discards the look-ahead sweep, so that the next step starts from the iterate.
     pub fn restart(&mut self) {
         self.is_ahead = false;
     }
@@ -133,10 +138,10 @@ impl GaussSeidel {
     }
 }
 
-/// Corrects unknown `i` of the state ahead; returns `bᵢ − aᵢ · x` of the iterate.
+/// Relaxes unknown `i` of the look-ahead state. Returns `bᵢ − aᵢ · x` for the current iterate.
 ///
 /// # Safety
-/// `i` is below n, and everything has length n.
+/// `i` must be less than n, and all vectors must have length n.
 #[inline(always)]
 unsafe fn relax_row<const ACCESS: u8>(
     problem: &Problem,
@@ -144,7 +149,7 @@ unsafe fn relax_row<const ACCESS: u8>(
     states: &mut [Pair],
     i: usize,
 ) -> f64 {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         let [ahead, before] = problem.rows.row_dot_pair::<ACCESS>(i, states);
         let rhs = *problem.rhs.get_unchecked(i);
@@ -163,7 +168,7 @@ mod tests {
     use crate::sparse::system::LinearSystem;
     use crate::types::cancel::CancelToken;
 
-    /// Sweeps as the definition has them, on a dense copy.
+    /// Runs one textbook Gauss-Seidel sweep.
     fn reference_sweep(system: &LinearSystem, weight: f64, sweep: Sweep, x: &mut [f64]) {
         let n = system.order();
         let backward = (0..n).rev().filter(|_| sweep == Sweep::Symmetric);

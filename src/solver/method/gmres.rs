@@ -1,4 +1,4 @@
-//! Restarted GMRES, preconditioned from the right.
+//! Restarted GMRES with right preconditioning.
 
 use crate::preconditioner::{DirtyDiagonal, Preconditioner, PreconditionerSpec};
 use crate::sparse::iterate::{Iterate, MethodStep, Problem};
@@ -7,43 +7,47 @@ use crate::sparse::{huge_pages, kernel};
 use crate::types::options::MethodName;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
-/// A new basis vector that keeps less than this of its length is orthogonalised a second time.
+/// A new basis vector is reorthogonalized if Gram-Schmidt leaves less than this fraction of its
+/// norm.
 ///
 /// Source: Daniel, Gragg, Kaufman and Stewart, *Math. Comp.* 30 (1976) 772.
 const REORTHOGONALIZATION_THRESHOLD: f64 = 0.1;
 
-/// Steps of the shortest cycle that is worth starting when memory is scarce.
+/// Smallest length to which a restart cycle is shortened to fit the memory limit.
 const MIN_CYCLE_LEN: usize = 5;
 
-/// GMRES(m) for general `A`: the residual norm never grows.
+/// GMRES(m) for general `A`. The residual norm never increases.
 ///
-/// Step `j` of a cycle costs one product with `A`, one `M⁻¹ v` and two passes over `j` vectors (classical
-/// Gram-Schmidt, repeated where it cancels). Inside a cycle `x` and `r` stay at
-/// the cycle's start and only the norm is tracked; the end of a cycle forms `x` and measures `r`.
+/// Step `j` of a cycle costs one matrix-vector product, one preconditioner solve and two passes
+/// over `j` vectors (classical Gram-Schmidt, repeated on cancellation). Within a cycle only the
+/// residual norm is updated; `x` and the true residual `r` are computed at the end of the cycle.
 ///
 /// # Errors
-/// [`StopReason::OutOfMemoryBudget`] before the basis is allocated.
+/// Stops with [`StopReason::OutOfMemoryBudget`], before allocating, if the basis does not fit.
 ///
 /// Source: Saad and Schultz 1986; Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed.,
-/// Algorithms 6.9 and 9.5; 9.6 (flexible) with multigrid, which rounds to f32: the `M⁻¹ vⱼ` are kept then.
+/// Algorithms 6.9 and 9.5. Multigrid rounds to f32 and therefore uses Algorithm 9.6 (flexible
+/// GMRES), which stores every `M⁻¹ vⱼ`.
 #[derive(Debug)]
 pub(crate) struct Gmres {
     spec: PreconditionerSpec,
     preconditioner: Option<Preconditioner>,
-    /// m; shortened by the set-up where the basis would not fit.
+    /// The restart length m. The setup shortens it if the basis would not fit in memory.
     restart: usize,
     max_memory_bytes: u64,
-    /// Set aside by the set-up for the basis and the scratch vector.
+    /// Memory reserved by the setup for `basis` and `corrections`.
     reserved_bytes: u64,
-    /// Orthonormal `v₀ … vⱼ`; reserved by the set-up, allocated when first reached, kept over cycles.
+    /// The orthonormal basis `v₀ … vⱼ`. Vectors are allocated on first use and reused across
+    /// cycles.
     basis: Vec<Vec<f64>>,
-    /// `M⁻¹ v₀ … M⁻¹ vⱼ` where `M` varies, kept as the basis is; otherwise the latest alone.
+    /// `M⁻¹ v₀ … M⁻¹ vⱼ` for a variable preconditioner, allocated like the basis. Otherwise only
+    /// `M⁻¹ vⱼ`.
     corrections: Vec<Vec<f64>>,
-    /// Column `j` of the triangular factor, `j + 1` entries.
+    /// Columns of the triangular factor of the Hessenberg matrix. Column `j` has `j + 1` entries.
     triangle: Vec<Vec<f64>>,
-    /// (cosine, sine) of each column's rotation.
+    /// The (cosine, sine) of each column's Givens rotation.
     rotations: Vec<(f64, f64)>,
-    /// Rotated right-hand side `‖r₀‖ e₁`, one entry more than columns.
+    /// The rotated right-hand side `‖r₀‖ e₁`, with one more entry than there are columns.
     rotated_rhs: Vec<f64>,
 }
 
@@ -99,13 +103,14 @@ impl Gmres {
         Ok(preparation)
     }
 
-    /// Sets memory aside for the longest cycle that fits beside `used_bytes`; returns its length.
+    /// Reserves memory for the longest cycle that fits in addition to `used_bytes`, and returns its
+    /// length.
     ///
     /// # Errors
-    /// [`StopReason::OutOfMemoryBudget`] when not even [`MIN_CYCLE_LEN`] steps fit.
+    /// Returns [`StopReason::OutOfMemoryBudget`] if not even [`MIN_CYCLE_LEN`] steps fit.
     fn reserve(&mut self, problem: &Problem, used_bytes: u64) -> Result<usize, StopReason> {
         let vector_bytes = 8 * problem.order() as u64;
-        // One basis vector more than steps, and the corrections.
+        // `steps + 1` basis vectors, plus the corrections.
         let vectors = |steps: u64| match self.spec.is_variable() {
             true => 2 * steps + 1,
             false => steps + 2,
@@ -129,14 +134,14 @@ impl Gmres {
         Ok(steps)
     }
 
-    /// Moves `x` to the end of the cycle and measures `r` there.
+    /// Ends the current cycle: updates `x` and computes the true residual.
     pub fn finish_cycle(&mut self, problem: &Problem, iterate: &mut Iterate) {
         iterate.x = self.form_solution(iterate);
         iterate.measure(problem);
         self.restart();
     }
 
-    /// One Arnoldi step; true when the least-squares problem has become singular.
+    /// Runs one Arnoldi step. Returns `true` if the least-squares problem has become singular.
     fn iterate(
         &mut self,
         preconditioner: &mut Preconditioner,
@@ -164,7 +169,8 @@ impl Gmres {
         if after < REORTHOGONALIZATION_THRESHOLD * before {
             [_, after] = orthogonalize(previous, w, &mut projections);
         }
-        // What is left of a vector inside the span is rounding, not a direction.
+        // If `w` lies in the span of the basis, its remainder is rounding error, not a new
+        // direction.
         if after <= 4.0 * f64::EPSILON * before {
             after = 0.0;
         } else {
@@ -176,7 +182,7 @@ impl Gmres {
         self.triangle[column][column] == 0.0
     }
 
-    /// `v₀ = r / ‖r‖`.
+    /// Starts a cycle with `v₀ = r / ‖r‖`.
     fn begin_cycle(&mut self, iterate: &Iterate) {
         if self.basis.is_empty() {
             self.basis.push(huge_pages::zeros(iterate.r.len()));
@@ -188,7 +194,7 @@ impl Gmres {
         self.rotations.clear();
     }
 
-    /// Adds a Hessenberg column to the QR factorisation by Givens rotations.
+    /// Appends a Hessenberg column to the QR factorization, using Givens rotations.
     fn apply_givens(&mut self, mut column: Vec<f64>, subdiagonal: f64, scale: f64) {
         for (k, &(cosine, sine)) in self.rotations.iter().enumerate() {
             let (upper, lower) = (column[k], column[k + 1]);
@@ -197,7 +203,8 @@ impl Gmres {
         }
         let last = column.len() - 1;
         let length = column[last].hypot(subdiagonal);
-        // A pivot at rounding level of its column counts as zero: the system it closes is singular.
+        // A pivot at the rounding level of its column is treated as zero: the projected system is
+        // singular.
         let (cosine, sine) = if length <= f64::EPSILON * scale {
             column[last] = 0.0;
             (1.0, 0.0)
@@ -217,7 +224,7 @@ impl Gmres {
         self.restart.min(problem.order())
     }
 
-    /// m.
+    /// Returns the restart length m.
     pub fn restart_len(&self) -> u64 {
         self.restart as u64
     }
@@ -227,7 +234,7 @@ impl Gmres {
         !self.triangle.is_empty()
     }
 
-    /// `x₀ + M⁻¹ V y` with the `y` of the present column. O(n j).
+    /// Returns `x₀ + M⁻¹ V y`, the iterate after the `j` steps of the current cycle. O(n j).
     pub fn form_solution(&mut self, iterate: &Iterate) -> Vec<f64> {
         let mut x = iterate.x.clone();
         let columns = self.triangle.len();
@@ -251,7 +258,7 @@ impl Gmres {
         x
     }
 
-    /// The work of [`form_solution`](Self::form_solution).
+    /// Returns the work of [`form_solution`](Self::form_solution).
     pub fn form_solution_work(&self, problem: &Problem) -> Work {
         problem.vector_work(self.triangle.len() as u64 + 2)
     }
@@ -317,8 +324,8 @@ impl Gmres {
     }
 }
 
-/// Classical Gram-Schmidt of `w` against `basis`, adding to `projections`; returns `‖w‖₂` before and
-/// after. The basis is read twice, four vectors at a time, whatever its length.
+/// Orthogonalizes `w` against `basis` by classical Gram-Schmidt, and adds the coefficients to
+/// `projections`. Returns `‖w‖₂` before and after. Reads the basis twice, four vectors at a time.
 fn orthogonalize(basis: &[Vec<f64>], w: &mut [f64], projections: &mut [f64]) -> [f64; 2] {
     let (dots, square) = kernel::dots_and_square(basis, w);
     let before = kernel::norm_from_square(square, w);
@@ -327,7 +334,7 @@ fn orthogonalize(basis: &[Vec<f64>], w: &mut [f64], projections: &mut [f64]) -> 
     [before, kernel::norm_from_square(square, w)]
 }
 
-/// `v / length`, with one division where its inverse is in range.
+/// Divides `v` by `length`, multiplying by the reciprocal if that is a normal number.
 fn normalize(v: &mut [f64], length: f64) {
     let inverse = 1.0 / length;
     if inverse.is_normal() {
@@ -347,7 +354,7 @@ mod tests {
     use crate::types::cancel::CancelToken;
     use crate::types::options::PreconditionerName;
 
-    /// The largest departure of `VᵀV` from the identity after `steps`.
+    /// Returns the largest entry of `|VᵀV − I|` after `steps` steps.
     fn orthogonality_loss(system: &LinearSystem, steps: usize) -> f64 {
         let cancel = CancelToken::new();
         let problem = Problem::new(system.rows(), system.rhs(), &cancel);

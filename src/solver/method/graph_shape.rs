@@ -1,6 +1,6 @@
-//! A short look at a graph before anything is built for it. How far apart its unknowns are tells how long an
-//! iteration takes, which carries what it knows along one entry at a time. How a small part of it fills in tells
-//! whether a factorisation is quick.
+//! Cheap estimates of the structure of the matrix graph, for method selection. The diameter
+//! predicts the iteration count, because each iteration propagates information along one edge. The
+//! fill-in of a small subgraph predicts whether a factorization is cheap.
 
 use faer::Side;
 use faer::sparse::SymbolicSparseColMatRef;
@@ -11,36 +11,41 @@ use faer::sparse::linalg::cholesky::{
 use crate::direct::fill::FillEstimate;
 use crate::sparse::system::Rows;
 
-/// A graph with more steps from its middle to its end is long: no iteration gets through it quickly.
+/// Breadth-first search depth above which the diameter is classified as large, and simple
+/// iterations converge slowly.
 const MAX_BFS_DEPTH: usize = 64;
 
-/// Steps to all unknowns that count as short, in those that it takes if every step doubles what was met.
+/// The diameter is small if the search depth is at most this multiple of log₂ of the component
+/// size.
 const MAX_LOG_DEPTH_RATIO: f64 = 1.5;
 
-/// Unknowns that are factorised as a sample.
+/// Number of unknowns in the subgraph whose fill-in is sampled.
 const SAMPLE_SIZE: usize = 512;
 
-/// Operations a row for a [`SAMPLE_SIZE`] of a graph that a factorisation passes through quickly. Chains and trees take 4,
-/// power grids 10 to 50, meshes in the plane 100 to 150, in space 350 and more.
+/// Largest factorization cost, in flops per row of a sample of [`SAMPLE_SIZE`] unknowns, that is
+/// classified as low fill. Chains and trees take 4, power grids 10 to 50, 2D meshes 100 to 150, and
+/// 3D meshes 350 or more.
 const LOW_FILL_SAMPLE_FLOPS: f64 = 64.0;
 
-/// The widest front of a factorisation where all unknowns are close to each other, in parts of n. Random graphs of
-/// 5,000 to 50,000 unknowns take within a tenth of what follows from it.
+/// Size of the largest frontal matrix when factorizing a small-diameter graph, as a fraction of n.
+/// The resulting cost estimate is within 10% for random graphs with 5,000 to 50,000 unknowns.
 const SMALL_DIAMETER_FRONT_FRACTION: f64 = 0.25;
 
-/// How far apart the unknowns of a graph are.
+/// A coarse classification of the diameter of the matrix graph.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Diameter {
-    /// What is met doubles with nearly every step, until all is: no part can be cut off from the rest, so ordering and
-    /// coarsening fill in. Random graphs, and those with hubs.
+    /// Logarithmic in the number of unknowns, as in random graphs and graphs with hubs. Such graphs
+    /// have no small separators, so both factorization and coarsening cause heavy fill-in.
     Small,
-    /// All is met within [`MAX_BFS_DEPTH`] steps: small grids, and cubes of up to some 30,000 unknowns.
+    /// At most [`MAX_BFS_DEPTH`] search levels: small grids, and 3D grids of up to about 30,000
+    /// unknowns.
     Medium,
     Large,
 }
 
 impl Diameter {
-    /// Searches from the middle unknown. O(nnz) at most, about four products with `A`.
+    /// Classifies the diameter by breadth-first search from unknown n/2. O(nnz); at most about four
+    /// matrix-vector products.
     pub fn estimate(rows: Rows) -> Self {
         let mut search = BreadthFirstSearch::new(rows.count());
         let (mut largest, mut diameter) = (0, Self::Small);
@@ -57,14 +62,14 @@ impl Diameter {
         diameter
     }
 
-    /// Operations that the factorisation of a short graph of so many unknowns takes.
+    /// Returns the estimated flops to factorize a small-diameter graph with `order` unknowns.
     pub fn small_diameter_factor_flops(order: usize) -> f64 {
         (SMALL_DIAMETER_FRONT_FRACTION * order as f64).powi(3) / 3.0
     }
 }
 
-/// Whether a factorisation fills in as little as those of chains, trees and power grids do, as far as the
-/// neighbourhood of the middle unknown tells. Takes a third of a millisecond.
+/// Returns whether a factorization is likely to have as little fill-in as for chains, trees and
+/// power grids, based on the neighborhood of unknown n/2. Takes about 0.3 ms.
 pub(super) fn has_low_fill(rows: Rows) -> bool {
     let (pointers, indices) = sample_pattern(rows);
     let n = pointers.len() - 1;
@@ -76,7 +81,7 @@ pub(super) fn has_low_fill(rows: Rows) -> bool {
     })
 }
 
-/// The pattern of `A` between [`SAMPLE_SIZE`] unknowns that are near each other, or between all.
+/// Returns the CSR pattern of `A` restricted to a neighborhood of at most [`SAMPLE_SIZE`] unknowns.
 fn sample_pattern(rows: Rows) -> (Vec<u32>, Vec<u32>) {
     let mut search = BreadthFirstSearch::new(rows.count());
     while search.order.len() < SAMPLE_SIZE
@@ -96,11 +101,11 @@ fn sample_pattern(rows: Rows) -> (Vec<u32>, Vec<u32>) {
     (pointers, indices)
 }
 
-/// Unknowns as they are met, step by step.
+/// A breadth-first search that records the order in which unknowns are visited.
 struct BreadthFirstSearch {
     is_visited: Vec<bool>,
     order: Vec<u32>,
-    /// Where the next unknown that was not met is looked for.
+    /// Offset from n/2 at which the scan for an unvisited unknown resumes.
     next: usize,
 }
 
@@ -109,7 +114,7 @@ impl BreadthFirstSearch {
         Self { is_visited: vec![false; count], order: vec![], next: 0 }
     }
 
-    /// An unknown that was not met: the middle one, and then on from there.
+    /// Returns the next unvisited unknown, scanning cyclically from n/2.
     fn next_start(&mut self) -> Option<u32> {
         let count = self.is_visited.len();
         let position = |next: usize| (next + count / 2) % count;
@@ -119,8 +124,9 @@ impl BreadthFirstSearch {
         (self.next < count).then(|| position(self.next) as u32)
     }
 
-    /// Goes on until nothing more is met, `enough` were in all, or so many steps are done. Returns what was met from
-    /// here, and the steps.
+    /// Searches from `start` until no new unknown is reachable, `max_visited` unknowns have been
+    /// visited in total, or `max_depth` levels are done. Returns the number of newly visited
+    /// unknowns and the depth.
     fn visit_from(
         &mut self,
         start: u32,

@@ -1,5 +1,6 @@
-//! `hybrid`: which methods to try on a system, in which order, and why. Owns the choice; the engine
-//! carries it out and moves on to the next candidate when one stalls, breaks down or is too dear.
+//! Method selection: which methods `hybrid` tries on a system, in which order, and why. Also
+//! validates explicitly requested methods. The solve moves on to the next candidate when one
+//! stalls, breaks down or is too expensive.
 
 use crate::analysis::{Analysis, Asymmetry, Definiteness, Diagonal, Verdict};
 use crate::bounds::{self, SearchLimits};
@@ -11,22 +12,22 @@ use crate::types::decimal::Decimal;
 use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::MethodError;
 
-/// One method to try.
+/// A method and preconditioner to try.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Candidate {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
-    /// For people.
+    /// Human-readable reason for the choice.
     pub reason: String,
-    /// What a factorisation may assume.
+    /// The symmetry that a factorization or preconditioner may assume.
     pub symmetry_class: SymmetryClass,
-    /// `direct`, or a method with multigrid, gives way to the next candidate when it would take more
-    /// operations than this.
+    /// Flop budget for `direct`, `cg` and `bicgstab`. The next candidate takes over if the
+    /// predicted cost exceeds it.
     pub max_flops: f64,
 }
 
 impl Candidate {
-    /// Whether its set-up is more than a pass over the diagonal.
+    /// Returns whether the setup costs more than one pass over the diagonal.
     pub fn has_long_setup(&self) -> bool {
         match (self.method, self.preconditioner) {
             (MethodName::Direct | MethodName::Hybrid, _) => true,
@@ -36,44 +37,49 @@ impl Candidate {
     }
 }
 
-/// From this dominance on, an iteration gains so much that no factorisation competes.
+/// Relative diagonal dominance margin at or above which iterative methods converge faster than any
+/// factorization.
 const STRONG_DOMINANCE_GAP: f64 = 0.02;
 
-/// Up to this order a factorisation costs less than the bookkeeping of an iteration is worth.
+/// Largest order for which a factorization is always tried first, because it costs less than the
+/// overhead of iterating.
 const MAX_ALWAYS_DIRECT_ORDER: usize = 200;
 
-/// Operations that a factorisation does in the time an iteration takes for one: blocks stay in cache
-/// and fill the vector units, a sparse product waits for memory.
+/// Flop rate of a factorization relative to an iterative method. Dense blocks stay in cache and
+/// vectorize, whereas a sparse product is memory-bound.
 const DENSE_SPEEDUP: f64 = 12.0;
 
-/// The least that a factorisation is allowed, about a tenth of a second.
+/// Minimum flop budget of a factorization: about 0.1 s.
 const MIN_DIRECT_FLOPS_BUDGET: f64 = 5e8;
 
-/// Below this order a factorisation takes milliseconds, and multigrid saves none.
+/// Smallest order for which multigrid is considered. Smaller systems are factorized in
+/// milliseconds.
 const MIN_MULTIGRID_ORDER: usize = 2_000;
 
-/// The entries of rows or of columns off the diagonal may outweigh it by this part of it, as costs that change
-/// one by one make them, and multigrid is tried first all the same. Seen to do well up to a thousandth.
+/// Largest relative violation of row or column diagonal dominance for which multigrid is still
+/// tried first. Updates to single entries cause such violations. Multigrid was observed to work
+/// well up to 10⁻³.
 const MAX_DOMINANCE_DEFICIT: f64 = 1.0 / 64.0;
 
-/// Operations a row that the factorisation of a narrow graph may take before multigrid is quicker.
+/// Flop budget per row for factorizing a low-fill graph. Beyond it, multigrid is faster.
 const LOW_FILL_FLOPS_PER_ROW: f64 = 10_000.0;
 
-/// What set-up and iterations with multigrid take, in products with `A`: an iteration that is foreseen to take more
-/// gives way to it.
+/// Typical cost of a multigrid solve, including setup, in matrix-vector products. A simpler
+/// iteration that is predicted to cost more switches to multigrid.
 const MULTIGRID_PRODUCTS: f64 = 350.0;
 
-/// Iterations with multigrid that are worth their time: what takes more had better be factorised, or
-/// iterated with an incomplete factor.
+/// Iteration budget with multigrid. Beyond it, a complete or incomplete factorization is a better
+/// choice.
 const MAX_MULTIGRID_ITERATIONS: f64 = 200.0;
 
-/// Products with `A` that may be spent on a proof that a matrix is of the wrong class.
+/// Number of matrix-vector products that may be spent on proving that a matrix is not an H-matrix.
 const MAX_REFUTATION_PRODUCTS: u64 = 512;
 
-/// The candidates for a system and its options, in the order in which they are tried. Never empty.
+/// Returns the candidates for a system in the order in which they are tried. The list is never
+/// empty.
 ///
 /// # Errors
-/// A [`MethodError`] when the method that was asked for cannot work on this matrix.
+/// Returns a [`MethodError`] if the requested method cannot work on this matrix.
 pub(crate) fn candidates(
     analysis: &Analysis,
     rows: Rows,
@@ -90,13 +96,13 @@ pub(crate) fn candidates(
     validate_method(analysis, rows, options)?;
     let method = options.method;
     let (preconditioner, reason) = match options.preconditioner {
-        Some(requested) => (requested, "as asked".to_owned()),
+        Some(requested) => (requested, "as requested".to_owned()),
         None => default_preconditioner(method, analysis),
     };
     Ok(vec![candidate(analysis, method, preconditioner, &reason, f64::INFINITY)])
 }
 
-/// The larger of both relative dominance margins.
+/// Returns the larger of the relative row and column dominance margins.
 fn dominance_gap(analysis: &Analysis) -> f64 {
     analysis.row_dominance.min_relative_gap.max(analysis.column_dominance.min_relative_gap)
 }
@@ -115,6 +121,7 @@ fn symmetry_class(analysis: &Analysis) -> SymmetryClass {
     }
 }
 
+/// Creates a candidate, prefixing `reason` with the names of the method and preconditioner.
 pub(crate) fn candidate(
     analysis: &Analysis,
     method: MethodName,
@@ -133,6 +140,8 @@ pub(crate) fn candidate(
     }
 }
 
+/// Returns the candidates of `hybrid` in order, before a requested preconditioner and the last
+/// resort are applied.
 fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
     let gap = dominance_gap(analysis);
     let is_strongly_dominant =
@@ -160,7 +169,8 @@ fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
     match class {
         ProblemClass::StronglyDominant => {
             let reason = format!(
-                "strictly diagonally dominant with a relative margin of {gap:.3}, so few iterations suffice"
+                "the matrix is strictly diagonally dominant (relative margin {gap:.3}), so few \
+                 iterations are needed"
             );
             list.push(add(
                 krylov,
@@ -170,7 +180,8 @@ fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
             ));
         }
         ProblemClass::SmallDiameter => {
-            let reason = "every unknown is few steps from all others, so few iterations suffice and a factorisation would fill in";
+            let reason = "the matrix graph has a small diameter, so few iterations are needed and a \
+                 factorization would cause heavy fill-in";
             list.push(add(krylov, ilu, reason, unlimited));
         }
         ProblemClass::LowFill => {
@@ -178,7 +189,8 @@ fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
             list.push(add(MethodName::Direct, none, &direct_reason(analysis), max_flops));
         }
         ProblemClass::MediumDiameter => {
-            let reason = "no unknown is far from the others, so few iterations may suffice";
+            let reason =
+                "the matrix graph has a moderate diameter, so few iterations may be enough";
             list.push(add(krylov, jacobi, reason, trial_budget));
         }
         ProblemClass::Other => {}
@@ -194,31 +206,46 @@ fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
         list.push(add(MethodName::Direct, none, &direct_reason(analysis), direct_budget));
     }
     if !is_strongly_dominant && spd_possible {
-        list.push(add(MethodName::Cg, ilu, "symmetric with a positive diagonal", unlimited));
+        list.push(add(
+            MethodName::Cg,
+            ilu,
+            "the matrix is symmetric with a positive diagonal",
+            unlimited,
+        ));
     }
     list.push(add(
         MethodName::Bicgstab,
         ilu,
-        "a general matrix of which nothing else is known",
+        "a general-purpose method that requires neither symmetry nor definiteness",
         unlimited,
     ));
-    list.push(add(MethodName::Gmres, ilu, "its residual never grows", unlimited));
-    list.push(add(MethodName::Direct, none, "what is left is to factorise at any cost", unlimited));
+    list.push(add(
+        MethodName::Gmres,
+        ilu,
+        "a robust fallback whose residual norm never increases",
+        unlimited,
+    ));
+    list.push(add(
+        MethodName::Direct,
+        none,
+        "the iterative methods did not succeed, so the matrix is factorized regardless of cost",
+        unlimited,
+    ));
     list
 }
 
-/// What a short look at a matrix promises.
+/// A quick classification of the matrix that determines which method is tried first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ProblemClass {
-    /// Few iterations, because the diagonal dominates.
+    /// Strong diagonal dominance: few iterations are needed.
     StronglyDominant,
-    /// Few iterations, because all unknowns are close to each other.
+    /// A small graph diameter: few iterations are needed.
     SmallDiameter,
-    /// A factorisation that hardly fills in.
+    /// A factorization causes little fill-in.
     LowFill,
-    /// Perhaps few iterations.
+    /// A moderate graph diameter: few iterations may be enough.
     MediumDiameter,
-    /// Nothing.
+    /// No structure that favors a particular method.
     Other,
 }
 
@@ -242,8 +269,9 @@ impl ProblemClass {
     }
 }
 
-/// Why multigrid, where it is made for the matrix: nothing positive off a positive diagonal, which dominates
-/// at least weakly or but for a little, so that what varies little is what converges slowly.
+/// Returns the reason for using multigrid, or `None` if it does not suit the matrix. It suits a
+/// large Z-matrix with a positive diagonal that is at least weakly dominant, or nearly so, because
+/// the slowly converging error modes are then smooth.
 fn multigrid_reason(analysis: &Analysis) -> Option<String> {
     if analysis.order < MIN_MULTIGRID_ORDER
         || !analysis.signs.z_matrix
@@ -252,33 +280,35 @@ fn multigrid_reason(analysis: &Analysis) -> Option<String> {
         return None;
     }
     let description = match analysis.h_matrix {
-        Some(proof) if proof.is_stable() => "an M-matrix that is hardly dominant",
+        Some(proof) if proof.is_stable() => "an M-matrix with little diagonal dominance",
         Some(_) => return None,
         None if dominance_gap(analysis) >= -MAX_DOMINANCE_DEFICIT => {
-            "likely an M-matrix, because its rows or columns are dominant but for a little"
+            "probably an M-matrix (its rows or columns are nearly diagonally dominant)"
         }
         None => return None,
     };
     Some(format!(
-        "{description}, on a graph too wide to factorise quickly, so multigrid needs fewest operations"
+        "the matrix is {description} and too expensive to factorize, so multigrid is expected to \
+         be fastest"
     ))
 }
 
-/// What converges for certain, however slowly: it comes last, where no factor fits in memory.
+/// Returns Gauss-Seidel if it is guaranteed to converge, however slowly. It is tried last, for
+/// example if no factorization fits in memory.
 fn last_resort(analysis: &Analysis) -> Option<Candidate> {
     analysis.stable_h_matrix_proof().map(|_| {
         candidate(
             analysis,
             MethodName::GaussSeidel,
             PreconditionerName::None,
-            "a dominant diagonal makes it converge for certain",
+            "diagonal dominance guarantees convergence",
             f64::INFINITY,
         )
     })
 }
 
-/// The damping in force. What `hybrid` chooses by itself runs undamped: that is what its certainty is
-/// proven for.
+/// Returns the effective damping factor. Methods chosen by `hybrid` run undamped, because their
+/// convergence guarantee assumes it.
 pub(crate) fn damping(options: &Options) -> f64 {
     if options.method == MethodName::Hybrid { 1.0 } else { options.damping }
 }
@@ -286,22 +316,28 @@ pub(crate) fn damping(options: &Options) -> f64 {
 fn direct_reason(analysis: &Analysis) -> String {
     let n = analysis.order;
     if n <= MAX_ALWAYS_DIRECT_ORDER {
-        return format!("{n} unknowns are factorised at once");
+        return format!("the system is small (n = {n}), so a factorization is fastest");
     }
     let description = match (symmetry_class(analysis), &analysis.definiteness) {
         (SymmetryClass::SymmetricPositiveDiagonal, _) => {
-            "symmetric with a positive diagonal".to_owned()
+            "the matrix is symmetric with a positive diagonal".to_owned()
         }
         (SymmetryClass::Symmetric, Definiteness::RefutedByDiagonal { row, value }) => {
-            format!("symmetric but indefinite, because diagonal entry {row} is {}", Decimal(*value))
+            format!(
+                "the matrix is symmetric but indefinite (diagonal entry {row} is {})",
+                Decimal(*value)
+            )
         }
         (SymmetryClass::Symmetric, Definiteness::RefutedByMinor { entry, .. }) => format!(
-            "symmetric but indefinite, because entry ({}, {}) outweighs its diagonals",
+            "the matrix is symmetric but indefinite (entry ({}, {}) is too large relative to its \
+             diagonal entries)",
             entry.row, entry.col
         ),
-        (SymmetryClass::Symmetric, _) => "symmetric with a negative diagonal".to_owned(),
+        (SymmetryClass::Symmetric, _) => {
+            "the matrix is symmetric with a negative diagonal".to_owned()
+        }
         (SymmetryClass::General, _) => {
-            "not symmetric and without a comfortable dominance margin".to_owned()
+            "the matrix is nonsymmetric and not strongly diagonally dominant".to_owned()
         }
     };
     let factorization = match symmetry_class(analysis) {
@@ -309,25 +345,31 @@ fn direct_reason(analysis: &Analysis) -> String {
         SymmetryClass::Symmetric => "LDLᵀ",
         SymmetryClass::General => "LU",
     };
-    format!("{description}, so {factorization} is tried unless its predicted fill is too large")
+    format!(
+        "{description}, so an {factorization} factorization is tried unless its predicted fill-in \
+         is too large"
+    )
 }
 
-/// What a factorisation may cost before an iterative method is tried first: about what √n iterations
-/// with an incomplete factor take, which is the count of two-dimensional grids.
+/// Returns the flop budget of a factorization, above which an iterative method is tried first. It
+/// corresponds to the time of √n ILU-preconditioned iterations, the typical count for 2D grids.
 pub(crate) fn max_direct_flops(analysis: &Analysis) -> f64 {
     let iterations = (analysis.order as f64).sqrt();
     let iteration_flops = 8.0 * analysis.nonzeros as f64;
     (DENSE_SPEEDUP * iterations * iteration_flops).max(MIN_DIRECT_FLOPS_BUDGET)
 }
 
-/// What a factorization may cost after an iterative method has stalled: as much time as the default limit of iterations.
+/// Returns the flop budget of a factorization after an iterative method has stalled. It corresponds
+/// to the time of the default `max_iterations` iterations.
 pub(crate) fn max_fallback_flops(analysis: &Analysis) -> f64 {
     let iterations = Options::default().max_iterations as f64;
     let iteration_flops = 8.0 * analysis.nonzeros as f64;
     (DENSE_SPEEDUP * iterations * iteration_flops).max(max_direct_flops(analysis))
 }
 
-/// Moves the candidates that take the preconditioner asked for to the front, with it.
+/// Gives all iterative candidates the requested preconditioner and, unless that is `none`, moves
+/// them to the front. Does nothing if the preconditioner needs a nonzero diagonal and `A` lacks
+/// one.
 fn prefer_preconditioner(
     all: &mut [Candidate],
     requested: PreconditionerName,
@@ -340,14 +382,14 @@ fn prefer_preconditioner(
     for candidate in all.iter_mut().filter(|c| c.method != MethodName::Direct) {
         candidate.preconditioner = requested;
         let name = method_label(candidate.method, requested);
-        candidate.reason = format!("{name}: the preconditioner was asked for");
+        candidate.reason = format!("{name}: uses the requested preconditioner");
     }
     if needs_diagonal {
         all.sort_by_key(|candidate| candidate.method == MethodName::Direct);
     }
 }
 
-/// What suits a method that was asked for without a preconditioner.
+/// Returns the default preconditioner for an explicitly requested method, and the reason for it.
 fn default_preconditioner(method: MethodName, analysis: &Analysis) -> (PreconditionerName, String) {
     let name = match method {
         MethodName::Jacobi | MethodName::GaussSeidel | MethodName::Direct | MethodName::Hybrid => {
@@ -364,15 +406,20 @@ fn default_preconditioner(method: MethodName, analysis: &Analysis) -> (Precondit
         }
     };
     let reason = match name {
-        PreconditionerName::None => "as asked",
-        PreconditionerName::Jacobi => "strict dominance makes the diagonal a good preconditioner",
-        PreconditionerName::Ilu => "without strict dominance the diagonal alone helps little",
-        PreconditionerName::Amg => "as asked",
+        PreconditionerName::None => "as requested",
+        PreconditionerName::Jacobi => {
+            "the matrix is strictly diagonally dominant, so its diagonal is a good preconditioner"
+        }
+        PreconditionerName::Ilu => {
+            "the matrix is not strongly diagonally dominant, so its diagonal would be a poor \
+             preconditioner"
+        }
+        PreconditionerName::Amg => "as requested",
     };
     (name, reason.to_owned())
 }
 
-/// Refuses what cannot work.
+/// Rejects a requested method or preconditioner that cannot work on this matrix.
 fn validate_method(analysis: &Analysis, rows: Rows, options: &Options) -> Result<(), MethodError> {
     let method = options.method;
     let preconditioner = options.preconditioner.unwrap_or(PreconditionerName::None);
@@ -398,10 +445,12 @@ fn validate_method(analysis: &Analysis, rows: Rows, options: &Options) -> Result
     }
 }
 
-/// Refuses Jacobi and Gauss-Seidel on a symmetric indefinite matrix. With a diagonal of one sign it is a
-/// theorem that they do not converge (see [`Analysis::suitability_for`]); with both signs they do only on an
-/// H-matrix as far as theorems go, so a proof that it is none is looked for. The search costs up to
-/// [`MAX_REFUTATION_PRODUCTS`] products with `A`; where it proves nothing, the method may try.
+/// Rejects Jacobi and Gauss-Seidel for a symmetric indefinite matrix.
+///
+/// If all diagonal entries have the same sign, these methods provably do not converge (see
+/// [`Analysis::suitability_for`]). With mixed signs, convergence is only guaranteed for an
+/// H-matrix, so up to [`MAX_REFUTATION_PRODUCTS`] matrix-vector products are spent on proving that
+/// `A` is not one. If that search is inconclusive, the method is allowed.
 fn validate_relaxation(
     analysis: &Analysis,
     rows: Rows,
@@ -428,7 +477,7 @@ fn validate_relaxation(
     };
     match bounds::find(rows, limits) {
         Err(error) if error.disproves_h_matrix() => wrong_class(format!(
-            "symmetric and indefinite, entry ({row}, {row}) is {}, and {error}",
+            "the matrix is symmetric indefinite (entry ({row}, {row}) is {}); {error}",
             Decimal(value)
         )),
         Ok(_) | Err(_) => Ok(()),
@@ -454,7 +503,7 @@ fn validate_cg(analysis: &Analysis, rows: Rows) -> Result<(), MethodError> {
     }
 }
 
-/// Whether a method converges for this matrix for certain, however slowly.
+/// Returns whether `candidate` is guaranteed to converge on this matrix, however slowly.
 pub(crate) fn is_convergence_guaranteed(
     analysis: &Analysis,
     candidate: &Candidate,
@@ -466,7 +515,7 @@ pub(crate) fn is_convergence_guaranteed(
         MethodName::GaussSeidel => {
             definite || (analysis.h_matrix.is_some() && damping(options) <= 1.0)
         }
-        // Multigrid is only as good as its hierarchy.
+        // With multigrid, convergence depends on the quality of the hierarchy.
         MethodName::Cg => definite && candidate.preconditioner != PreconditionerName::Amg,
         MethodName::Bicgstab | MethodName::Gmres | MethodName::Direct | MethodName::Hybrid => false,
     }

@@ -1,4 +1,5 @@
-//! Damped Jacobi: every row is corrected by its own residual over its diagonal.
+//! The damped Jacobi method: each unknown is corrected by its row's residual divided by the
+//! diagonal entry.
 
 use crate::preconditioner::{DirtyDiagonal, inverse_diagonal, refresh_diagonal};
 use crate::sparse::iterate::{Iterate, MethodStep, Problem};
@@ -6,10 +7,11 @@ use crate::sparse::kernel;
 use crate::sparse::system::Rows;
 use crate::types::outcome::{Preparation, Work};
 
-/// `x ← x + ω D⁻¹ (b − A x)`.
+/// The iteration `x ← x + ω D⁻¹ (b − A x)`.
 ///
-/// Converges for every `b` exactly when the spectral radius of `I − ω D⁻¹ A` is below 1; certain for
-/// strictly dominant `A` and ω ≤ 1. One step costs one product; `r` is measured in every step.
+/// Converges for every `b` if and only if the spectral radius of `I − ω D⁻¹ A` is below 1, which
+/// holds for strictly diagonally dominant `A` and ω ≤ 1. Each step costs one matrix-vector product
+/// and yields a true residual.
 ///
 /// Source: Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed., §4.1.
 #[derive(Debug)]

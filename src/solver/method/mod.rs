@@ -1,5 +1,5 @@
-//! The methods, each a struct with one `step()`, behind one closed enum. Owns the dispatch; the engine
-//! decides when to stop, `hybrid` which method to take.
+//! The solution methods, each a struct with a `step` function, and the `Method` enum that
+//! dispatches to them. The caller decides when to stop, and `hybrid` selects the method.
 
 mod bicgstab;
 mod cg;
@@ -30,7 +30,7 @@ use self::gmres::Gmres;
 use self::hybrid::Candidate;
 use self::jacobi::Jacobi;
 
-/// The method in force with its vectors and factors.
+/// A solution method with its work vectors and its preconditioner or factorization.
 #[derive(Debug)]
 pub(crate) enum Method {
     Jacobi(Jacobi),
@@ -42,7 +42,7 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    /// The method a candidate names. O(1): vectors are allocated by the first step.
+    /// Creates the method for `candidate`. O(1): the first step allocates the vectors.
     pub fn new(candidate: &Candidate, options: &Options) -> Self {
         let spec = preconditioner_spec(candidate);
         match candidate.method {
@@ -63,7 +63,8 @@ impl Method {
         }
     }
 
-    /// This method before another set-up, with what it can keep of this one: a factorisation keeps its ordering.
+    /// Returns a new direct solver that reuses this one's fill-reducing ordering but is not yet
+    /// factorized. Returns `None` if there is no ordering to reuse.
     pub fn reuse_ordering(&self) -> Option<Self> {
         match self {
             Self::Direct(method) => {
@@ -77,7 +78,7 @@ impl Method {
         }
     }
 
-    /// An entry of `A` is another than when this was set up.
+    /// Records that an entry of `A` has changed since the setup.
     pub fn mark_stale(&mut self) {
         match self {
             Self::Direct(method) => method.mark_stale(),
@@ -89,14 +90,14 @@ impl Method {
         }
     }
 
-    /// Tells a factorization not to look for a null space.
+    /// Tells a direct solver not to search for a null space.
     pub fn assume_nonsingular(&mut self) {
         if let Self::Direct(method) = self {
             method.assume_nonsingular();
         }
     }
 
-    /// One set-up or one iteration.
+    /// Runs one setup step or one iteration.
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         match self {
             Self::Jacobi(method) => method.step(problem, iterate),
@@ -108,7 +109,7 @@ impl Method {
         }
     }
 
-    /// What the next [`step`](Self::step) is expected to cost.
+    /// Returns the predicted work of the next [`step`](Self::step).
     pub fn next_work(&self, problem: &Problem) -> Work {
         match self {
             Self::Jacobi(method) => method.next_work(problem),
@@ -120,7 +121,8 @@ impl Method {
         }
     }
 
-    /// Follows changes of the diagonal, where it is all that the set-up knows of `A`. O(changes).
+    /// Updates the stored inverse diagonal, if the method has one, after changes to the diagonal of
+    /// `A`. O(dirty rows).
     pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
         match self {
             Self::Jacobi(method) => method.refresh_diagonal(rows, dirty),
@@ -132,7 +134,8 @@ impl Method {
         }
     }
 
-    /// Whether the next [`step`](Self::step) is an iteration and no set-up.
+    /// Returns whether the setup is complete, so that the next [`step`](Self::step) is an
+    /// iteration.
     pub fn is_ready(&self) -> bool {
         match self {
             Self::Jacobi(method) => method.is_ready(),
@@ -144,7 +147,8 @@ impl Method {
         }
     }
 
-    /// Whether `iterate.x` lags behind the tracked norm (GMRES inside a cycle).
+    /// Returns whether `iterate.x` lags behind the tracked residual norm, as it does within a GMRES
+    /// cycle.
     pub fn has_deferred_solution(&self) -> bool {
         match self {
             Self::Gmres(method) => method.has_deferred_solution(),
@@ -156,7 +160,8 @@ impl Method {
         }
     }
 
-    /// Where the matrix has to be changed to be no longer singular, after that was found out.
+    /// Takes the pins that make the matrix nonsingular, if a factorization has found it to be
+    /// singular.
     pub fn take_pins(&mut self) -> Option<Vec<Pin>> {
         match self {
             Self::Direct(method) => method.take_pins(),
@@ -168,17 +173,18 @@ impl Method {
         }
     }
 
-    /// Whether another step makes `x` better at next to no cost, whatever tolerance is met.
+    /// Returns whether iterative refinement can still improve `x` cheaply, even if the tolerance is
+    /// already met.
     pub fn is_refining(&self) -> bool {
         matches!(self, Self::Direct(method) if method.is_refining())
     }
 
-    /// Whether a factorization has refined `x` to its last digits.
+    /// Returns whether the iterative refinement of a direct solve has reached full precision.
     pub fn is_fully_refined(&self) -> bool {
         matches!(self, Self::Direct(method) if method.has_converged())
     }
 
-    /// Brings `x` and `r` up to date where the method holds them back.
+    /// Updates `x` and `r` if the method has deferred them.
     pub fn sync_iterate(&mut self, problem: &Problem, iterate: &mut Iterate) {
         match self {
             Self::Gmres(method) if method.has_deferred_solution() => {
@@ -193,7 +199,8 @@ impl Method {
         }
     }
 
-    /// The current `x` where the method [holds it back](Self::has_deferred_solution).
+    /// Returns a copy of the current `x`, computing it if it is
+    /// [deferred](Self::has_deferred_solution).
     pub fn form_solution(&mut self, iterate: &Iterate) -> Vec<f64> {
         match self {
             Self::Gmres(method) => method.form_solution(iterate),
@@ -205,7 +212,7 @@ impl Method {
         }
     }
 
-    /// The work of [`form_solution`](Self::form_solution).
+    /// Returns the work of [`form_solution`](Self::form_solution).
     pub fn form_solution_work(&self, problem: &Problem) -> Work {
         match self {
             Self::Gmres(method) => method.form_solution_work(problem),
@@ -217,7 +224,8 @@ impl Method {
         }
     }
 
-    /// `r` was measured afresh for the same `x`; conjugate directions stay.
+    /// Notifies the method that `r` was replaced by the true residual of the same `x`. CG and
+    /// BiCGStab retain their search directions.
     pub fn on_residual_replaced(&mut self) {
         match self {
             Self::Cg(method) => method.on_residual_replaced(),
@@ -227,7 +235,7 @@ impl Method {
         }
     }
 
-    /// `x` or the claim about it was wrong: start again from `(x, r)`, keeping the set-up.
+    /// Restarts the iteration from the current `x` and `r`, retaining the setup.
     pub fn restart(&mut self) {
         match self {
             Self::Cg(method) => method.restart(),
@@ -239,21 +247,23 @@ impl Method {
         }
     }
 
-    /// Iterations without a new best residual after which the method counts as stalled.
+    /// Returns the number of iterations without a new best residual after which the method is
+    /// considered stalled.
     pub fn stall_window(&self, order: usize) -> u64 {
         match self {
             Self::Jacobi(_) | Self::GaussSeidel(_) => 200,
-            // The residual norm of CG may wander for about √κ iterations before it falls.
+            // The residual norm of CG can oscillate for about √κ iterations before it decreases.
             Self::Cg(_) => (order as u64).clamp(100, 2_000),
             Self::Bicgstab(_) => 300,
-            // A cycle may make no progress before its last step, so two whole cycles are watched.
+            // A cycle may make no progress before its last step, so the window covers two full
+            // cycles.
             Self::Gmres(method) => 2 * method.restart_len() + 50,
             Self::Direct(_) => 3,
         }
     }
 
-    /// What a factorisation or a hierarchy that is next takes at its peak beyond
-    /// [`memory_bytes`](Self::memory_bytes).
+    /// Returns the peak memory, in addition to [`memory_bytes`](Self::memory_bytes), that the next
+    /// step needs if it builds a factorization or a multigrid hierarchy.
     pub fn next_step_bytes(&self, problem: &Problem) -> u64 {
         match self {
             Self::Direct(method) => method.next_step_bytes(problem),
@@ -264,7 +274,7 @@ impl Method {
         }
     }
 
-    /// Bytes of the method's own vectors and factors.
+    /// Returns the bytes used by the method's own vectors and factors.
     pub fn memory_bytes(&self) -> u64 {
         match self {
             Self::Jacobi(method) => method.memory_bytes(),
@@ -285,7 +295,8 @@ fn preconditioner_spec(candidate: &Candidate) -> PreconditionerSpec {
     PreconditionerSpec { name: candidate.preconditioner, symmetry }
 }
 
-/// Names that [`PreconditionerName::None`] and the others have in reasons.
+/// Returns the name used for a method and preconditioner in messages, such as `direct` or
+/// `cg with ilu`.
 pub(crate) fn method_label(method: MethodName, preconditioner: PreconditionerName) -> String {
     match preconditioner {
         PreconditionerName::None => method.to_string(),

@@ -1,15 +1,16 @@
-//! What follows every iteration, in cold and live solves alike: measure the residual when that is due, and watch its norm
-//! for stagnation and divergence.
+//! The checks that follow every iteration of a cold or live solve: periodically recompute the true
+//! residual, and detect stagnation and divergence.
 
 use crate::method::Method;
 use crate::method::stall::{IterationContext, StallDetector};
 use crate::sparse::iterate::{Iterate, Problem};
 use crate::types::outcome::{StopReason, Work};
 
-/// Iterations between two measurements of the residual.
+/// Number of iterations between recomputations of the true residual.
 const MEASURE_INTERVAL: u64 = 50;
 
-/// The residual is measured early when its tracked norm has fallen to this fraction of the last measured one.
+/// The true residual is recomputed early when the tracked norm falls below this fraction of the
+/// last true norm.
 const MEASURE_REDUCTION: f64 = 1e-10;
 
 /// The convergence history of the current method.
@@ -17,30 +18,31 @@ const MEASURE_REDUCTION: f64 = 1e-10;
 pub(crate) struct ConvergenceMonitor {
     /// `None` before the first step.
     pub stall_detector: Option<StallDetector>,
-    /// The iteration of the last measurement.
+    /// The iteration at which the true residual was last computed.
     pub measured_at: u64,
     pub measured_norm: f64,
-    /// The largest tracked norm, which bounds the rounding error of the recurrence.
+    /// The largest tracked residual norm, which bounds the rounding error of the recurrence.
     pub peak_norm: f64,
 }
 
 /// The result of [`ConvergenceMonitor::after_iteration`].
 pub(crate) struct MonitorReport {
-    /// The work of a measurement, if one was due.
+    /// The work of computing the true residual, if that was due.
     pub measurement_work: Option<Work>,
-    /// The tracked norm, if the measurement replaced it, and the iterations since the previous measurement.
+    /// If the true residual replaced the tracked one: the tracked norm, and the iterations since
+    /// the previous replacement.
     pub replaced: Option<(f64, u64)>,
-    /// Why the method should be given up.
+    /// The reason to abandon the method, if any.
     pub stop_reason: Option<StopReason>,
 }
 
 impl ConvergenceMonitor {
-    /// Creates a monitor for a residual that was measured as `norm` before the first iteration.
+    /// Creates a monitor, given the true residual norm before the first iteration.
     pub fn new(stall_detector: Option<StallDetector>, norm: f64) -> Self {
         Self { stall_detector, measured_at: 0, measured_norm: norm, peak_norm: 0.0 }
     }
 
-    /// Checks the state after the iteration that is numbered `outlook.iteration`.
+    /// Runs the checks after iteration `context.iteration`.
     pub fn after_iteration(
         &mut self,
         problem: &Problem,
@@ -50,7 +52,8 @@ impl ConvergenceMonitor {
     ) -> MonitorReport {
         self.peak_norm = self.peak_norm.max(iterate.norm);
         let elapsed = context.iteration - self.measured_at;
-        // A method that sweeps over rows also tracks those whose residual counts as 0, so its norm drifts faster.
+        // The tracked residual includes masked rows, whose true residual is treated as 0, so the
+        // two drift apart faster.
         let has_limits = !problem.row_limits.is_empty();
         let interval = if has_limits { MEASURE_INTERVAL / 5 } else { MEASURE_INTERVAL };
         let has_dropped =

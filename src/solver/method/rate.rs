@@ -1,34 +1,38 @@
-//! How fast a method that was tried for its speed converges, and when its speed is not worth waiting for.
+//! Estimates the convergence rate of an iterative method, to abandon it early if it would exceed
+//! its flop budget.
 
 use crate::sparse::iterate::Problem;
 use crate::types::outcome::Work;
 
-/// Iterations that tell nothing: what changes quickly from place to place vanishes in them, whatever is slow.
+/// Initial iterations that are ignored: they quickly remove high-frequency error, whatever the
+/// asymptotic rate.
 const WARMUP_ITERATIONS: u64 = 4;
 
-/// Iterations over which the pace is taken.
+/// Number of iterations over which the rate is measured.
 const WINDOW: u64 = 6;
 
-/// The pace of an iteration that may take a limited number of operations.
+/// A convergence rate estimator for a method with a flop budget.
 #[derive(Debug, Clone)]
 pub(super) struct ConvergenceRate {
     max_flops: f64,
-    /// Iteration and residual norm at the start of the present window, which may be yet to come.
+    /// Iteration and residual norm at the start of the current window, which lies in the future
+    /// during warm-up.
     window_start: Option<(u64, f64)>,
 }
 
 impl ConvergenceRate {
-    /// Infinite: whatever the pace, it will do.
+    /// Creates an estimator. An infinite `max_flops` accepts any rate.
     pub fn with_budget(max_flops: f64) -> Self {
         Self { max_flops, window_start: None }
     }
 
-    /// Forgets what it has seen.
+    /// Discards the history and starts a new warm-up.
     pub fn restart(&mut self) {
         self.window_start = None;
     }
 
-    /// Takes in the norm before an iteration, and says why it is not worth doing, if so.
+    /// Records the residual norm before an iteration. Returns an explanation if the remaining
+    /// iterations are predicted to exceed the budget.
     pub fn check_budget(
         &mut self,
         problem: &Problem,
@@ -52,7 +56,10 @@ impl ConvergenceRate {
         };
         (iterations_left * step_work.flops as f64 > self.max_flops).then(|| {
             let factor = (norm / start_norm).max(0.0);
-            format!("the residual fell to {factor:.2} of itself in {window} iterations, which is not worth their time")
+            format!(
+                "convergence is too slow: the residual norm changed by a factor of {factor:.2} in \
+                 {window} iterations"
+            )
         })
     }
 }
@@ -64,7 +71,8 @@ mod tests {
     use crate::gallery;
     use crate::types::cancel::CancelToken;
 
-    /// The iteration before which a fall by `factor` each is objected to, of at most 200.
+    /// Returns the first of 200 iterations at which the budget check fails, if the norm is
+    /// multiplied by `factor` in each.
     fn first_over_budget(factor: f64, max_flops: f64) -> Option<u64> {
         let system = gallery::poisson_2d(4, 1).unwrap();
         let mut rate = ConvergenceRate::with_budget(max_flops);

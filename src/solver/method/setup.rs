@@ -1,5 +1,5 @@
-//! The set-up of a method made apart from whoever iterates with it: a factor, ILU or multigrid of a
-//! snapshot of the system. Owned and `Send`; what came of it is taken over where the method is at home.
+//! Background setup of a method: builds a factorization, ILU or multigrid hierarchy from a snapshot
+//! of the system. The task owns its data and is `Send`; its result is handed back to the solve.
 
 use crate::method::Method;
 use crate::method::snapshot::Snapshot;
@@ -7,31 +7,31 @@ use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
-/// The next step of a method's set-up.
+/// One step of a method's setup, packaged to run on another thread.
 #[derive(Debug)]
 pub(crate) struct MethodSetupTask {
     pub method: Box<Method>,
     pub snapshot: Box<Snapshot>,
     pub max_memory_bytes: u64,
-    /// By which its owner knows whether it is still wanted.
+    /// The solve's generation when the task was created, used to detect stale results.
     pub generation: u64,
 }
 
-/// What a step of a set-up came to.
+/// The result of one setup step.
 #[derive(Debug)]
 pub(crate) struct MethodSetupResult {
     pub method: Box<Method>,
-    /// Kept while a further step is needed.
+    /// The snapshot, retained if another setup step is needed.
     pub snapshot: Option<Box<Snapshot>>,
     pub outcome: Result<Preparation, MethodSetupError>,
     pub generation: u64,
 }
 
-/// Why a method is not set up.
+/// The reason why a setup did not complete.
 #[derive(Debug)]
 pub(crate) enum MethodSetupError {
     Failed(StopReason),
-    /// Another method is foreseen to be faster.
+    /// Another method is predicted to be faster.
     TooExpensive(String),
 }
 
@@ -44,23 +44,25 @@ impl MethodSetupTask {
             MethodStep::Prepared(preparation) => Ok(preparation),
             MethodStep::Failed(reason) => Err(MethodSetupError::Failed(reason)),
             MethodStep::TooExpensive(reason) => Err(MethodSetupError::TooExpensive(reason)),
-            MethodStep::Iterated(_) => unreachable!("a method that is set up is not set up again"),
+            MethodStep::Iterated(_) => {
+                unreachable!("setup tasks are only created for methods that are not ready")
+            }
         };
         let snapshot = (outcome.is_ok() && !method.is_ready()).then_some(snapshot);
         MethodSetupResult { method, snapshot, outcome, generation }
     }
 
-    /// Of the snapshot.
+    /// Returns the system version of the snapshot.
     pub fn version(&self) -> u64 {
         self.snapshot.version()
     }
 
-    /// What it is foreseen to take.
+    /// Returns the predicted work of the task.
     pub fn work(&self, cancel: &CancelToken) -> Work {
         self.method.next_work(&self.problem(cancel))
     }
 
-    /// Bytes held at the peak, snapshot included.
+    /// Returns the predicted peak memory of the task, including the snapshot.
     pub fn peak_bytes(&self, cancel: &CancelToken) -> u64 {
         let step_bytes = self.method.next_step_bytes(&self.problem(cancel));
         self.snapshot.memory_bytes() + self.method.memory_bytes() + step_bytes
@@ -71,7 +73,7 @@ impl MethodSetupTask {
     }
 }
 
-/// A set-up looks at the matrix alone.
+/// Builds the `Problem` for a setup. A setup reads only the matrix, so the threshold is arbitrary.
 fn snapshot_problem<'a>(
     snapshot: &'a Snapshot,
     max_memory_bytes: u64,
@@ -82,13 +84,12 @@ fn snapshot_problem<'a>(
 }
 
 impl MethodSetupResult {
-    /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
         let snapshot = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.memory_bytes());
         self.method.memory_bytes() + snapshot
     }
 
-    /// What it took.
+    /// Returns the work done, or zero if the setup failed.
     pub fn work(&self) -> Work {
         self.outcome.as_ref().map_or(Work::default(), |preparation| preparation.work)
     }

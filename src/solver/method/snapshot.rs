@@ -1,8 +1,8 @@
-//! A system as it was, for work that is done apart from whoever goes on with it.
+//! An immutable copy of a system, for work that runs in the background.
 
 use crate::sparse::system::{CsrMatrix, Rows};
 
-/// `A` and `b` as they were at a version: 12 bytes for each entry, 12 for each row.
+/// A copy of `A` and `b` at one version. Uses 12 bytes per entry and 12 per row.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     matrix: CsrMatrix,
@@ -11,17 +11,17 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Of `A`, n by n, and `b`, length n, after so many deltas.
+    /// Creates a snapshot of `A` (n × n) and `b` (length n) at `version`.
     pub fn new(matrix: CsrMatrix, rhs: Vec<f64>, version: u64) -> Self {
         Self { matrix, rhs, version }
     }
 
-    /// Deltas that had been accepted.
+    /// Returns the number of updates that had been applied when the snapshot was taken.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// Bytes that a snapshot takes.
+    /// Returns the size in bytes of a snapshot with the given dimensions.
     pub fn predicted_bytes(order: usize, nonzeros: usize) -> u64 {
         12 * (nonzeros + order + 1) as u64
     }
@@ -30,12 +30,11 @@ impl Snapshot {
         Rows::from_matrix(&self.matrix)
     }
 
-    /// Length n.
+    /// Returns `b` (length n).
     pub fn rhs(&self) -> &[f64] {
         &self.rhs
     }
 
-    /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
         Self::predicted_bytes(self.rhs.len(), self.matrix.nnz())
     }

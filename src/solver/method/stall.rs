@@ -1,43 +1,45 @@
-//! Watches the residual norm of one method: does it still fall, and fast enough? Owns the definitions
-//! of stagnation and divergence; what follows from them is the engine's.
+//! Detects stagnation and divergence from the history of a method's residual norm. The caller
+//! decides how to react.
 
 use crate::types::options::MethodName;
 use crate::types::outcome::StopReason;
 
-/// Growth over the best residual that counts as divergence once the patience is used up.
+/// Growth over the best residual norm that is treated as divergence at the end of a window.
 const MAX_WINDOW_GROWTH: f64 = 1e3;
 
-/// Growth over the first residual that counts as divergence at once.
+/// Growth over the initial residual norm that is treated as divergence immediately.
 const MAX_TOTAL_GROWTH: f64 = 1e12;
 
-/// A window in which the best residual fell by less than this many percent is stagnation, unless the
-/// same pace reaches the threshold within the iterations left.
+/// A window in which the best residual norm decreases by less than this percentage is stagnation,
+/// unless that rate reaches the threshold within the remaining iterations.
 const MIN_REDUCTION_PERCENT: u32 = 1;
 
-/// Windows in a row in which coming down from a hump counts as progress.
+/// Maximum number of consecutive windows in which recovering from a residual peak is accepted as
+/// progress.
 const MAX_DESCENTS: u32 = 3;
 
-/// Consecutive windows without a new best residual after which every method is stuck, whatever its theory promises.
+/// Number of consecutive windows without a new best residual after which even a method with a
+/// convergence guarantee is considered stuck.
 const MAX_STALLED_WINDOWS: u32 = 20;
 
-/// The course of one method's residual norm.
+/// A stagnation and divergence detector for one method's residual norm.
 #[derive(Debug, Clone)]
 pub(crate) struct StallDetector {
     method: MethodName,
     window_len: u64,
     initial: f64,
     best: f64,
-    /// Iteration and best norm at the start of the present window.
+    /// Iteration and best norm at the start of the current window.
     window_start: (u64, f64),
-    /// Largest norm in the present window.
+    /// Largest norm in the current window.
     peak: f64,
-    /// Windows in a row that ended below half their peak without a new best.
+    /// Consecutive stalled windows that ended below half their peak norm.
     descents: u32,
     /// Consecutive windows without a new best residual.
     stalled_windows: u32,
 }
 
-/// What the engine knows beside the norm.
+/// The current iteration, the remaining iterations and the convergence threshold of a solve.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IterationContext {
     pub iteration: u64,
@@ -46,7 +48,8 @@ pub(crate) struct IterationContext {
 }
 
 impl StallDetector {
-    /// Starts with a method at `norm`; `patience` is the window's length in iterations.
+    /// Creates a detector for a method that starts at `iteration` with residual norm `norm`.
+    /// `window_len` is in iterations.
     pub fn new(method: MethodName, window_len: u64, iteration: u64, norm: f64) -> Self {
         Self {
             method,
@@ -60,18 +63,19 @@ impl StallDetector {
         }
     }
 
-    /// Whether the best residual has stopped improving altogether.
+    /// Returns whether the best residual has stopped improving altogether.
     pub fn is_stuck(&self) -> bool {
         self.stalled_windows >= MAX_STALLED_WINDOWS
     }
 
-    /// Takes in the norm after an iteration; says so when the method should be given up.
+    /// Records the residual norm after an iteration. Returns a stop reason if the method has
+    /// stagnated or diverged.
     pub fn observe(&mut self, norm: f64, context: IterationContext) -> Option<StopReason> {
         let diverged = |from| {
             let to = if norm.is_finite() { norm } else { f64::MAX };
             StopReason::Diverged { method: self.method, iteration: context.iteration, from, to }
         };
-        // NaN must land here, too.
+        // The comparison alone would miss NaN.
         if !norm.is_finite() || norm > MAX_TOTAL_GROWTH * self.initial {
             return Some(diverged(self.initial));
         }
@@ -110,7 +114,8 @@ impl StallDetector {
     }
 }
 
-/// Whether falling by `fall` per window reaches the threshold in the iterations left.
+/// Returns whether shrinking by the factor `ratio` per window reaches the threshold within the
+/// remaining iterations.
 fn converges_in_time(ratio: f64, best: f64, window: u64, context: IterationContext) -> bool {
     let windows_left = context.iterations_left as f64 / window as f64;
     ratio < 1.0 && best.ln() + windows_left * ratio.ln() <= context.threshold.ln()
@@ -169,7 +174,7 @@ mod tests {
 
     #[test]
     fn repeated_transient_growth_with_progress_is_tolerated() {
-        // A window of progress, then one that climbs and comes down again without a new best.
+        // Alternates a window of progress with one that rises and falls again without a new best.
         let norm = |k: u32| {
             let (cycle, offset) = (k / 100, k % 100);
             let best = 0.5_f64.powi(cycle as i32 + 1);

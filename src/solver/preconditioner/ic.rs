@@ -1,8 +1,9 @@
-//! Incomplete Cholesky without fill for `cg`. For a symmetric matrix ILU(0) in the form
-//! `(I + L) D (I + U)` has `U = Lᵀ`, so IC(0) is ILU(0) with positive pivots.
+//! Zero-fill incomplete Cholesky factorization, IC(0), for `cg`. For a symmetric matrix, ILU(0) in
+//! the form `(I + L) D (I + U)` has `U = Lᵀ`, so IC(0) is ILU(0) with positive pivots.
 //!
-//! A positive definite matrix can still meet a non-positive pivot. Then `A + α diag(A)` is factorised
-//! instead, with α from 10⁻³ upwards (Manteuffel 1980), and the preparation says so.
+//! IC(0) can meet a non-positive pivot even if `A` is positive definite. `A + α diag(A)` is then
+//! factorized instead, with α increasing from 10⁻³ (Manteuffel 1980), and the shift is reported in
+//! the setup description.
 
 use crate::preconditioner::ilu::{self, IncompleteFactor, PivotRule};
 use crate::sparse::iterate::Problem;
@@ -10,13 +11,14 @@ use crate::types::decimal::Decimal;
 use crate::types::options::PreconditionerName;
 use crate::types::outcome::{Preparation, StopReason};
 
-/// Shifts that are tried in turn. With the last one every weakly dominant matrix is factorisable.
+/// Diagonal shifts α, tried in order. The last one succeeds for every weakly diagonally dominant
+/// matrix.
 const SHIFTS: [f64; 6] = [0.0, 1e-3, 1e-2, 1e-1, 1.0, 10.0];
 
-/// IC(0), shifted if need be.
+/// Computes IC(0), with a diagonal shift if necessary.
 ///
 /// # Errors
-/// [`StopReason::Unsuitable`] when even the largest shift leaves a non-positive pivot.
+/// Returns [`StopReason::Unsuitable`] if even the largest shift leaves a non-positive pivot.
 pub(super) fn factorize(problem: &Problem) -> Result<(IncompleteFactor, Preparation), StopReason> {
     let mut work = crate::types::outcome::Work::default();
     let mut detail = String::new();
@@ -28,7 +30,8 @@ pub(super) fn factorize(problem: &Problem) -> Result<(IncompleteFactor, Preparat
                 return Ok((factor, Preparation { description, work }));
             }
             Err(pivot) => {
-                detail = format!("pivot {} of IC(0) is {:.4}", pivot.row, Decimal(pivot.value));
+                detail =
+                    format!("the IC(0) pivot of row {} is {:.4}", pivot.row, Decimal(pivot.value));
             }
         }
     }
@@ -40,5 +43,5 @@ fn describe(factor: &IncompleteFactor, shift: f64, detail: &str) -> String {
     if shift == 0.0 {
         return format!("IC(0), {entries} entries");
     }
-    format!("IC(0) of A + {shift} diag(A), {entries} entries, because without the shift {detail}")
+    format!("IC(0) of A + {shift} diag(A), {entries} entries; with a smaller shift, {detail}")
 }

@@ -1,6 +1,8 @@
-//! Incomplete LU without fill: `A ≈ (I + L) D (I + U)` on the pattern of `A`.
+//! Zero-fill incomplete LU factorization, ILU(0): `A ≈ (I + L) D (I + U)` on the sparsity pattern
+//! of `A`.
 //!
-//! Source: Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed., Algorithm 10.4 (IKJ order).
+//! Source: Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed., Algorithm 10.4 (IKJ
+//! order).
 
 use std::ops::Range;
 
@@ -10,16 +12,17 @@ use crate::sparse::system::Rows;
 use crate::types::options::PreconditionerName;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
-/// A pivot below this fraction of its row's largest entry counts as vanished.
+/// A pivot below this fraction of its row's largest entry is treated as zero.
 const MIN_PIVOT: f64 = 1e-14;
 
-/// Entries of a row of a triangle that are added without a jump.
+/// Number of leading entries per row that are summed without branching.
 const MASKED_ENTRIES: usize = 4;
 
-/// Keeps the first of [`MASKED_ENTRIES`] numbers, and drops the others, from wherever it is entered.
+/// Bit masks for `Triangle::dot`. The window of [`MASKED_ENTRIES`] masks that starts at
+/// `MASKED_ENTRIES - k` keeps the first `k` terms and zeroes the rest.
 static MASKS: [u64; 2 * MASKED_ENTRIES] = [!0, !0, !0, !0, 0, 0, 0, 0];
 
-/// Strict triangle in compressed rows.
+/// A strictly triangular matrix in CSR form.
 #[derive(Debug, Default)]
 struct Triangle {
     pointers: Vec<u32>,
@@ -27,8 +30,9 @@ struct Triangle {
     values: Vec<f64>,
 }
 
-/// `M = (I + L) D (I + U)` with strict triangles `L`, `U` and diagonal `D`. Scaling `U` by the pivots
-/// keeps the division out of the chain of dependent operations of the backward solve.
+/// The factorization `M = (I + L) D (I + U)`, with strictly triangular `L` and `U` and diagonal
+/// `D`. Scaling `U` by the pivots keeps the division out of the dependency chain of the backward
+/// substitution.
 #[derive(Debug)]
 pub(crate) struct IncompleteFactor {
     lower: Triangle,
@@ -37,7 +41,7 @@ pub(crate) struct IncompleteFactor {
     inverse_pivots: Vec<f64>,
 }
 
-/// Why a factorisation stopped.
+/// The unacceptable pivot that stopped a factorization.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct PivotError {
     pub row: usize,
@@ -51,35 +55,37 @@ pub(super) enum PivotRule {
     Positive,
 }
 
-/// ILU(0) of a general matrix.
+/// Computes ILU(0) of a general matrix.
 ///
 /// # Errors
-/// [`StopReason::Unsuitable`] when a pivot vanishes.
+/// Returns [`StopReason::Unsuitable`] if a pivot is numerically zero.
 pub(super) fn factorize(problem: &Problem) -> Result<(IncompleteFactor, Preparation), StopReason> {
     let factor =
         IncompleteFactor::compute(problem.rows, 0.0, PivotRule::NonZero).map_err(|pivot| {
-            let evidence = format!("the pivot of row {} of ILU(0) vanishes", pivot.row);
+            let evidence = format!("the ILU(0) pivot of row {} is numerically zero", pivot.row);
             StopReason::Unsuitable { preconditioner: PreconditionerName::Ilu, evidence }
         })?;
     let description = format!("ILU(0), {} entries", factor.entries());
     Ok((factor, Preparation { description, work: build_work(problem.rows) }))
 }
 
-/// What computing ILU(0) costs: each entry left of the diagonal adds a row of `U` to its row.
+/// Returns the predicted work of ILU(0): each entry left of the diagonal adds one row of `U` to its
+/// own row.
 pub(super) fn build_work(rows: Rows) -> Work {
     let entries = rows.values.len() as u64;
     let per_row = entries / rows.count().max(1) as u64;
     Work { nonzeros: entries * (2 + per_row / 2), flops: entries * (1 + per_row) }
 }
 
-/// Bytes of the factor of a matrix with a full diagonal. O(nnz).
+/// Returns the size in bytes of the factors, assuming that every diagonal entry is stored. O(nnz).
 pub(super) fn predicted_bytes(rows: Rows) -> u64 {
     let n = rows.count() as u64;
     let (lower, upper) = triangle_entries(rows);
     12 * (lower + upper + 2 * MASKED_ENTRIES) as u64 + 2 * 4 * (n + 1) + 8 * n
 }
 
-/// Entries left and right of a full diagonal.
+/// Returns the numbers of entries below and above the diagonal, assuming that every diagonal entry
+/// is stored.
 fn triangle_entries(rows: Rows) -> (usize, usize) {
     let left = |row| rows.cols(row).iter().filter(|&&col| (col as usize) < row).count();
     let lower = (0..rows.count()).map(left).sum();
@@ -87,7 +93,7 @@ fn triangle_entries(rows: Rows) -> (usize, usize) {
 }
 
 impl IncompleteFactor {
-    /// Factorises `A + shift · diag(A)` on the pattern of `A`.
+    /// Factorizes `A + shift · diag(A)` on the sparsity pattern of `A`.
     pub(super) fn compute(
         rows: Rows,
         shift: f64,
@@ -96,7 +102,8 @@ impl IncompleteFactor {
         let n = rows.count();
         let mut factor = Self::with_capacity_for(rows);
         let is_scattered = rows.access_pattern() == AccessPattern::Scattered;
-        // Row being eliminated: value by column, and the stamp of the row that put it there.
+        // The row being eliminated, in dense form. `stamps[col]` is the last row that wrote column
+        // `col`.
         let mut row_values = vec![0.0; n];
         let mut stamps = vec![u32::MAX; n];
         for i in 0..n {
@@ -130,8 +137,8 @@ impl IncompleteFactor {
         Ok(factor)
     }
 
-    /// Asks for the rows of `U` that the next rows of `A` will need. Where columns are scattered, waiting
-    /// for them is most of the factorisation.
+    /// Prefetches the rows of `U` that the next rows of `A` need. With scattered columns, these
+    /// cache misses dominate the factorization time.
     #[inline]
     fn prefetch_rows(&self, rows: Rows, i: usize) {
         const POINTERS_AHEAD: usize = 16;
@@ -205,7 +212,7 @@ impl IncompleteFactor {
         self.upper.pointers.push(self.upper.cols.len() as u32);
     }
 
-    /// `z = M⁻¹ r`, one pass over the factor.
+    /// Computes `z = M⁻¹ r` in one pass over the factors.
     pub fn solve(&self, r: &[f64], z: &mut [f64]) {
         let n = self.inverse_pivots.len();
         assert!(r.len() == n && z.len() == n);
@@ -218,15 +225,17 @@ impl IncompleteFactor {
         }
     }
 
-    /// Forward and backward substitution. The unknown just found is handed on in a register: on a grid
-    /// every row needs its neighbour, and the way through memory was a third of the whole chain.
+    /// Runs forward and backward substitution. The previous unknown is passed in a register: on a
+    /// grid every row depends on it, and reloading it from memory took a third of the dependency
+    /// chain.
     ///
     /// # Safety
-    /// `r` and `z` have the length n of the factor.
+    /// `r` and `z` must have length n.
     unsafe fn substitute<const STREAMED: bool>(&self, r: &[f64], z: &mut [f64]) {
         let n = r.len();
         let mut last = 0.0;
-        // SAFETY: the caller's promise; rows and columns of both triangles are below n.
+        // SAFETY: the caller guarantees the lengths; rows and columns of both triangles are below
+        // n.
         unsafe {
             for i in 0..n {
                 let range = self.lower.range::<STREAMED, 1>(i);
@@ -252,19 +261,18 @@ impl IncompleteFactor {
         }
     }
 
-    /// Stored entries.
+    /// Returns the number of stored entries, excluding padding.
     pub fn entries(&self) -> usize {
         let stored = |triangle: &Triangle| triangle.pointers.last().map_or(0, |&end| end as usize);
         stored(&self.lower) + stored(&self.upper) + self.inverse_pivots.len()
     }
 
-    /// The work of one [`solve`](Self::solve).
+    /// Returns the work of one call to [`solve`](Self::solve).
     pub fn solve_work(&self) -> Work {
         let entries = self.entries() as u64;
         Work { nonzeros: entries, flops: 2 * entries }
     }
 
-    /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
         let triangle = |t: &Triangle| {
             4 * t.pointers.capacity() + 4 * t.cols.capacity() + 8 * t.values.capacity()
@@ -274,13 +282,14 @@ impl IncompleteFactor {
 }
 
 impl Triangle {
-    /// Where row `i` lies; asks for the entries that a pass in `DIRECTION` comes to later.
+    /// Returns the entry range of row `i`. If `STREAMED`, also prefetches the entries ahead of it
+    /// in `DIRECTION`.
     ///
     /// # Safety
-    /// Row `i` exists.
+    /// Row `i` must exist.
     #[inline(always)]
     unsafe fn range<const STREAMED: bool, const DIRECTION: isize>(&self, i: usize) -> Range<usize> {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe {
             let first = *self.pointers.get_unchecked(i) as usize;
             let end = *self.pointers.get_unchecked(i + 1) as usize;
@@ -291,14 +300,14 @@ impl Triangle {
         }
     }
 
-    /// Takes off the last entry of a row, if it stands in column `col`.
+    /// Splits off the last entry of a row if it is in column `col`.
     ///
     /// # Safety
-    /// `range` lies inside the entry arrays.
+    /// `range` must lie within the entry arrays.
     #[inline(always)]
     unsafe fn split_last(&self, range: Range<usize>, col: usize) -> (Range<usize>, Option<usize>) {
         let Range { start, end } = range;
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         if end > start && unsafe { *self.cols.get_unchecked(end - 1) } as usize == col {
             (start..end - 1, Some(end - 1))
         } else {
@@ -306,14 +315,14 @@ impl Triangle {
         }
     }
 
-    /// Takes off the first entry of a row, if it stands in column `col`.
+    /// Splits off the first entry of a row if it is in column `col`.
     ///
     /// # Safety
-    /// `range` lies inside the entry arrays.
+    /// `range` must lie within the entry arrays.
     #[inline(always)]
     unsafe fn split_first(&self, range: Range<usize>, col: usize) -> (Option<usize>, Range<usize>) {
         let Range { start, end } = range;
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         if end > start && unsafe { *self.cols.get_unchecked(start) } as usize == col {
             (Some(start), start + 1..end)
         } else {
@@ -321,19 +330,20 @@ impl Triangle {
         }
     }
 
-    /// `Σ tᵢⱼ zⱼ` over the entries at `range`. The first [`MASKED_ENTRIES`] are taken without a jump, however few
-    /// there are: the lengths of the rows of a triangle follow no pattern, and a jump that is guessed
-    /// wrongly costs as much as ten entries.
+    /// Returns `Σ tᵢⱼ zⱼ` over the entries in `range`. The first [`MASKED_ENTRIES`] terms are
+    /// computed without branching, even for a shorter row: row lengths are unpredictable, and a
+    /// branch misprediction costs as much as ten entries.
     ///
     /// # Safety
-    /// `range` lies inside the entry arrays, [`pad`](Self::pad) was called, and every column is below
-    /// `z.len()`.
+    /// `range` must lie within the entry arrays, [`pad`](Self::pad) must have been called, and
+    /// every column must be less than `z.len()`.
     #[inline(always)]
     unsafe fn dot(&self, range: Range<usize>, z: &[f64]) -> f64 {
         let Range { start, end } = range;
         let masks = &MASKS[MASKED_ENTRIES - (end - start).min(MASKED_ENTRIES)..][..MASKED_ENTRIES];
         let mut sums = [0.0; 2];
-        // SAFETY: the caller's promise; `close` put MASKED entries behind the last row.
+        // SAFETY: guaranteed by the caller; `pad` appended `MASKED_ENTRIES` entries after the last
+        // row.
         unsafe {
             for (offset, mask) in masks.iter().enumerate() {
                 let term = self.term(start + offset, z);
@@ -346,19 +356,19 @@ impl Triangle {
         sums[0] + sums[1]
     }
 
-    /// Puts as many zeros behind the last row as [`sum`](Self::sum) may read beyond a row.
+    /// Appends zero entries, so that [`dot`](Self::dot) can read past the end of the last row.
     fn pad(&mut self) {
         self.cols.extend([0; MASKED_ENTRIES]);
         self.values.extend([0.0; MASKED_ENTRIES]);
     }
 
-    /// `tᵢⱼ zⱼ` of the entry at `k`.
+    /// Returns `tᵢⱼ zⱼ` for entry `k`.
     ///
     /// # Safety
-    /// `k` lies inside the entry arrays and every column is below `z.len()`.
+    /// `k` must lie within the entry arrays, and every column must be less than `z.len()`.
     #[inline(always)]
     unsafe fn term(&self, k: usize, z: &[f64]) -> f64 {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe {
             let col = *self.cols.get_unchecked(k) as usize;
             self.values.get_unchecked(k) * z.get_unchecked(col)
@@ -373,7 +383,7 @@ mod tests {
     use crate::sparse::kernel::norm2;
     use crate::sparse::system::{LinearSystem, MatrixArrays};
 
-    /// A pattern on which nothing is left out makes the incomplete factors exact.
+    /// Asserts that ILU(0) is exact on a pattern that causes no fill-in.
     fn check_exact(n: usize, has_entry: impl Fn(usize, usize) -> bool) {
         let entry = |i: usize, j: usize| match i == j {
             true => 4.0 * n as f64,

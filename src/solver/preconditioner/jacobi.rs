@@ -1,9 +1,10 @@
-//! The diagonal as a preconditioner, and as what `jacobi` and `gauss_seidel` divide by.
+//! The inverse diagonal of `A`, used by the Jacobi preconditioner and by the methods `jacobi` and
+//! `gauss_seidel`.
 
 use crate::sparse::system::Rows;
 use crate::sparse::{huge_pages, kernel};
 
-/// `1 / aᵢᵢ` for every row; the diagonal must be free of zeros.
+/// Returns `1 / aᵢᵢ` for every row. The diagonal must have no zeros.
 pub(crate) fn inverse_diagonal(rows: Rows) -> Vec<f64> {
     let mut inverse = huge_pages::zeros(rows.count());
     refresh_diagonal(&mut inverse, 1.0, rows, &DirtyDiagonal::All);
@@ -18,7 +19,7 @@ pub(crate) enum DirtyDiagonal {
 }
 
 impl DirtyDiagonal {
-    /// More than this are not told apart any more.
+    /// Maximum number of rows tracked individually. Beyond it, the whole diagonal is marked dirty.
     const MAX_ROWS: usize = 1 << 15;
 
     pub const fn empty() -> Self {
@@ -37,7 +38,7 @@ impl DirtyDiagonal {
         }
     }
 
-    /// How many entries are looked at in a matrix of so many rows.
+    /// Returns the number of entries to refresh in a matrix with `order` rows.
     pub fn count(&self, order: usize) -> usize {
         match self {
             Self::Rows(rows) => rows.len(),
@@ -46,10 +47,11 @@ impl DirtyDiagonal {
     }
 }
 
-/// Makes `scale / aᵢᵢ` true again in the rows that have changed; the diagonal must be free of zeros.
+/// Recomputes `inverse[i] = scale / aᵢᵢ` for the dirty rows. The diagonal must have no zeros.
 pub(crate) fn refresh_diagonal(inverse: &mut [f64], scale: f64, rows: Rows, dirty: &DirtyDiagonal) {
-    let scaled_inverse =
-        |i: usize| scale / rows.diagonal(i).expect("methods refuse a missing diagonal");
+    let scaled_inverse = |i: usize| {
+        scale / rows.diagonal(i).expect("method validation rejects a missing diagonal entry")
+    };
     match dirty {
         DirtyDiagonal::Rows(dirty) => {
             dirty.iter().for_each(|&i| inverse[i as usize] = scaled_inverse(i as usize));
@@ -60,7 +62,7 @@ pub(crate) fn refresh_diagonal(inverse: &mut [f64], scale: f64, rows: Rows, dirt
     }
 }
 
-/// `z = D⁻¹ r`.
+/// Computes `z = D⁻¹ r`.
 pub(super) fn apply(inverse: &[f64], r: &[f64], z: &mut [f64]) {
     assert!(r.len() == inverse.len());
     let entries = z.len();
@@ -92,7 +94,7 @@ mod tests {
             assert_eq!(dirty.is_empty(), count == 0);
             assert!(dirty.count(40_000) >= count);
             refresh_diagonal(&mut inverse, 1.0, system.rows(), &dirty);
-            assert_eq!(inverse, expected, "{count} changes");
+            assert_eq!(inverse, expected, "dirty rows: {count}");
         }
     }
 }

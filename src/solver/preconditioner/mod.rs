@@ -1,5 +1,5 @@
-//! Preconditioners: cheap approximations `M` of `A` whose inverse is applied to a residual. Owns the
-//! choice between them; which one suits a system is decided in `method::hybrid`.
+//! Preconditioners: approximations `M` of `A` whose inverse is cheap to apply. This module builds
+//! and applies them; `method::hybrid` chooses one for a system.
 
 pub mod amg;
 mod ic;
@@ -16,15 +16,14 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 pub(crate) use ilu::IncompleteFactor;
 pub(crate) use jacobi::{DirtyDiagonal, inverse_diagonal, refresh_diagonal};
 
-/// Which `M` to set up.
+/// The parameters for building a preconditioner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PreconditionerSpec {
     pub name: PreconditionerName,
-    /// What is known of `A`.
     pub symmetry: Symmetry,
 }
 
-/// `M⁻¹`, set up for one `A`.
+/// The operator `M⁻¹`, built for one matrix `A`.
 #[derive(Debug)]
 pub(crate) enum Preconditioner {
     Identity,
@@ -32,17 +31,19 @@ pub(crate) enum Preconditioner {
     Jacobi(Vec<f64>),
     /// ILU(0) or IC(0).
     Incomplete(IncompleteFactor),
-    /// A cycle. Its rounding to f32 makes it a slightly different operator for each `r`.
+    /// One multigrid V-cycle. Rounding to f32 makes it a slightly different operator for each `r`.
     Multigrid(Box<Hierarchy>),
 }
 
 impl Preconditioner {
-    /// Sets `M` up for `method`: IC(0) inside `cg`, ILU(0) elsewhere. O(nnz) times the row length.
+    /// Builds the preconditioner for `method`. `ilu` means IC(0) for `cg` and ILU(0) otherwise.
+    /// O(nnz) times the row length.
     ///
     /// # Errors
-    /// What the step is to report instead: [`StopReason::OutOfMemoryBudget`] before what does not fit
-    /// beside the method's vectors is allocated; a pivot vanished, IC(0) found `A` too far from positive
-    /// definite, multigrid does not suit it; or nobody wanted it any more.
+    /// Returns the step that the method should report instead. That is
+    /// [`StopReason::OutOfMemoryBudget`], before allocating, if `M` and the method's work vectors
+    /// do not fit; another failure if a pivot is unacceptable or multigrid does not suit `A`; or a
+    /// setup step without a result if the setup was cancelled.
     pub fn build(
         spec: PreconditionerSpec,
         method: MethodName,
@@ -52,7 +53,7 @@ impl Preconditioner {
         let vectors_bytes = work_vector_count(method, name) * 8 * problem.order() as u64;
         let preparation_for =
             |description: &str, work| Preparation { description: description.to_owned(), work };
-        // Multigrid asks for its memory piece by piece.
+        // Multigrid reserves its memory incrementally.
         if name != PreconditionerName::Amg {
             spec.check_memory(vectors_bytes, problem).map_err(MethodStep::Failed)?;
         }
@@ -80,7 +81,7 @@ impl Preconditioner {
         }
     }
 
-    /// `z = M⁻¹ r`.
+    /// Computes `z = M⁻¹ r`.
     pub fn apply(&mut self, r: &[f64], z: &mut [f64]) {
         match self {
             Self::Identity => z.copy_from_slice(r),
@@ -90,7 +91,8 @@ impl Preconditioner {
         }
     }
 
-    /// Follows changes of the diagonal, where it is all that `M` knows of `A`.
+    /// Updates a Jacobi preconditioner after changes to the diagonal of `A`. Does nothing for other
+    /// preconditioners.
     pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
         match self {
             Self::Jacobi(inverse) => jacobi::refresh_diagonal(inverse, 1.0, rows, dirty),
@@ -98,7 +100,7 @@ impl Preconditioner {
         }
     }
 
-    /// The work of one [`apply`](Self::apply).
+    /// Returns the work of one call to [`apply`](Self::apply).
     pub fn apply_work(&self) -> Work {
         match self {
             Self::Identity => Work::default(),
@@ -110,7 +112,6 @@ impl Preconditioner {
         }
     }
 
-    /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
         match self {
             Self::Identity => 0,
@@ -122,8 +123,8 @@ impl Preconditioner {
 }
 
 impl PreconditionerSpec {
-    /// What [`memory_bytes`](Preconditioner::memory_bytes) will be once `M` is set up; about, for
-    /// multigrid. O(1), or O(n) for ILU.
+    /// Predicts [`memory_bytes`](Preconditioner::memory_bytes) after the setup; approximate for
+    /// multigrid. O(1), or O(nnz) for ILU.
     pub fn predicted_bytes(self, problem: &Problem) -> u64 {
         match self.name {
             PreconditionerName::None => 0,
@@ -142,7 +143,8 @@ impl PreconditionerSpec {
         }
     }
 
-    /// What the set-up takes at its peak, where that is more than what remains of it.
+    /// Returns the predicted peak memory of the setup, or 0 if it needs no more than the finished
+    /// preconditioner.
     pub fn peak_bytes(self, problem: &Problem) -> u64 {
         match self.name {
             PreconditionerName::None | PreconditionerName::Jacobi | PreconditionerName::Ilu => 0,
@@ -153,7 +155,7 @@ impl PreconditionerSpec {
         }
     }
 
-    /// What [`build`](Preconditioner::build) is expected to cost.
+    /// Returns the predicted work of [`build`](Preconditioner::build).
     pub fn build_work(self, problem: &Problem) -> Work {
         match self.name {
             PreconditionerName::None => Work::default(),
@@ -163,15 +165,15 @@ impl PreconditionerSpec {
         }
     }
 
-    /// Whether `M` is a slightly different operator for each vector, so that a method must not rely on
-    /// what `M⁻¹` did to another one.
+    /// Returns whether `M⁻¹` varies slightly between applications, which requires a flexible Krylov
+    /// method.
     pub fn is_variable(self) -> bool {
         self.name == PreconditionerName::Amg
     }
 }
 
-/// How many vectors of length n a method keeps beside `x`, `r` and `M`. The basis of GMRES is its own
-/// to predict, because it can be shortened.
+/// Returns the number of length-n work vectors that a method needs besides `x`, `r` and `M`.
+/// Excludes the GMRES basis, which GMRES sizes to fit the available memory.
 fn work_vector_count(method: MethodName, name: PreconditionerName) -> u64 {
     let stores_z = matches!(name, PreconditionerName::Ilu | PreconditionerName::Amg);
     match method {

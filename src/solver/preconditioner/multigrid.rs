@@ -1,15 +1,15 @@
-//! A cycle of algebraic multigrid as a preconditioner. Owns what its refusals mean to a solve; set-up and
-//! cycle are `amg`'s.
+//! Adapts `amg` for use as a preconditioner, and maps its errors to stop reasons.
 
 use crate::preconditioner::amg::{AmgError, Hierarchy, Symmetry};
 use crate::sparse::iterate::{MethodStep, Problem};
 use crate::types::options::{MethodName, PreconditionerName};
 use crate::types::outcome::{Preparation, StopReason};
 
-/// Sets the levels up within what `vectors_bytes` leave of the memory.
+/// Builds the multigrid hierarchy within the memory limit minus `vectors_bytes`.
 ///
 /// # Errors
-/// What the step reports instead: that the matrix is refused, or that the set-up was left off.
+/// Returns the step that the method should report if the matrix is rejected, memory is insufficient
+/// or the setup is cancelled.
 pub(super) fn build_hierarchy(
     method: MethodName,
     symmetry: Symmetry,
@@ -28,7 +28,7 @@ fn describe(hierarchy: &Hierarchy) -> String {
     let levels = hierarchy.level_sizes();
     let coarsest = levels.last().map_or(0, |level| level.rows);
     format!(
-        "multigrid of {} levels down to {coarsest} rows, {:.2} times the entries of A",
+        "multigrid hierarchy (levels: {}, coarsest rows: {coarsest}, operator complexity: {:.2})",
         levels.len(),
         hierarchy.operator_complexity()
     )
@@ -53,7 +53,7 @@ fn error_to_step(
             needed_bytes: needed_bytes.saturating_add(vectors_bytes),
             limit_bytes: problem.max_memory_bytes,
         },
-        // Both prove, up to the rounding of f32, that A is not positive definite.
+        // Both errors prove, up to f32 rounding, that `A` is not positive definite.
         AmgError::Indefinite { .. } | AmgError::LargeOffDiagonal { .. }
             if method == MethodName::Cg =>
         {

@@ -1,8 +1,9 @@
-//! From arriving arrays to compressed rows: finds every fault (`faults`) before it allocates, then
-//! converts with at most one extra copy. What makes a square matrix a system is checked in `system`.
+//! Conversion of input arrays to CSR form. All errors are found before anything is allocated
+//! (`validation`), and the conversion makes at most one extra copy. The right-hand side is
+//! validated in `system`.
 //!
-//! Stored zeros stay: an entry that is zero today may be changed tomorrow, and the pattern is what
-//! later changes of the matrix refer to. Zeros of a dense array are not entries.
+//! Explicit zeros are retained, because later updates refer to the sparsity pattern and may change
+//! them. Zeros in a dense array are dropped.
 
 mod validation;
 
@@ -11,14 +12,14 @@ pub(crate) use validation::{check_values, shape_errors};
 
 use crate::sparse::system::{CsrMatrix, MatrixArrays, SystemError, SystemField};
 
-/// Checks the arrays of a `rows` by `cols` matrix and converts them into compressed rows.
+/// Validates the arrays of a `rows` × `cols` matrix and converts them to CSR form.
 ///
-/// Indices may come in any order within a row or column; duplicates are summed in order of arrival, as
-/// SciPy's `sum_duplicates` does. O(nnz + rows) time where rows ascend; compressed rows that do move
-/// without a copy. Nothing is allocated for a matrix that is refused.
+/// Indices may be in any order within a row or column. Duplicates are summed in input order, as in
+/// SciPy's `sum_duplicates`. Takes O(nnz + rows) time if the rows are sorted; sorted CSR input is
+/// moved without a copy. Nothing is allocated for a matrix that fails validation.
 ///
 /// # Errors
-/// Every fault found, the first of each kind and member, in the order rows, cols, pointers, indices,
+/// Returns the first error of each kind for each field, in the order rows, cols, pointers, indices,
 /// values.
 pub fn assemble(
     rows: usize,
@@ -44,7 +45,8 @@ pub fn assemble(
     Ok(sum_duplicates(compressed)?.into_matrix(rows, cols))
 }
 
-/// Compressed lines whose arrays agree: `indices[pointers[i]..pointers[i + 1]]` belong to line `i`.
+/// Consistent CSR or CSC arrays: `indices[pointers[i]..pointers[i + 1]]` belong to row (or column)
+/// `i`.
 pub(crate) struct CompressedArrays {
     pub pointers: Vec<u32>,
     pub indices: Vec<u32>,
@@ -52,7 +54,7 @@ pub(crate) struct CompressedArrays {
 }
 
 impl CompressedArrays {
-    /// Whether each line has ascending indices, none of them twice.
+    /// Returns whether the indices of every row (or column) are strictly increasing.
     fn is_canonical(&self) -> bool {
         self.pointers.windows(2).all(|pair| {
             let line = &self.indices[pair[0] as usize..pair[1] as usize];
@@ -60,15 +62,17 @@ impl CompressedArrays {
         })
     }
 
-    /// The arrays were checked or made here, so sprs finds nothing; it looks all the same.
+    /// Wraps the arrays in a CSR matrix. `sprs` checks their structure again, which cannot fail
+    /// here.
     pub fn into_matrix(self, rows: usize, cols: usize) -> CsrMatrix {
         CsrMatrix::new((rows, cols), self.pointers, self.indices, self.values)
     }
 }
 
-/// Turns compressed lines around: what was index becomes line. Stable, so indices ascend afterwards.
+/// Transposes compressed arrays (CSR to CSC, or the reverse). The counting sort is stable, so the
+/// resulting indices are sorted.
 ///
-/// O(nnz + `across`) time; `across` is the bound of the indices.
+/// O(nnz + `minor_dim`) time, where `minor_dim` is the exclusive upper bound of the indices.
 pub(crate) fn transpose(
     minor_dim: usize,
     pointers: &[u32],
@@ -93,7 +97,7 @@ pub(crate) fn transpose(
     }
 }
 
-/// Sorts coordinates into rows, each row in order of arrival.
+/// Groups COO triplets by row, preserving the input order within each row.
 fn coo_to_csr(
     rows: usize,
     row_indices: Vec<u32>,
@@ -112,7 +116,7 @@ fn coo_to_csr(
     CompressedArrays { pointers: ends_to_pointers(next), indices, values: csr_values }
 }
 
-/// Where each line starts, by counting.
+/// Returns the start offset of each row (or column), as in a counting sort.
 fn start_offsets(major_dim: usize, major_indices: &[u32]) -> Vec<u32> {
     let mut starts = vec![0u32; major_dim];
     for &line in major_indices {
@@ -125,13 +129,14 @@ fn start_offsets(major_dim: usize, major_indices: &[u32]) -> Vec<u32> {
     starts
 }
 
-/// After scattering, each start has moved to its line's end: shifted by one they are the pointers.
+/// Converts end offsets, which is what the start offsets have become after scattering, into
+/// pointers.
 fn ends_to_pointers(mut ends: Vec<u32>) -> Vec<u32> {
     ends.insert(0, 0);
     ends
 }
 
-/// Sorts each row by column and adds up duplicates, in place; rows that are in order stay untouched.
+/// Sorts each row by column and sums duplicates, in place.
 fn sum_duplicates(mut rows: CompressedArrays) -> Result<CompressedArrays, Vec<SystemError>> {
     if rows.is_canonical() {
         return Ok(rows);
@@ -153,10 +158,10 @@ fn sum_duplicates(mut rows: CompressedArrays) -> Result<CompressedArrays, Vec<Sy
                 nnz += 1;
             }
         }
-        // Kept entries never outnumber those read, so the row's own range has been read by now.
+        // The row's range has already been read, so its pointer can be overwritten.
         rows.pointers[row] = row_start as u32;
     }
-    *rows.pointers.last_mut().expect("pointers hold at least the closing one") = nnz as u32;
+    *rows.pointers.last_mut().expect("there is always at least one row pointer") = nnz as u32;
     rows.indices.truncate(nnz);
     rows.values.truncate(nnz);
     if nnz < rows.indices.capacity() / 2 {
@@ -174,7 +179,7 @@ fn check_finite_sum(row: usize, col: u32, sum: f64) -> Result<(), Vec<SystemErro
     Err(vec![SystemError::new(SystemField::Values, expected, sum.to_string())])
 }
 
-/// Stable: equal columns keep their order of arrival, so that their sum does not depend on the sort.
+/// Sorts a row by column. The sort is stable, so duplicates are summed in input order.
 fn sort_row(indices: &mut [u32], values: &mut [f64], scratch: &mut Vec<(u32, f64)>) {
     if indices.is_sorted() {
         return;
@@ -197,7 +202,7 @@ fn dense_to_csr(rows: usize, cols: usize, mut values: Vec<f64>) -> CompressedArr
         indices.extend((0..).zip(row).filter(|&(_, &value)| value != 0.0).map(|(col, _)| col));
         pointers.push(indices.len() as u32);
     }
-    // In place: a dense matrix is large, and a second copy of its values would double it.
+    // Compact in place to avoid a second copy of a large dense matrix.
     values.retain(|&value| value != 0.0);
     values.shrink_to_fit();
     CompressedArrays { pointers, indices, values }
@@ -233,7 +238,7 @@ mod tests {
     }
 
     fn error_locations(rows: usize, cols: usize, arrays: MatrixArrays) -> Vec<(M, Option<usize>)> {
-        let errors = assemble(rows, cols, arrays).expect_err("faults");
+        let errors = assemble(rows, cols, arrays).expect_err("the arrays are invalid");
         errors.iter().map(|error| (error.field, error.index)).collect()
     }
 
@@ -336,7 +341,7 @@ mod tests {
 
     #[test]
     fn reports_all_errors_at_once() {
-        // Section 9.1: 1000 by 1000 with four column pointers; a row beyond that stands for the second.
+        // A 1000 × 1000 matrix with only four column pointers and a row index out of range.
         let arrays = csc(&[0, 2, 4, 5], &[0, 1, 1, 1000, 2], &[2.0, -1.0, -1.0, 2.0, 2.0]);
         check(1000, arrays, &[(M::ColPointers, None), (M::RowIndices, Some(3))]);
     }

@@ -1,13 +1,14 @@
-//! Parts of a system that nothing holds: connected unknowns whose rows all add up to 0, so that any constant may
-//! be added to them. Grids without a slack, islands, circuits without ground, undiscounted chains.
+//! Floating (ungrounded) components: connected sets of unknowns whose rows all sum to 0, so that
+//! they are determined only up to a constant. Examples are power grids without a slack bus,
+//! islands, circuits without ground and undiscounted Markov chains.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::sparse::system::Rows;
 
-/// The floating parts, each with its unknowns in ascending order. O(nnz), less where one row shows that there is
-/// none.
+/// Returns the floating components, each as a sorted list of unknowns. O(nnz); for a connected
+/// matrix it stops at the first row with a nonzero sum.
 pub(crate) fn components(rows: Rows, is_connected: bool) -> Vec<Vec<u32>> {
     let n = rows.count();
     if is_connected {
@@ -32,8 +33,7 @@ pub(crate) fn components(rows: Rows, is_connected: bool) -> Vec<Vec<u32>> {
     components
 }
 
-/// Whether the entries of a row add up to 0, but for what rounding has made of its diagonal. An empty row says
-/// nothing of the kind.
+/// Returns whether the entries of a row sum to 0, up to rounding. False for an empty row.
 pub(crate) fn has_zero_row_sum(rows: Rows, row: usize) -> bool {
     let values = rows.row(row).1;
     let (sum, magnitude) = values
@@ -42,13 +42,15 @@ pub(crate) fn has_zero_row_sum(rows: Rows, row: usize) -> bool {
     is_zero_sum(sum, magnitude, values.len())
 }
 
-/// Whether all that a row has beside its diagonal is of the other sign: what flows out flows in elsewhere.
+/// Returns whether no off-diagonal entry of a row has the sign of the diagonal, as in a
+/// conservation law.
 pub(crate) fn is_balance_equation(rows: Rows, row: usize) -> bool {
     let diagonal = rows.diagonal(row).unwrap_or(0.0);
     rows.entries(row).all(|(col, value)| col as usize == row || value * diagonal.signum() <= 0.0)
 }
 
-/// Whether entries with this sum, and this sum of magnitudes, are meant to add up to 0.
+/// Returns whether `sum` is 0 up to rounding, given the number of terms and the sum of their
+/// absolute values, `magnitude`.
 pub(crate) fn is_zero_sum(sum: f64, magnitude: f64, entries: usize) -> bool {
     magnitude > 0.0 && sum.abs() <= (entries as f64 + 2.0) * f64::EPSILON * magnitude
 }
@@ -73,12 +75,12 @@ pub(crate) fn component_roots(rows: Rows) -> Vec<u32> {
     (0..rows.count() as u32).map(|node| find_root(&mut parents, node)).collect()
 }
 
-/// Estimates the most probable state of the Markov chain that contains `start`. `rows` is its generator, with a
-/// symmetric pattern. O(entries of the part · log).
+/// Estimates the most probable state of the Markov chain that contains `start`. `rows` is its
+/// generator, with a symmetric pattern. O(m log m) for a component with m entries.
 ///
-/// That row is the one to pin: pinning a state with stationary probability `p` amplifies errors by `1 / p`, which is
-/// exponentially large in a chain with drift. Probabilities come from detailed balance along a spanning tree, so they are
-/// exact for reversible chains.
+/// This state is the best row to pin: pinning a state with stationary probability `p` amplifies
+/// errors by `1 / p`, which is exponentially large in a chain with drift. Probabilities come from
+/// detailed balance along a spanning tree, so they are exact for reversible chains.
 pub(crate) fn most_probable_state(rows: Rows, start: u32) -> u32 {
     let mut log_probabilities = BTreeMap::from([(start, 0.0_f64)]);
     let mut queue = VecDeque::from([start]);
@@ -100,7 +102,8 @@ pub(crate) fn most_probable_state(rows: Rows, start: u32) -> u32 {
     largest.map_or(start, |(row, _)| row)
 }
 
-/// Guesses a probable state of any Markov chain: follows the fastest transitions from `start` until a state repeats.
+/// Guesses a probable state of any Markov chain: follows the fastest transitions from `start` until
+/// a state repeats.
 pub(crate) fn follow_fastest_transitions(rows: Rows, start: u32) -> u32 {
     let (mut row, mut visited) = (start, BTreeSet::new());
     while visited.insert(row) {
@@ -112,27 +115,31 @@ pub(crate) fn follow_fastest_transitions(rows: Rows, start: u32) -> u32 {
     row
 }
 
-/// Looks for rows from which no path leads back out, as in a chain whose other states are left for good. There alone
-/// a row follows from the others. For searches in parts that have nothing in common.
+/// A search for a closed communicating class of a Markov chain: a strongly connected set of rows
+/// with no outgoing edge. Only rows in such a class depend linearly on the others. The state can be
+/// reused for searches in disjoint components.
 #[derive(Default)]
 pub(crate) struct ClosedClassSearch {
-    /// When each row was reached, from 1, and the earliest one that it leads back to.
+    /// The order in which each row was first visited, counting from 1. 0 means unvisited.
     preorder: Vec<u32>,
     lowlink: Vec<u32>,
     count: u32,
 }
 
 impl ClosedClassSearch {
-    /// A row of a closed class that `start` leads to. O(entries on the way).
+    /// Returns a row of a closed class that is reachable from `start`. Linear in the number of
+    /// entries visited.
     ///
-    /// Source: Tarjan 1972. The first strongly connected component that the search completes is closed.
+    /// Source: Tarjan 1972. The first strongly connected component that the search completes is
+    /// closed.
     pub fn row(&mut self, rows: Rows, start: u32) -> u32 {
         self.preorder.resize(rows.count(), 0);
         self.lowlink.resize(rows.count(), 0);
         let mut path = vec![(start, 0)];
         self.visit(start);
         loop {
-            let (node, next) = path.last_mut().expect("the first row completes a component");
+            let (node, next) =
+                path.last_mut().expect("the search returns before the path becomes empty");
             let (row, (cols, values)) = (*node, rows.row(*node as usize));
             let edges = cols.iter().zip(values).skip(*next);
             let Some((skipped, (&to, _))) =
@@ -143,7 +150,7 @@ impl ClosedClassSearch {
                     return row;
                 }
                 path.pop();
-                let (parent, _) = path.last().expect("it leads back to an earlier row");
+                let (parent, _) = path.last().expect("a row with a smaller lowlink has a parent");
                 let parent = &mut self.lowlink[*parent as usize];
                 *parent = lowlink.min(*parent);
                 continue;
@@ -202,7 +209,8 @@ mod tests {
 
     #[test]
     fn finds_closed_class_from_any_start() {
-        // 0 and 1 lead to each other and to 2; 2, 3 and 4 go round; 5 leads there.
+        // 0 and 1 form a cycle with an edge to 2. The closed class is the cycle 2, 3, 4, which 5
+        // also leads into.
         let edges = [(0, 1), (1, 0), (1, 2), (2, 3), (3, 4), (4, 2), (5, 4)];
         let arrays = MatrixArrays::Coordinates {
             row_indices: edges.iter().map(|edge| edge.0).collect(),

@@ -1,33 +1,34 @@
-//! Large arrays on huge pages. A product with a matrix without locality misses the address cache at
-//! every entry: 2 MiB pages made it 1.8 times as fast on a random matrix of 10⁶ rows.
+//! Transparent huge pages for large arrays. A product with a matrix that has poor locality misses
+//! the TLB on every entry: 2 MiB pages made it 1.8 times as fast on a random matrix with 10⁶ rows.
 //!
-//! Only advice to the kernel: where it is not taken, or not Linux, everything works as before.
+//! This is only advice to the kernel (`madvise`). If it is ignored, or on systems other than Linux,
+//! only performance is affected.
 
-/// Smaller arrays fit the address cache as they are.
+/// Minimum array size for huge pages. The TLB covers smaller arrays with ordinary pages.
 const MIN_BYTES: usize = 4 << 20;
 
-/// `n` zeros, on huge pages if they are many.
+/// Returns a vector of `n` zeros, on huge pages if it is large.
 pub(crate) fn zeros(n: usize) -> Vec<f64> {
     let values = vec![0.0; n];
     advise(&values, Advice::HugePage);
     values
 }
 
-/// `n` times `value`, on huge pages if they are many.
+/// Returns a vector of `n` copies of `value`, on huge pages if it is large.
 pub(crate) fn filled<T: Copy>(value: T, n: usize) -> Vec<T> {
     let mut values = with_capacity(n);
     values.resize(n, value);
     values
 }
 
-/// Room for `n` values, on huge pages if they are many.
+/// Returns an empty vector with capacity `n`, on huge pages if it is large.
 pub(crate) fn with_capacity<T>(n: usize) -> Vec<T> {
     let mut values = Vec::with_capacity(n);
     advise(values.spare_capacity_mut(), Advice::HugePage);
     values
 }
 
-/// Moves an array that is already filled onto huge pages, if it is large. About as dear as a copy.
+/// Moves an initialized array onto huge pages if it is large. Costs about as much as a copy.
 pub(crate) fn collapse<T>(values: &[T]) {
     advise(values, Advice::Collapse);
 }
@@ -56,8 +57,9 @@ fn advise<T>(values: &[T], advice: Advice) {
         Advice::HugePage => 14,
         Advice::Collapse => 25,
     };
-    // SAFETY: whole pages inside one live allocation; neither MADV_HUGEPAGE nor MADV_COLLAPSE changes
-    // what memory holds. A refusal leaves everything as it was, so the result is of no interest.
+    // SAFETY: the range consists of whole pages inside one live allocation, and neither
+    // MADV_HUGEPAGE nor MADV_COLLAPSE changes the contents of memory. Failure has no effect, so the
+    // result is ignored.
     unsafe { madvise(first as *mut c_void, end - first, advice) };
 }
 

@@ -8,11 +8,12 @@ use crate::sparse::system::{LinearSystem, MatrixArrays, SystemError, SystemField
 
 /// The matrix `A` as input to [`solve`](crate::solve) or [`Solver::new`](crate::Solver::new).
 ///
-/// Build it from triplets or from raw CSR or CSC arrays, or pass an `sprs` matrix (`CsMat` in either storage order, or
-/// `TriMat`; owned or borrowed) directly.
+/// Build it from triplets or from raw CSR or CSC arrays, or pass an `sprs` matrix (`CsMat` in
+/// either storage order, or `TriMat`; owned or borrowed) directly.
 ///
-/// Indices count from 0, have any integer type, and may come in any order. Duplicates are summed, as in SciPy. The
-/// arrays are validated when the matrix is used. Rows and entries are limited to 2³² − 1 each.
+/// Indices count from 0, have any integer type, and may come in any order. Duplicates are summed,
+/// as in SciPy. The arrays are validated when the matrix is used. Rows and entries are limited to
+/// 2³² − 1 each.
 ///
 /// ```
 /// use weir_solver::{Matrix, Options, solve};
@@ -51,8 +52,8 @@ impl Matrix {
         Self { shape: (n, n), arrays }
     }
 
-    /// Creates an n × n matrix from CSR arrays: row `i` has `values[k]` in column `indices[k]`, for `k` from
-    /// `pointers[i]` to `pointers[i + 1] − 1`. `pointers` has length n + 1.
+    /// Creates an n × n matrix from CSR arrays: row `i` has `values[k]` in column `indices[k]`, for
+    /// `k` from `pointers[i]` to `pointers[i + 1] − 1`. `pointers` has length n + 1.
     pub fn from_csr(
         n: usize,
         pointers: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
@@ -66,8 +67,8 @@ impl Matrix {
         Self { shape: (n, n), arrays }
     }
 
-    /// Creates an n × n matrix from CSC arrays: column `j` has `values[k]` in row `indices[k]`, for `k` from
-    /// `pointers[j]` to `pointers[j + 1] − 1`. `pointers` has length n + 1.
+    /// Creates an n × n matrix from CSC arrays: column `j` has `values[k]` in row `indices[k]`, for
+    /// `k` from `pointers[j]` to `pointers[j + 1] − 1`. `pointers` has length n + 1.
     pub fn from_csc(
         n: usize,
         pointers: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,

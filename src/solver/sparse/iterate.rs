@@ -1,5 +1,5 @@
-//! What every method works on: the problem as it stands and the iterate `(x, r)`, which all methods
-//! share, so that a solve can change its method without losing anything.
+//! The problem and the iterate `(x, r)`. All methods share these types, so a solve can switch
+//! methods without losing progress.
 
 use crate::sparse::kernel;
 use crate::sparse::system::Rows;
@@ -7,27 +7,28 @@ use crate::types::cancel::CancelToken;
 use crate::types::options::MethodName;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
-/// `A x = b` as a method sees it: n by n, in the engine's scaling.
+/// A method's view of the n × n system `A x = b`, after the solver's scaling.
 #[derive(Clone, Copy)]
 pub(crate) struct Problem<'a> {
     pub rows: Rows<'a>,
-    /// Where `A` is not what `rows` hold; each place once. What is set up for `A`, and sweeps over rows, go
-    /// by `rows` alone.
+    /// Differences between `A` and `rows`, at most one per position. Preconditioners,
+    /// factorizations and row sweeps use `rows` only.
     pub corrections: &'a [EntryDifference],
     pub rhs: &'a [f64],
-    /// A residual of at most this counts as 0 in its row; empty where every residual counts.
+    /// Per-row limits at or below which a residual is treated as 0. Empty if there are no such
+    /// limits.
     pub row_limits: &'a [f64],
-    /// Residual norm at or below which the solve is done.
+    /// Residual norm at or below which the solve has converged.
     pub threshold: f64,
-    /// Iterations done before this step, over all methods.
+    /// Iterations before this step, summed over all methods.
     pub iteration: u64,
-    /// What the method's own vectors and factors may take.
+    /// Memory limit for the method's work vectors and factors.
     pub max_memory_bytes: u64,
-    /// Set when nobody wants the result any more; what takes long looks at it.
+    /// Checked by long-running operations, which stop early once it is cancelled.
     pub cancel: &'a CancelToken,
 }
 
-/// `A[row, col]` is what the rows hold and this difference.
+/// A correction to a stored entry: `A[row, col]` is the stored value plus `difference`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct EntryDifference {
     pub row: u32,
@@ -36,14 +37,14 @@ pub(crate) struct EntryDifference {
 }
 
 impl EntryDifference {
-    /// What it adds to an entry of `A x`: which, and how much.
+    /// Returns the row of `A x` that this correction affects, and the term that it adds.
     fn product_term(&self, x: &[f64]) -> (usize, f64) {
         (self.row as usize, self.difference * x[self.col as usize])
     }
 }
 
 impl<'a> Problem<'a> {
-    /// Every row counts, nothing is corrected, and no memory is short.
+    /// Creates a problem with no row limits, corrections or memory limit, and a threshold of 0.
     pub fn new(rows: Rows<'a>, rhs: &'a [f64], cancel: &'a CancelToken) -> Self {
         Self {
             rows,
@@ -57,7 +58,7 @@ impl<'a> Problem<'a> {
         }
     }
 
-    /// `y = A x`.
+    /// Computes `y = A x`.
     pub fn product(&self, x: &[f64], y: &mut [f64]) {
         self.rows.product(x, y);
         for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
@@ -65,7 +66,7 @@ impl<'a> Problem<'a> {
         }
     }
 
-    /// `y = A x`; returns `w · y`. One pass over `A`.
+    /// Computes `y = A x` and returns `w · y`. One pass over `A`.
     pub fn product_dot(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> f64 {
         let mut dot = self.rows.product_dot(x, w, y);
         for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
@@ -75,7 +76,7 @@ impl<'a> Problem<'a> {
         dot
     }
 
-    /// `y = A x`; returns `w · y` and `y · y`. One pass over `A`.
+    /// Computes `y = A x` and returns `w · y` and `y · y`. One pass over `A`.
     pub fn product_two_dots(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> [f64; 2] {
         let [mut dot, mut square] = self.rows.product_two_dots(x, w, y);
         for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
@@ -87,7 +88,8 @@ impl<'a> Problem<'a> {
         [dot, square]
     }
 
-    /// `r = b − A x`, without the rows that are within their limits; returns `‖r‖₂`. One pass over `A`.
+    /// Computes `r = b − A x`, zeroes the entries that are within their row limits, and returns
+    /// `‖r‖₂`. One pass over `A`.
     pub fn residual(&self, x: &[f64], r: &mut [f64]) -> f64 {
         let norm = self.rows.residual(x, self.rhs, r);
         if self.corrections.is_empty() && self.row_limits.is_empty() {
@@ -100,25 +102,25 @@ impl<'a> Problem<'a> {
         kernel::norm2(r)
     }
 
-    /// `r −= (A − rows) x`.
+    /// Computes `r −= (A − rows) x`.
     pub fn subtract_corrections(&self, x: &[f64], r: &mut [f64]) {
         for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             r[row] -= term;
         }
     }
 
-    /// n.
+    /// Returns the number of unknowns, n.
     pub fn order(&self) -> usize {
         self.rhs.len()
     }
 
-    /// The work of one product with `A`.
+    /// Returns the work of one product with `A`.
     pub fn product_work(&self) -> Work {
         let nonzeros = self.rows.values.len() as u64;
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
-    /// The work of `count` passes over a vector.
+    /// Returns the work of `count` passes over a vector.
     pub fn vector_work(&self, count: u64) -> Work {
         let entries = count * self.order() as u64;
         Work { nonzeros: entries, flops: 2 * entries }
@@ -130,28 +132,29 @@ impl<'a> Problem<'a> {
 pub(crate) struct Iterate {
     pub x: Vec<f64>,
     pub r: Vec<f64>,
-    /// `‖r‖₂` as tracked.
+    /// `‖r‖₂` as tracked by the method.
     pub norm: f64,
-    /// Whether `r` was measured for this very `x` (up to the rounding of the measurement).
+    /// Whether `r` was computed as `b − A x` for the current `x`, as opposed to updated by a
+    /// recurrence.
     pub is_true_residual: bool,
 }
 
 impl Iterate {
-    /// Measures `r = b − A x`. One product. Its norm is infinite where an entry of `x` is no number, also where no row
-    /// has a use for that entry.
+    /// Recomputes `r = b − A x` with one product. The norm is set to infinity if any entry of `x`
+    /// is not finite, even an entry that no row refers to.
     pub fn measure(&mut self, problem: &Problem) {
         let norm = problem.residual(&self.x, &mut self.r);
         self.norm = if self.x.iter().all(|x| x.is_finite()) { norm } else { f64::INFINITY };
         self.is_true_residual = true;
     }
 
-    /// Takes over a norm that the method tracked without measuring.
+    /// Records a residual norm that the method obtained by a recurrence.
     pub fn track(&mut self, norm: f64) {
         self.norm = norm;
         self.is_true_residual = false;
     }
 
-    /// `x += a p` and `r −= a q`; returns `r · r`.
+    /// Computes `x += a p` and `r −= a q`, and returns `r · r`.
     pub fn advance(&mut self, a: f64, p: &[f64], q: &[f64]) -> f64 {
         let entries = 2 * p.len();
         let [square] =
@@ -168,7 +171,7 @@ impl Iterate {
         square
     }
 
-    /// `x += a p` and `r −= a q`; returns `r · r` and `Σ wᵢ rᵢ²`.
+    /// Computes `x += a p` and `r −= a q`, and returns `r · r` and `Σ wᵢ rᵢ²`.
     pub fn advance_weighted(&mut self, a: f64, p: &[f64], q: &[f64], w: &[f64]) -> [f64; 2] {
         let entries = 2 * p.len();
         kernel::fold_chunks_pair(&mut self.x, &mut self.r, entries, |start, x, r| {
@@ -185,19 +188,19 @@ impl Iterate {
     }
 }
 
-/// What one step of a method did.
+/// The result of one step of a method.
 #[derive(Debug)]
 pub(crate) enum MethodStep {
     Prepared(Preparation),
     Iterated(Work),
-    /// The method cannot go on; `x` and `r` are as after the last good iteration.
+    /// The method cannot continue. `x` and `r` are those of the last successful iteration.
     Failed(StopReason),
-    /// The method could go on, but at a predicted cost above the one it was allowed; `(x, r)` is valid.
+    /// The method could continue, but its predicted cost exceeds its budget. `(x, r)` is valid.
     TooExpensive(String),
 }
 
 impl MethodStep {
-    /// A division by a vanished quantity.
+    /// Returns the failure for a breakdown in which the divisor `quantity` became zero.
     pub fn breakdown(method: MethodName, problem: &Problem, quantity: &'static str) -> Self {
         Self::Failed(StopReason::Breakdown { method, iteration: problem.iteration, quantity })
     }

@@ -1,8 +1,8 @@
-//! The loops that a solve spends its time in: products with `A` and fused vector updates on raw
-//! slices. Owns chunking and parallelism; what the numbers mean is decided by the methods.
+//! The hot loops of a solve: matrix-vector products and fused vector updates on raw slices, with
+//! their chunking and parallelism.
 //!
-//! Every sum is taken over fixed chunks of [`CHUNK`] rows that are added in order, so the number of
-//! threads never changes a bit.
+//! Every sum is computed over fixed chunks of [`CHUNK`] rows, and the partial sums are added in
+//! order, so results are bitwise identical for any number of threads.
 
 pub(crate) mod error_free;
 pub(crate) mod truncated;
@@ -23,67 +23,67 @@ pub(crate) use vectors::{
 /// Rows per partial sum.
 pub(crate) const CHUNK: usize = 4_096;
 
-/// Below this many touched entries one thread is faster than waking a second one (measured: a
-/// parallel pass costs about 10 µs to start, which is what 16,000 entries take in cache).
+/// Minimum number of entries for a parallel pass. Measured: starting one costs about 10 µs, as much
+/// as processing 16,000 cached entries.
 const MIN_PARALLEL_ENTRIES: usize = 1 << 16;
 
-/// Matrices with fewer entries stay in the second-level cache from one product to the next.
+/// Matrices with fewer entries than this stay in the L2 cache between products.
 const MIN_STREAMED_ENTRIES: usize = 1 << 15;
 
-/// How many entries ahead a streamed matrix is asked for. The processor's own prefetching stops at page
-/// ends and is busy with `x`: asking made a product with a Poisson matrix of 10⁶ rows 1.5 times as fast
-/// (64 entries 1.25, 128 1.39, 256 1.51, 512 1.43, 1,024 1.29 times).
+/// Prefetch distance for a streamed matrix, in entries. The hardware prefetcher stops at page
+/// boundaries and is occupied with `x`. Measured speedup of a product with a Poisson matrix of 10⁶
+/// rows, by distance: 64: 1.25, 128: 1.39, 256: 1.51, 512: 1.43, 1,024: 1.29.
 const PREFETCH_DISTANCE: usize = 256;
 
-/// How many values ahead a pass over runs of equal stencils asks for, into the second-level cache. On a
-/// Poisson matrix of 10⁶ rows one product took 1.01 times as long as a triad of as many bytes (256 values
-/// 1.70, 512 1.14, 2,048 1.05 times; into the first level never below 1.20).
+/// L2 prefetch distance for stencil runs, in values. On a Poisson matrix of 10⁶ rows, a product
+/// took 1.01 times as long as a STREAM triad over as many bytes. Other distances gave 1.70 (256),
+/// 1.14 (512) and 1.05 (2,048); prefetching into L1 never gave less than 1.20.
 const RUN_PREFETCH_DISTANCE: usize = 1_024;
 
-/// Values of a cache line.
+/// Number of `f64` values in a cache line.
 const VALUES_PER_CACHE_LINE: usize = 8;
 
-/// Asks for the cache line of `slice[at]`, which may lie beyond the end.
+/// Prefetches the cache line of `slice[index]`. `index` may be out of bounds.
 #[inline(always)]
 pub(crate) fn prefetch<T>(slice: &[T], index: usize) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        // SAFETY: a prefetch reads nothing and faults nowhere, whatever the address.
+        // SAFETY: a prefetch does not dereference its address and never faults.
         unsafe { _mm_prefetch::<_MM_HINT_T0>(slice.as_ptr().wrapping_add(index).cast()) };
     }
     #[cfg(not(target_arch = "x86_64"))]
     let _ = (slice, index);
 }
 
-/// As [`prefetch`], but no nearer than the second-level cache: so many lines may be under way to it that
-/// memory is kept busy, which the few buffers of the first level do not allow.
+/// Prefetches like [`prefetch`], but only into L2. L2 allows enough outstanding requests to
+/// saturate memory bandwidth, which the few fill buffers of L1 do not.
 #[inline(always)]
 fn prefetch_l2<T>(slice: &[T], index: usize) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T1, _mm_prefetch};
-        // SAFETY: a prefetch reads nothing and faults nowhere, whatever the address.
+        // SAFETY: a prefetch does not dereference its address and never faults.
         unsafe { _mm_prefetch::<_MM_HINT_T1>(slice.as_ptr().wrapping_add(index).cast()) };
     }
     #[cfg(not(target_arch = "x86_64"))]
     let _ = (slice, index);
 }
 
-/// Two numbers that are read and written together.
+/// Two values that are loaded and stored together.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, align(16))]
 pub(crate) struct Pair(pub [f64; 2]);
 
 impl Pair {
-    /// Writes both numbers in one go: a read of the pair cannot be served from a write of its half
-    /// and would wait until that has reached the cache.
+    /// Writes both values with one store. Two half-width stores cannot be forwarded to a load of
+    /// the pair, which would stall until they reach the cache.
     #[inline(always)]
     pub fn write(&mut self, [first, second]: [f64; 2]) {
         #[cfg(target_arch = "x86_64")]
         {
             use std::arch::x86_64::{_mm_set_pd, _mm_store_pd};
-            // SAFETY: the target is 16 bytes aligned to 16; SSE2 is part of x86-64.
+            // SAFETY: the target is 16 bytes long and 16-byte aligned, and SSE2 is part of x86-64.
             unsafe { _mm_store_pd(self.0.as_mut_ptr(), _mm_set_pd(second, first)) };
         }
         #[cfg(not(target_arch = "x86_64"))]
@@ -93,41 +93,42 @@ impl Pair {
     }
 }
 
-/// Vectors with fewer entries stay in the second-level cache while a matrix streams by.
+/// Vectors shorter than this stay in the L2 cache while the matrix is streamed.
 const MIN_SCATTERED_ORDER: usize = 1 << 17;
 
-/// Columns farther than this from the diagonal are not in a near cache because of the rows before.
+/// Distance from the diagonal beyond which an entry of `x` is unlikely to be cached from the
+/// preceding rows.
 const FAR_COLUMN_DISTANCE: usize = 1 << 15;
 
-/// How many entries ahead a scattered matrix asks for the entries of `x`: the product with a random matrix
-/// of 10⁶ rows became 1.25 times as fast, 1.6 times beside a busy neighbour (32 entries 1.15, 128 0.95
-/// times). A matrix with near columns would lose 15 % by it.
+/// Prefetch distance for `x` in a scattered matrix, in entries. Measured speedup of a product with
+/// a random matrix of 10⁶ rows: 1.25, or 1.6 next to a busy process (distance 32: 1.15, 128: 0.95).
+/// A matrix with columns near the diagonal would be 15% slower.
 const GATHER_PREFETCH_DISTANCE: usize = 64;
 
-/// Where a pass over the rows finds what it needs.
+/// The memory access pattern of a pass over the rows, which determines what is prefetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AccessPattern {
-    /// Everything in a near cache.
+    /// The matrix and `x` fit in cache.
     Cached,
-    /// The matrix comes from memory in order, `x` mostly from a near cache.
+    /// The matrix is streamed from memory, and `x` is mostly cached.
     Streamed,
-    /// The matrix comes from memory in order, the entries of `x` from anywhere.
+    /// The matrix is streamed from memory, and `x` is accessed at random.
     Scattered,
 }
 
 impl AccessPattern {
-    /// As constants for the loops that are compiled for each.
+    /// The variants as `u8`, for use as const generic arguments.
     pub const CACHED: u8 = Self::Cached as u8;
     pub const STREAMED: u8 = Self::Streamed as u8;
     pub const SCATTERED: u8 = Self::Scattered as u8;
 }
 
-/// Whether a pass over this many matrix entries comes from memory, not from a near cache.
+/// Returns whether a matrix with `entries` entries is too large for the L2 cache.
 pub(crate) fn is_streamed(entries: usize) -> bool {
     entries >= MIN_STREAMED_ENTRIES
 }
 
-/// Asks for the entries that a pass in `DIRECTION` (1 or −1), now at `at`, comes to later.
+/// Prefetches the matrix entries ahead of `index`, for a pass in `DIRECTION` (1 or −1).
 #[inline(always)]
 pub(crate) fn prefetch_entries<const DIRECTION: isize>(
     indices: &[u32],
@@ -139,16 +140,17 @@ pub(crate) fn prefetch_entries<const DIRECTION: isize>(
     prefetch(indices, ahead);
 }
 
-/// Products with `A`, n by n. Every vector has length n.
+/// Products with the n × n matrix `A`. Every vector has length n.
 impl Rows<'_> {
-    /// `aᵢ · x`.
+    /// Returns `aᵢ · x`.
     ///
     /// # Safety
-    /// `i` is below n and `x` has length n.
+    /// `i` must be less than n, and `x` must have length n.
     #[inline(always)]
     pub(crate) unsafe fn row_dot<const ACCESS: u8>(&self, i: usize, x: &[f64]) -> f64 {
-        // SAFETY: `i < n`, row pointers ascend up to the length of both entry arrays, and every
-        // column index is below n: sprs checks that structure when a matrix is built.
+        // SAFETY: `i < n`, the row pointers are nondecreasing and bounded by the length of both
+        // entry arrays, and every column index is less than n. `sprs` checks this structure when a
+        // matrix is built.
         unsafe {
             let (start, end) = self.row_range::<ACCESS, f64>(i, x);
             let mut sum = 0.0;
@@ -160,10 +162,10 @@ impl Rows<'_> {
         }
     }
 
-    /// The products of row `i` with two vectors whose entries lie side by side.
+    /// Returns the dot products of row `i` with two interleaved vectors.
     ///
     /// # Safety
-    /// `i` is below n and `pairs` has length n.
+    /// `i` must be less than n, and `pairs` must have length n.
     #[inline(always)]
     pub(crate) unsafe fn row_dot_pair<const ACCESS: u8>(
         &self,
@@ -184,10 +186,10 @@ impl Rows<'_> {
         }
     }
 
-    /// Where row `i` lies in the entry arrays. Asks for what the pass comes to later.
+    /// Returns the range of row `i` in the entry arrays, and prefetches data for later rows.
     ///
     /// # Safety
-    /// `i` is below n and `x` has length n.
+    /// `i` must be less than n, and `x` must have length n.
     #[inline(always)]
     unsafe fn row_range<const ACCESS: u8, T>(&self, i: usize, x: &[T]) -> (usize, usize) {
         // SAFETY: there are n + 1 row pointers.
@@ -200,7 +202,8 @@ impl Rows<'_> {
             && end + GATHER_PREFETCH_DISTANCE <= self.indices.len()
         {
             for k in start..end {
-                // SAFETY: the row ends that far before the last entry.
+                // SAFETY: `k < end`, and `end + GATHER_PREFETCH_DISTANCE` was checked against the
+                // length above.
                 let col = unsafe { *self.indices.get_unchecked(k + GATHER_PREFETCH_DISTANCE) };
                 prefetch(x, col as usize);
             }
@@ -208,7 +211,7 @@ impl Rows<'_> {
         (start, end)
     }
 
-    /// From where a pass over the rows is served. O(1): looks at a sample of the rows.
+    /// Classifies the access pattern of a pass over the rows. O(1): inspects only a sample of rows.
     pub(crate) fn access_pattern(&self) -> AccessPattern {
         const SAMPLE_SIZE: usize = 64;
         let n = self.count();
@@ -228,20 +231,21 @@ impl Rows<'_> {
         if 4 * far > total { AccessPattern::Scattered } else { AccessPattern::Streamed }
     }
 
-    /// Asks for a part of the entries, from 0 on: there are as many as cache lines of values.
+    /// Prefetches cache line number `line` of the values, and the corresponding column indices,
+    /// into L2.
     #[inline(always)]
     pub(crate) fn prefetch_line(&self, line: usize) {
         let first = VALUES_PER_CACHE_LINE * line;
         if first < self.values.len() {
             prefetch_l2(self.values, first);
-            // A line holds twice as many of these.
+            // A cache line holds twice as many indices as values.
             if line.is_multiple_of(2) {
                 prefetch_l2(self.indices, first);
             }
         }
     }
 
-    /// `y = A x`.
+    /// Computes `y = A x`.
     pub fn product(&self, x: &[f64], y: &mut [f64]) {
         self.map_rows(x, y, |_, product, out| {
             *out = product;
@@ -249,7 +253,7 @@ impl Rows<'_> {
         });
     }
 
-    /// `y = A x`; returns `w · y`. One pass over `A`.
+    /// Computes `y = A x` and returns `w · y`. One pass over `A`.
     pub(crate) fn product_dot(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> f64 {
         assert!(w.len() == self.count());
         let [sum] = self.map_rows(x, y, |i, product, out| {
@@ -259,7 +263,7 @@ impl Rows<'_> {
         sum
     }
 
-    /// `y = A x`; returns `w · y` and `y · y`. One pass over `A`.
+    /// Computes `y = A x` and returns `w · y` and `y · y`. One pass over `A`.
     pub(crate) fn product_two_dots(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> [f64; 2] {
         assert!(w.len() == self.count());
         self.map_rows(x, y, |i, product, out| {
@@ -268,7 +272,7 @@ impl Rows<'_> {
         })
     }
 
-    /// `r = b − A x`; returns `‖r‖₂`. One pass over `A`.
+    /// Computes `r = b − A x` and returns `‖r‖₂`. One pass over `A`.
     pub(crate) fn residual(&self, x: &[f64], b: &[f64], r: &mut [f64]) -> f64 {
         assert!(b.len() == self.count());
         let [square] = self.map_rows(x, r, |i, product, out| {
@@ -279,7 +283,7 @@ impl Rows<'_> {
         norm_from_square(square, r)
     }
 
-    /// Calls `row(i, aᵢ · x, &mut y[i])` for every row and returns the ordered sums of what it yields.
+    /// Calls `row(i, aᵢ · x, &mut y[i])` for every row and sums the results in a fixed order.
     #[inline(always)]
     fn map_rows<const K: usize>(
         &self,
@@ -309,7 +313,8 @@ impl Rows<'_> {
         fold_chunks(y, self.values.len(), chunk)
     }
 
-    /// As [`map_csr_chunk`](Self::map_csr_chunk), with the columns taken from stencils.
+    /// Processes a chunk like [`map_csr_chunk`](Self::map_csr_chunk), but derives the column
+    /// indices from stencils.
     #[inline(always)]
     fn map_stencil_chunk<const K: usize>(
         &self,
@@ -350,7 +355,7 @@ impl Rows<'_> {
         let mut sums = [0.0; K];
         for (offset, out) in part.iter_mut().enumerate() {
             let i = start + offset;
-            // SAFETY: `i` is a position of the result, which has length n as `x` has.
+            // SAFETY: `i` indexes the result, and both the result and `x` have length n.
             let product = unsafe { self.row_dot::<ACCESS>(i, x) };
             let terms = row(i, product, out);
             for k in 0..K {
@@ -361,24 +366,24 @@ impl Rows<'_> {
     }
 }
 
-/// Rows with the same stencil.
+/// Consecutive rows with the same stencil.
 struct StencilRun<'a> {
     rows: Range<usize>,
-    /// From the first row's on.
+    /// The matrix values, starting at the first row of the run.
     values: &'a [f64],
     offsets: &'a [isize],
     x: &'a [f64],
 }
 
 impl StencilRun<'_> {
-    /// The entries of `x` that meet the entries `k` of the rows, one for each row.
+    /// Returns the entries of `x` that are multiplied by stencil entry `k`, one per row of the run.
     #[inline(always)]
     fn x_window(&self, k: usize) -> &[f64] {
         let first = self.rows.start.wrapping_add_signed(self.offsets[k]);
         &self.x[first..first + self.rows.len()]
     }
 
-    /// Calls `row(i, aᵢ · x, out)` for every row, each of `L` entries.
+    /// Calls `row(i, aᵢ · x, out)` for every row of a run whose stencil has `L` entries.
     #[inline(always)]
     fn map_fixed_width<const L: usize, const K: usize>(
         &self,
@@ -394,7 +399,8 @@ impl StencilRun<'_> {
             }
             let mut sum = 0.0;
             for k in 0..L {
-                // SAFETY: there is one value met for each row.
+                // SAFETY: each window has one element per row of the run, and `offset` indexes
+                // those rows.
                 sum += values[k] * unsafe { windows[k].get_unchecked(offset) };
             }
             let terms = row(self.rows.start + offset, sum, out);
@@ -404,7 +410,8 @@ impl StencilRun<'_> {
         }
     }
 
-    /// As [`map_fixed_width`](Self::map_fixed_width) where that is not known before.
+    /// Processes a run like [`map_fixed_width`](Self::map_fixed_width), for a stencil width known
+    /// only at run time.
     #[inline(always)]
     fn map_any_width<const K: usize>(
         &self,
@@ -431,8 +438,8 @@ impl StencilRun<'_> {
     }
 }
 
-/// Runs `chunk(start, part)` over fixed chunks of `y`, in parallel when `entries` of work make that
-/// pay, and adds the sums in the order of the chunks.
+/// Calls `chunk(start, part)` on fixed-size chunks of `y` and adds the returned sums in chunk
+/// order. Runs in parallel if the amount of work, `entries`, is large enough.
 #[inline(always)]
 pub(crate) fn fold_chunks<const K: usize>(
     y: &mut [f64],
@@ -451,7 +458,7 @@ pub(crate) fn fold_chunks<const K: usize>(
     sum_in_order(sums.into_iter())
 }
 
-/// As [`fold_chunks`] over two vectors of equal length.
+/// Runs like [`fold_chunks`], but over two vectors of equal length.
 #[inline(always)]
 pub(crate) fn fold_chunks_pair<const K: usize>(
     y: &mut [f64],
@@ -473,7 +480,7 @@ pub(crate) fn fold_chunks_pair<const K: usize>(
     sum_in_order(sums.into_iter())
 }
 
-/// Whether `entries` of work are worth waking other threads for, where there are any.
+/// Returns whether other threads are available and `entries` is enough work to justify waking them.
 fn is_parallel(entries: usize) -> bool {
     entries >= MIN_PARALLEL_ENTRIES && parallel::current_num_threads() > 1
 }
@@ -505,7 +512,7 @@ mod tests {
             let mut sum = 0.0;
             cols.iter().zip(values).for_each(|(&col, value)| sum += value * x[col as usize]);
             assert_eq!(*y, sum, "row {i}");
-            // SAFETY: `i` is below n, the length of `pairs`.
+            // SAFETY: `i` is less than n, the length of `pairs`.
             let both = unsafe { rows.row_dot_pair::<{ AccessPattern::SCATTERED }>(i, &pairs) };
             assert_eq!(both, [sum, 2.0 * sum], "row {i}");
         }
@@ -521,7 +528,7 @@ mod tests {
         check_product(scattered.rows(), AccessPattern::Scattered);
     }
 
-    /// A band of `width` entries on each side of the diagonal, values all different.
+    /// Returns a band matrix with `width` entries on each side of the diagonal and distinct values.
     fn band(n: usize, width: usize) -> LinearSystem {
         let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
         for row in 0..n {

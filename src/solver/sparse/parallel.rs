@@ -1,5 +1,5 @@
-//! The parts of rayon that the solver uses, or sequential stand-ins without the `rayon` feature. Callers split work into
-//! chunks of a fixed size, so the results do not depend on which is in use.
+//! The parts of rayon that the solver uses, or sequential stand-ins without the `rayon` feature.
+//! Callers split work into chunks of a fixed size, so the results do not depend on which is in use.
 
 #[cfg(feature = "rayon")]
 pub use rayon::{current_num_threads, join, prelude};

@@ -1,11 +1,13 @@
-//! How small a residual rounding allows, and how far a matrix is from a singular one.
+//! Rounding limits of the residual, extra-precise residuals, and the distance of a matrix to
+//! singularity.
 
 use crate::sparse::iterate::{Iterate, Problem};
 use crate::sparse::kernel::{self, error_free};
 use crate::sparse::system::Rows;
 
-/// The size of `‖b − A x‖₂` that rounding alone can cause: `γ ‖|A| |x| + |b|‖₂` with
-/// `γ = (k + 2) u`, `k` the longest row and `u = 2⁻⁵³`. Below it a measured residual says nothing.
+/// Returns the largest `‖b − A x‖₂` that rounding alone can cause: `γ ‖|A| |x| + |b|‖₂`, where
+/// `γ = (k + 2) u`, `k` is the length of the longest row and `u = 2⁻⁵³`. A computed residual below
+/// this limit carries no information.
 ///
 /// One pass over `A`. Source: Higham, *Accuracy and Stability of Numerical Algorithms*, §3.5.
 pub(crate) fn rounding_limit(problem: &Problem, x: &[f64]) -> f64 {
@@ -31,9 +33,11 @@ fn rounding_limits(problem: &Problem, x: &[f64]) -> Vec<f64> {
     magnitudes
 }
 
-/// The rounding limit at a measured iterate, if nothing but rounding keeps it from the threshold: in each row, so
-/// that a large one does not speak for the others. A limit above `‖b‖₂` is none: such an `x` has no digits, and
-/// zero is no worse.
+/// Returns the rounding limit if only rounding errors keep the measured residual of `iterate` above
+/// the threshold.
+///
+/// The test is made per row, so that a large row cannot mask the others. Returns `None` if the
+/// limit exceeds `‖b‖₂`: such an `x` has no correct digits and is no better than zero.
 pub(crate) fn attained_rounding_limit(problem: &Problem, iterate: &Iterate) -> Option<f64> {
     let limits = rounding_limits(problem, &iterate.x);
     let limit = kernel::norm2(&limits);
@@ -43,7 +47,8 @@ pub(crate) fn attained_rounding_limit(problem: &Problem, iterate: &Iterate) -> O
     (has_digits && iterate.r.iter().zip(&limits).all(is_within_limit)).then_some(limit)
 }
 
-/// Measures `r = b − A x` as if with twice the digits. One pass over `A`, some four times as long as a product.
+/// Recomputes `r = b − A x` in twice the working precision. One pass over `A`, about four times as
+/// slow as a product.
 pub(crate) fn measure_accurately(problem: &Problem, iterate: &mut Iterate) {
     let x = &iterate.x;
     for (row, (r, b)) in iterate.r.iter_mut().zip(problem.rhs).enumerate() {
@@ -56,11 +61,12 @@ pub(crate) fn measure_accurately(problem: &Problem, iterate: &mut Iterate) {
     iterate.is_true_residual = true;
 }
 
-/// Entries of a direction below this part of the largest are what rounding makes of a solve.
+/// Entries of a null vector below this fraction of its largest entry are treated as rounding noise.
 const NOISE_THRESHOLD: f64 = 1e-9;
 
-/// The smallest `ω` for which some `E` with `|E| ≤ ω |A|` makes `(A + E) z = 0`:
-/// `maxᵢ |A z|ᵢ / (|A| |z|)ᵢ`. Taken for `z` and for `z` without its noise, whichever is smaller; at most 1. Two passes over `A`.
+/// Returns the smallest `ω` for which some `E` with `|E| ≤ ω |A|` satisfies `(A + E) z = 0`, namely
+/// `maxᵢ |A z|ᵢ / (|A| |z|)ᵢ`. It is evaluated for `z` with and without its rounding noise, and the
+/// smaller value is returned. At most 1. Two passes over `A`.
 ///
 /// Source: Oettli and Prager 1964 with `b = 0`.
 pub(crate) fn distance_to_singular(rows: Rows, z: &[f64]) -> f64 {
@@ -70,8 +76,8 @@ pub(crate) fn distance_to_singular(rows: Rows, z: &[f64]) -> f64 {
     relative_product(rows, z).min(relative_product(rows, &denoised))
 }
 
-/// The smallest `ω` for which some `E` with `|E| ≤ ω |A|` makes `wᵀ (A + E) z = 0`: `|wᵀ A z| / (|w|ᵀ |A| |z|)`; 0 where
-/// no entry lies between them. One pass over `A`.
+/// Returns the smallest `ω` for which some `E` with `|E| ≤ ω |A|` satisfies `wᵀ (A + E) z = 0`,
+/// namely `|wᵀ A z| / (|w|ᵀ |A| |z|)`, or 0 if the denominator is 0. One pass over `A`.
 pub(crate) fn bilinear_backward_error(rows: Rows, w: &[f64], z: &[f64]) -> f64 {
     let weights = w.iter().enumerate();
     let terms = weights.flat_map(|(row, w)| {
@@ -90,7 +96,8 @@ fn relative_product(rows: Rows, z: &[f64]) -> f64 {
         let magnitude: f64 = terms().map(f64::abs).sum();
         match magnitude {
             0.0 => 0.0,
-            // A row that overflows tells nothing; as NaN it would be dropped from the maximum.
+            // An overflowing row is no evidence of singularity, and a NaN would be dropped by
+            // `max`.
             _ if !magnitude.is_finite() => 1.0,
             _ => terms().sum::<f64>().abs() / magnitude,
         }
@@ -107,13 +114,13 @@ mod tests {
         let values = (0..n * n).map(|k| entry(k / n, k % n)).collect();
         let system = LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, vec![1.0; n]);
         let found = distance_to_singular(system.unwrap().rows(), z);
-        assert!((found - expected).abs() <= 1e-15, "{found:e} is not {expected:e}");
+        assert!((found - expected).abs() <= 1e-15, "expected {expected:e}, found {found:e}");
     }
 
     #[test]
     fn singular_matrix_has_zero_distance() {
         check(2, |i, j| [[1.0, 2.0], [2.0, 4.0]][i][j], &[-2.0, 1.0], 0.0);
-        // A third unknown that the singular pair does not touch carries only noise.
+        // The third unknown is outside the singular block, so its entry is only noise.
         let block = |i: usize, j: usize| [[1.0, 2.0, 0.0], [2.0, 4.0, 0.0], [0.0, 0.0, 1.0]][i][j];
         check(3, block, &[-2e17, 1e17, 1.0], 0.0);
     }

@@ -1,29 +1,30 @@
-//! Matrices of grids repeat the shape of their rows: each column one further than in the row before.
-//! Owns where such runs of rows are, so that a pass over `A` need not read its column indices; the loops
-//! over them are the kernel's.
+//! Detection of repeated stencils. In a grid matrix, consecutive rows often have the same pattern
+//! shifted by one column. Within such a run of rows, the loops in `kernel` need not read the column
+//! indices.
 //!
-//! Sums are taken in the same order with and without such runs, so no bit of a product changes.
+//! The summation order is the same with and without stencils, so products are bitwise identical.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Runs of fewer entries than this, on average, do not pay (measured with 7 entries a row: break-even at 2 rows
-/// a run, in cache and from memory).
+/// Minimum mean number of entries per run for stencils to pay off. Measured with 7 entries per row:
+/// the break-even point is 2 rows per run, both in cache and from memory.
 const MIN_MEAN_RUN_ENTRIES: usize = 18;
 
-/// So many runs are found before their mean length is judged.
+/// Number of runs to collect before detection may give up because they are too short.
 const MIN_SAMPLE_RUNS: usize = 1 << 10;
 
-/// Distances of all stencils together; a matrix with more is no grid.
+/// Maximum total number of offsets in all stencils. A matrix with more is not treated as a grid.
 const MAX_OFFSETS: usize = 1 << 14;
 
-/// Distances `column − row` of the stored entries of a row, ascending.
+/// The offsets `column − row` of a row's stored entries, in ascending order.
 type Offsets = Box<[isize]>;
 
-/// Runs of consecutive rows with the same stencil. 8 bytes for each run, and the few stencils.
+/// Runs of consecutive rows with the same stencil. Takes 8 bytes per run, plus the distinct
+/// stencils.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stencils {
-    /// Ascending; the last one starts at n, where there is no row.
+    /// Sorted by first row. The last run is a sentinel that starts at n.
     runs: Vec<Run>,
     stencils: Vec<Offsets>,
 }
@@ -35,8 +36,9 @@ struct Run {
 }
 
 impl Stencils {
-    /// The runs of a matrix of n rows, where they are long enough to pay. One pass over the column indices,
-    /// or over the first few thousand rows of a matrix without such runs.
+    /// Finds the stencil runs of a CSR pattern, or returns `None` if they are too short to pay off.
+    /// Takes one pass over the column indices, but gives up after a few thousand rows on a matrix
+    /// without long runs.
     pub fn detect(pointers: &[u32], indices: &[u32]) -> Option<Self> {
         let n = pointers.len() - 1;
         let cols = |row: usize| &indices[pointers[row] as usize..pointers[row + 1] as usize];
@@ -61,7 +63,8 @@ impl Stencils {
         Some(Self { runs, stencils: table.into_vec() })
     }
 
-    /// The runs within `rows`, cut to it, each with its distances. O(log runs) to find the first.
+    /// Returns the runs that overlap `rows`, clipped to that range, with their offsets. Finding the
+    /// first takes O(log runs).
     pub(crate) fn runs_in(
         &self,
         rows: Range<usize>,
@@ -75,7 +78,7 @@ impl Stencils {
         })
     }
 
-    /// Bytes held, by capacity.
+    /// Returns the allocated size in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let offsets: usize = self.stencils.iter().map(|stencil| size_of_val(&**stencil)).sum();
         let stencils = self.stencils.capacity() * size_of::<Offsets>();
@@ -83,15 +86,15 @@ impl Stencils {
     }
 }
 
-/// The stencils met so far, numbered as they came.
+/// The distinct stencils found so far, numbered in order of first occurrence.
 struct StencilTable {
     ids: BTreeMap<Offsets, u32>,
-    /// Distances that may still be kept.
+    /// Number of further offsets that may be stored.
     remaining: usize,
 }
 
 impl StencilTable {
-    /// The number of a row's stencil, unless it is one too many.
+    /// Returns the ID of a row's stencil, or `None` if storing it would exceed `MAX_OFFSETS`.
     fn id(&mut self, row: usize, cols: &[u32]) -> Option<u32> {
         if cols.len() > MAX_OFFSETS {
             return None;
@@ -133,7 +136,7 @@ mod tests {
         Stencils::detect(rows.pointers, rows.indices)
     }
 
-    /// Rows with the columns that the runs over `rows` say.
+    /// Reconstructs the column indices of each row in `rows` from the stencil runs.
     fn expanded(stencils: &Stencils, rows: Range<usize>) -> Vec<(usize, Vec<u32>)> {
         let expanded = stencils.runs_in(rows).flat_map(|(run, offsets)| {
             run.map(move |row| {
@@ -164,7 +167,7 @@ mod tests {
 
     #[test]
     fn stencil_storage_is_bounded() {
-        // 3 rows of each stencil, and each of 200 stencils of 100 distances.
+        // 200 distinct stencils with 100 offsets each, in runs of 3 rows.
         let starts = (0..600_u32)
             .map(|row| if row % 3 == 0 { 7 * row } else { 7 * (row / 3) * 3 + row % 3 });
         let indices: Vec<u32> = starts.flat_map(|start| start..start + 100).collect();

@@ -1,28 +1,30 @@
-//! The system `A x = b`: assembled from arrays, validated once, well formed ever after.
+//! The linear system `A x = b`. It is validated once, on construction, so other code can assume
+//! that it is well formed.
 
 use crate::sparse::assembly::{self, check_values, matrix_errors};
 use crate::sparse::stencils::Stencils;
 use crate::types::memory_fault::FaultTarget;
 use crate::types::outcome::Work;
 
-/// An `sprs` matrix in CSR form with 32-bit indices, as the solver stores `A`. Columns ascend within each row.
+/// An `sprs` matrix in CSR form with 32-bit indices, as the solver stores `A`. Columns ascend
+/// within each row.
 pub type CsrMatrix = sprs::CsMatI<f64, u32>;
 
-/// The arrays in which a matrix can arrive. Indices count from 0 and come in any order; duplicates are
-/// summed.
+/// The input arrays of a matrix, in one of four formats. Indices are zero-based and may be in any
+/// order. Duplicates are summed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MatrixArrays {
-    /// Row `i` holds `values[row_pointers[i]..row_pointers[i + 1]]`.
+    /// CSR: row `i` has the values `values[row_pointers[i]..row_pointers[i + 1]]`.
     CompressedRows { row_pointers: Vec<u32>, col_indices: Vec<u32>, values: Vec<f64> },
-    /// Column `j` holds `values[col_pointers[j]..col_pointers[j + 1]]`.
+    /// CSC: column `j` has the values `values[col_pointers[j]..col_pointers[j + 1]]`.
     CompressedColumns { col_pointers: Vec<u32>, row_indices: Vec<u32>, values: Vec<f64> },
-    /// Entry `k` is `values[k]` at `(row_indices[k], col_indices[k])`.
+    /// COO: entry `k` is `values[k]` at `(row_indices[k], col_indices[k])`.
     Coordinates { row_indices: Vec<u32>, col_indices: Vec<u32>, values: Vec<f64> },
-    /// Row by row, `rows · cols` values.
+    /// All `rows · cols` values in row-major order.
     Dense { values: Vec<f64> },
 }
 
-/// The member of an arriving system that a fault is about.
+/// The input field that a [`SystemError`] refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -37,24 +39,24 @@ pub enum SystemField {
     Rhs,
 }
 
-/// One thing wrong with an arriving system.
+/// A validation error in the input for `A` or `b`.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{}: expected {expected}, found {found}", self.location())]
 pub struct SystemError {
     pub field: SystemField,
-    /// Position inside the member, where the fault is about one entry.
+    /// The index of the invalid element, or `None` if the error concerns the whole field.
     pub index: Option<usize>,
     pub expected: String,
     pub found: String,
 }
 
 impl SystemError {
-    /// A fault of a whole member.
+    /// Creates an error about a whole field.
     pub(crate) fn new(field: SystemField, expected: String, found: String) -> Self {
         Self { field, index: None, expected, found }
     }
 
-    /// A fault of one entry of a member.
+    /// Creates an error about one element of a field.
     pub(crate) fn at(field: SystemField, index: usize, expected: String, found: String) -> Self {
         Self { field, index: Some(index), expected, found }
     }
@@ -68,7 +70,7 @@ impl SystemError {
 }
 
 impl SystemField {
-    /// The member's name in a request.
+    /// Returns the field's name in a request.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Rows => "rows",
@@ -83,22 +85,22 @@ impl SystemField {
     }
 }
 
-/// `A x = b` with square, finite, non-empty `A` (n by n, columns ascending within a row) and finite `b`
-/// of length n. A structurally singular `A` is a system, too: the analysis reports it.
+/// A validated system `A x = b`. `A` is n × n with n ≥ 1 and sorted rows, `b` has length n, and all
+/// values are finite. `A` may be structurally singular, which the analysis reports.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LinearSystem {
     matrix: CsrMatrix,
-    /// Where the rows of `matrix` repeat their shape.
+    /// The repeated row patterns of `matrix`, if it has any.
     stencils: Option<Stencils>,
     rhs: Vec<f64>,
 }
 
 impl LinearSystem {
-    /// Assembles a `rows` by `cols` matrix and joins it with `rhs`. Faults of all members are reported
-    /// together; nothing is allocated for a system that has any.
+    /// Builds a system from the arrays of a `rows` × `cols` matrix and a right-hand side. Nothing
+    /// is allocated for a system that fails validation.
     ///
     /// # Errors
-    /// The faults found, never an empty list: see [`assembly::assemble`].
+    /// Returns a nonempty list with the errors in all fields. See [`assembly::assemble`].
     pub fn assemble(
         rows: usize,
         cols: usize,
@@ -114,11 +116,12 @@ impl LinearSystem {
         Ok(Self::new_unchecked(assembly::assemble(rows, cols, arrays)?, rhs))
     }
 
-    /// Joins a matrix with a right-hand side. Checks everything that the rest of the code relies on; a
-    /// matrix stored by columns is converted.
+    /// Creates a system from an `sprs` matrix and a right-hand side. A CSC matrix is converted to
+    /// CSR.
     ///
     /// # Errors
-    /// The faults found, never an empty list.
+    /// Returns a nonempty list of errors if the matrix is empty or not square, `rhs` has the wrong
+    /// length, or a value is not finite.
     pub fn new(matrix: CsrMatrix, rhs: Vec<f64>) -> Result<Self, Vec<SystemError>> {
         let mut errors = assembly::shape_errors(matrix.rows(), matrix.cols());
         check_values(SystemField::Values, matrix.data(), &mut errors);
@@ -135,12 +138,12 @@ impl LinearSystem {
         Self { matrix, stencils, rhs }
     }
 
-    /// `A`, n by n.
+    /// Returns the n × n matrix `A`.
     pub fn matrix(&self) -> &CsrMatrix {
         &self.matrix
     }
 
-    /// Lets a number in memory become another one. O(1).
+    /// Simulates memory corruption by adding `delta` to one stored value of `A` or `b`. O(1).
     pub(crate) fn inject_fault(&mut self, target: FaultTarget, row: usize, delta: f64) {
         let first = self.matrix.indptr().into_raw_storage()[row] as usize;
         match (target, self.matrix.data_mut().get_mut(first)) {
@@ -150,110 +153,113 @@ impl LinearSystem {
         }
     }
 
-    /// `A` taken apart and back: the matrix and `b`.
+    /// Splits the system into `A` and `b`.
     pub fn into_parts(self) -> (CsrMatrix, Vec<f64>) {
         (self.matrix, self.rhs)
     }
 
-    /// `A` as plain slices.
+    /// Returns a view of `A` as raw CSR slices.
     pub fn rows(&self) -> Rows<'_> {
         Rows { stencils: self.stencils.as_ref(), ..Rows::from_matrix(&self.matrix) }
     }
 
-    /// `Aᵀ` in compressed rows, which is `A` in compressed columns. O(nnz).
+    /// Returns `Aᵀ` in CSR form, which is `A` in CSC form. O(nnz).
     pub fn transposed(&self) -> CsrMatrix {
         let rows = self.rows();
         let n = self.order();
         assembly::transpose(n, rows.pointers, rows.indices, rows.values).into_matrix(n, n)
     }
 
-    /// `b`, length n.
+    /// Returns the right-hand side `b`, of length n.
     pub fn rhs(&self) -> &[f64] {
         &self.rhs
     }
 
-    /// n, the number of unknowns.
+    /// Returns the number of unknowns, n.
     pub fn order(&self) -> usize {
         self.rhs.len()
     }
 
-    /// Stored entries of `A`.
+    /// Returns the number of stored entries of `A`, including explicit zeros.
     pub fn nonzeros(&self) -> usize {
         self.matrix.nnz()
     }
 
-    /// The work of one product with `A`.
+    /// Returns the work of one product with `A`.
     pub fn product_work(&self) -> Work {
         Work { nonzeros: self.nonzeros() as u64, flops: 2 * self.nonzeros() as u64 }
     }
 
-    /// Bytes held by `A` and `b`.
+    /// Returns the size of `A` and `b` in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let stencils = self.stencils.as_ref().map_or(0, Stencils::memory_bytes);
         (self.nonzeros() * 12 + self.order() * 12 + 4) as u64 + stencils
     }
 }
 
-/// Compressed rows as plain slices, for passes that read every entry.
+/// A view of a CSR matrix as raw slices, for loops that read every entry.
 #[derive(Debug, Clone, Copy)]
 pub struct Rows<'a> {
-    /// n + 1 of them; row `i` holds `pointers[i]..pointers[i + 1]`.
+    /// The n + 1 row pointers. Row `i` occupies `pointers[i]..pointers[i + 1]`.
     pub pointers: &'a [u32],
     pub indices: &'a [u32],
     pub values: &'a [f64],
-    /// Where the rows repeat their shape; products then need no indices.
+    /// Repeated row patterns, if known. They let products skip the column indices.
     pub(crate) stencils: Option<&'a Stencils>,
 }
 
 impl<'a> Rows<'a> {
-    /// Rows of which nothing more is known than their arrays.
+    /// Creates a view of CSR arrays without stencils.
     pub(crate) fn new(pointers: &'a [u32], indices: &'a [u32], values: &'a [f64]) -> Self {
         Self { pointers, indices, values, stencils: None }
     }
 
-    /// The slices of a matrix stored by rows.
+    /// Creates a view of a CSR matrix. Panics if the matrix is in CSC form.
     pub fn from_matrix(matrix: &'a CsrMatrix) -> Self {
-        assert!(matrix.is_csr(), "a matrix of a system is stored by rows");
+        assert!(matrix.is_csr(), "the matrix must be in CSR form");
         Self::new(matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data())
     }
 
+    /// Returns the number of rows.
     pub fn count(&self) -> usize {
         self.pointers.len() - 1
     }
 
-    /// Columns and values of one row.
+    /// Returns the column indices and values of a row.
     #[inline]
     pub fn row(&self, row: usize) -> (&'a [u32], &'a [f64]) {
         let range = self.pointers[row] as usize..self.pointers[row + 1] as usize;
         (&self.indices[range.clone()], &self.values[range])
     }
 
-    /// The same, entry by entry.
+    /// Returns an iterator over the `(column, value)` pairs of a row.
     pub fn entries(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + use<'a> {
         let (cols, values) = self.row(row);
         cols.iter().copied().zip(values.iter().copied())
     }
 
-    /// `aᵢᵢ`, none where it is not stored. O(entries of the row) for a short row, O(log) for a long one.
+    /// Returns `aᵢᵢ`, or `None` if it is not stored. Uses a linear scan for short rows and a binary
+    /// search for long rows.
     #[inline]
     pub fn diagonal(&self, row: usize) -> Option<f64> {
         const MAX_LINEAR_SCAN: usize = 32;
         let (cols, values) = self.row(row);
         let position = match cols.len() <= MAX_LINEAR_SCAN {
-            // Taken without a jump that depends on the columns.
+            // Branch-free, because the position of the diagonal is unpredictable.
             true => cols.iter().map(|&col| usize::from((col as usize) < row)).sum(),
             false => cols.partition_point(|&col| (col as usize) < row),
         };
         (cols.get(position) == Some(&(row as u32))).then(|| values[position])
     }
 
-    /// The value at `(row, col)`, 0 where nothing is stored. O(log of the row's entries).
+    /// Returns the value at `(row, col)`, or 0 if it is not stored. Uses a binary search in the
+    /// row.
     pub fn value_at(&self, row: usize, col: u32) -> f64 {
         let (cols, values) = self.row(row);
         cols.binary_search(&col).map_or(0.0, |position| values[position])
     }
 
-    /// Columns of one row.
+    /// Returns the column indices of a row.
     #[inline]
     pub fn cols(&self, row: usize) -> &'a [u32] {
         &self.indices[self.pointers[row] as usize..self.pointers[row + 1] as usize]
@@ -263,8 +269,8 @@ impl<'a> Rows<'a> {
 fn rhs_errors(rows: usize, rhs: &[f64]) -> Vec<SystemError> {
     let mut errors = vec![];
     if rhs.len() != rows {
-        let expected = format!("{rows} entries, one for each row");
-        errors.push(SystemError::new(SystemField::Rhs, expected, format!("{} entries", rhs.len())));
+        let expected = format!("length {rows} (one entry per row)");
+        errors.push(SystemError::new(SystemField::Rhs, expected, format!("length {}", rhs.len())));
     }
     check_values(SystemField::Rhs, rhs, &mut errors);
     errors

@@ -1,5 +1,6 @@
-//! Algebraic multigrid: the cycle is a symmetric linear operator, iterations hardly grow with n, answers
-//! agree with an independent solution, and what it is not for is refused by type.
+//! Tests of the algebraic multigrid hierarchy: the cycle is a symmetric linear operator, the
+//! iteration count is nearly independent of n, solutions match a dense solver, and unsuitable
+//! matrices give typed errors.
 
 use proptest::prelude::*;
 
@@ -10,7 +11,7 @@ use crate::{MethodName, Options, PreconditionerName, gallery};
 
 const UNLIMITED: u64 = 1 << 34;
 
-/// Entries in any order; duplicates are summed.
+/// A matrix in coordinate format. Duplicate entries are summed.
 #[derive(Debug, Clone, Default)]
 struct Triplets {
     n: usize,
@@ -30,7 +31,7 @@ impl Triplets {
         self.values.push(value);
     }
 
-    /// An edge of a weighted graph, as its Laplacian has it.
+    /// Adds a weighted edge to a graph Laplacian.
     fn add_edge(&mut self, one: usize, other: usize, weight: f64) {
         for (near, far) in [(one, other), (other, one)] {
             self.push(near, near, weight);
@@ -50,7 +51,7 @@ impl Triplets {
     }
 }
 
-/// In [−1, 1), a fixed function of `at`.
+/// Returns a pseudorandom number in [−1, 1) that depends only on `index`.
 fn noise(index: u64) -> f64 {
     let mut bits = index.wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -66,7 +67,8 @@ fn build(system: &LinearSystem, symmetry: Symmetry) -> Result<Hierarchy, AmgErro
     Hierarchy::build(system.rows(), symmetry, UNLIMITED)
 }
 
-/// Solves with multigrid around the method that is for such a matrix.
+/// Solves with the multigrid preconditioner, using CG for a symmetric matrix and BiCGStab
+/// otherwise.
 fn solve_amg(system: &LinearSystem, symmetry: Symmetry, tolerance: f64) -> SolveResult {
     let method = match symmetry {
         Symmetry::Symmetric => MethodName::Cg,
@@ -77,17 +79,21 @@ fn solve_amg(system: &LinearSystem, symmetry: Symmetry, tolerance: f64) -> Solve
     solve(system.clone(), None, options).unwrap()
 }
 
-/// Solves to 1e-8 in at most `max_iterations`.
+/// Asserts that the solve reaches a relative residual of 1e-8 within `max_iterations`.
 fn assert_converges(name: &str, system: &LinearSystem, symmetry: Symmetry, max_iterations: u64) {
     let SolveResult { outcome, x, iterations, .. } = solve_amg(system, symmetry, 1e-8);
     let name = format!("{name}, n = {}", system.order());
     assert!(matches!(outcome, Outcome::Converged { .. }), "{name}: {outcome:?}");
     let norm = dot(system.rhs(), system.rhs()).sqrt();
     assert!(residual_norm(system, &x) <= 1.000_001e-8 * norm, "{name}");
-    assert!(iterations <= max_iterations, "{name}: {iterations} iterations, not {max_iterations}");
+    assert!(
+        iterations <= max_iterations,
+        "{name}: expected at most {max_iterations} iterations, found {iterations}"
+    );
 }
 
-/// `side` by `side` nodes; `weight(x, y, is_down)` of the edge to the right or down; Dirichlet all round.
+/// Returns a `side` × `side` grid with Dirichlet boundaries. `weight(x, y, is_down)` is the weight
+/// of the edge to the right of or below a node.
 fn grid(side: usize, weight: impl Fn(usize, usize, bool) -> f64) -> LinearSystem {
     let mut triplets = Triplets::new(side * side);
     for node in 0..side * side {
@@ -107,7 +113,8 @@ fn grid(side: usize, weight: impl Fn(usize, usize, bool) -> f64) -> LinearSystem
     triplets.into_system()
 }
 
-/// Squares of 7 by 7 nodes of conductivity 1 and `jump`; edges take the harmonic mean.
+/// Returns a grid of 7 × 7 blocks whose conductivity alternates between 1 and `jump`. An edge has
+/// the harmonic mean of its two nodes.
 fn checkerboard(side: usize, jump: f64) -> LinearSystem {
     let conductivity =
         |x: usize, y: usize| if (x / 7 + y / 7).is_multiple_of(2) { 1.0 } else { jump };
@@ -118,8 +125,8 @@ fn checkerboard(side: usize, jump: f64) -> LinearSystem {
     })
 }
 
-/// A connected random graph with `degree` edges a node to near numbers and weights over four decades,
-/// grounded by `leak` everywhere.
+/// Returns the Laplacian of a connected random graph. Each node has `degree` edges to nodes with
+/// nearby indices, with weights spanning four decades, and is grounded by `leak`.
 fn graph(n: usize, degree: usize, leak: f64) -> LinearSystem {
     let mut triplets = Triplets::new(n);
     for node in 1..n {
@@ -139,7 +146,7 @@ fn iteration_count_is_nearly_independent_of_n() {
     for side in [30, 90, 270] {
         assert_converges("poisson 2d", &gallery::poisson_2d(side, 1).unwrap(), Symmetric, 14);
         for jump in [1e2, 1e4] {
-            assert_converges("chessboard", &checkerboard(side, jump), Symmetric, 25);
+            assert_converges("checkerboard", &checkerboard(side, jump), Symmetric, 25);
         }
         assert_converges(
             "anisotropic",
@@ -149,7 +156,7 @@ fn iteration_count_is_nearly_independent_of_n() {
         );
         for convection in [0.0, 50.0, 300.0, 2_000.0, 1e5] {
             let system = gallery::convection_diffusion(side, convection, 1).unwrap();
-            assert_converges(&format!("wind {convection}"), &system, General, 11);
+            assert_converges(&format!("convection {convection}"), &system, General, 11);
         }
     }
     for side in [10, 20, 40] {
@@ -255,7 +262,7 @@ fn cycle_is_linear_at_every_scale() {
         for i in 0..r.len() {
             assert!((msum[i] - (3.0 * mr[i] - 0.5 * ms[i])).abs() <= 1e-5 * largest);
         }
-        // Powers of two change no bit.
+        // Scaling by a power of two is exact.
         for exponent in [-900, -300, -1, 5, 300, 900] {
             let power = 2_f64.powi(exponent);
             let scaled: Vec<f64> = r.iter().map(|r| r * power).collect();
@@ -269,7 +276,7 @@ fn cycle_is_linear_at_every_scale() {
     }
 }
 
-/// `S A S` and `S b` with `S = diag(scaling)`.
+/// Returns the system `S A S`, `S b` with `S = diag(scaling)`.
 fn scaled(plain: &LinearSystem, scaling: impl Fn(usize) -> f64) -> LinearSystem {
     let mut triplets = Triplets::new(plain.order());
     for row in 0..plain.order() {
@@ -335,7 +342,7 @@ fn solves_small_and_irregular_graphs() {
 
     let disconnected = {
         let mut triplets = Triplets::new(3_000);
-        // 30 chains of 50 nodes, one of 1,000, and 500 nodes alone.
+        // 30 chains of 50 nodes, one chain of 1,000 nodes, and 500 isolated nodes.
         for node in 1..2_500 {
             if node > 1_500 || node % 50 != 0 {
                 triplets.add_edge(node - 1, node, 1.0);
@@ -344,7 +351,7 @@ fn solves_small_and_irregular_graphs() {
         triplets.ground(|node| if node < 2_500 { 1e-4 } else { 3.0 });
         triplets.into_system()
     };
-    assert_converges("apart", &disconnected, Symmetry::Symmetric, 15);
+    assert_converges("disconnected", &disconnected, Symmetry::Symmetric, 15);
 
     let star = {
         let mut triplets = Triplets::new(5_000);
@@ -417,7 +424,7 @@ fn unsuitable_matrices_give_typed_errors() {
     }
     let found = build_error(&chain(|_| 0.5, -1.0), Symmetry::Symmetric);
     assert!(matches!(found, AmgError::LargeOffDiagonal { row: 0, col: 1, .. }), "{found}");
-    // Poisson less a shift between its first and its second eigenvalue.
+    // The Poisson matrix, shifted by a value between its two smallest eigenvalues.
     let mut triplets = Triplets::new(900);
     let plain = gallery::poisson_2d(30, 1).unwrap();
     for row in 0..900 {
@@ -432,7 +439,7 @@ fn unsuitable_matrices_give_typed_errors() {
 
 #[test]
 fn excessive_fill_is_rejected() {
-    // An expander: every coarse matrix is nearly full.
+    // In an expander graph, every coarse matrix is nearly dense.
     let mut triplets = Triplets::new(20_000);
     for node in 0..20_000_usize {
         for edge in 0..4 {
@@ -447,8 +454,9 @@ fn excessive_fill_is_rejected() {
     assert!(matches!(found, AmgError::ExcessiveFill { .. }), "{found}");
 }
 
-/// A random M-matrix: edges with weights over `decades`, other weights in the other direction unless
-/// `symmetric`, a leak at some nodes, numbered at random.
+/// Generates an M-matrix from a random graph with edge weights spanning three decades. In the
+/// nonsymmetric case, the two directions of an edge have different weights. Every node is grounded,
+/// some more strongly than others.
 fn m_matrix() -> impl Strategy<Value = (Vec<Vec<f64>>, Symmetry)> {
     let edge = (0..1_000_usize, 0..1_000_usize, -1.5..1.5f64, -1.5..1.5f64);
     (1..420_usize, proptest::collection::vec(edge, 0..1_500), any::<bool>(), 0..7usize).prop_map(
@@ -484,7 +492,8 @@ proptest! {
         let rhs = random_vector(n, 9);
         let system = system_from_dense(&dense, rhs.clone());
         if let Err(error) = build(&system, symmetry) {
-            // Only irregular graphs that are too large for one dense factor.
+            // Setup may fail only for irregular graphs that are too large for a single dense
+            // factorization.
             let is_expected = match error {
                 AmgError::ExcessiveFill { .. } => true,
                 AmgError::Indefinite { level: 1.., .. } => symmetry == Symmetry::General,

@@ -1,5 +1,5 @@
-//! Multigrid as a preconditioner of a solve: the right answer or a typed reason, from every method that
-//! takes it, on matrices it is made for and on those it is not.
+//! Tests of multigrid as a preconditioner: every method that accepts it returns a correct solution
+//! or a typed error, on both suitable and unsuitable matrices.
 
 use MethodName::{Bicgstab, Cg, Gmres, Hybrid};
 use proptest::prelude::*;
@@ -17,7 +17,8 @@ fn amg_options(method: MethodName) -> Options {
     Options { method, preconditioner: Some(PreconditionerName::Amg), ..Default::default() }
 }
 
-/// The residual norm that rounding alone can cause: `(k + 2) ε ‖|A| |x|‖₂` for rows of at most `k` entries.
+/// Returns the residual norm that rounding alone can cause: `(k + 2) ε ‖|A| |x|‖₂` for rows of at
+/// most `k` entries.
 fn rounding_floor(system: &LinearSystem, x: &[f64]) -> f64 {
     let (mut squares, mut longest) = (0.0, 0);
     for row in 0..system.order() {
@@ -29,7 +30,8 @@ fn rounding_floor(system: &LinearSystem, x: &[f64]) -> f64 {
     (longest + 2) as f64 * f64::EPSILON * squares.sqrt()
 }
 
-/// Solves, and holds the engine to what it claims: residual, finiteness and a message.
+/// Solves the system and verifies the result: `x` is finite, a converged solve meets the tolerance,
+/// and a stopped solve has a message.
 fn checked_solve(system: &LinearSystem, options: Options) -> Result<SolveResult, MethodError> {
     let result = solve(system.clone(), None, options.clone())?;
     assert!(result.x.iter().all(|x| x.is_finite()));
@@ -106,14 +108,16 @@ fn setup_and_vectors_count_against_memory_budget() {
         };
         assert!(limit_bytes == 1_000_000 && needed_bytes > limit_bytes);
     }
-    // What is held stays within what was allowed, and a shorter basis makes room.
+    // GMRES shortens its restart length to stay within the memory limit.
     let limit = 12_000_000;
     let options = Options { max_memory_bytes: limit, restart: 300, ..amg_options(Gmres) };
     let mut cold = ColdSolve::new(system.clone(), Analysis::new(&system), None, options).unwrap();
     let before = cold.memory_bytes();
     let predicted = cold.next_step_bytes();
     assert!(predicted > 0 && predicted <= limit);
-    let Step::Prepared(preparation) = cold.step() else { panic!("the set-up comes first") };
+    let Step::Prepared(preparation) = cold.step() else {
+        panic!("the first step must be the setup")
+    };
     assert!(preparation.description.contains("restart shortened"), "{}", preparation.description);
     assert!(cold.memory_bytes() - before <= limit);
     assert_eq!(cold.next_step_bytes(), 0);
@@ -127,17 +131,20 @@ fn cancelled_setup_can_be_restarted() {
     let token = CancelToken::new();
     token.cancel();
     cold.set_cancel_token(token.clone());
-    let Step::Prepared(preparation) = cold.step() else { panic!("it reports a set-up") };
-    assert!(preparation.description.contains("left off"), "{}", preparation.description);
+    let Step::Prepared(preparation) = cold.step() else {
+        panic!("a cancelled setup must still be reported")
+    };
+    assert!(preparation.description.contains("cancelled"), "{}", preparation.description);
     assert!(cold.outcome().is_none());
     token.reset();
-    let Step::Prepared(preparation) = cold.step() else { panic!("it begins anew") };
+    let Step::Prepared(preparation) = cold.step() else { panic!("the setup must restart") };
     assert!(preparation.description.contains("levels"), "{}", preparation.description);
 }
 
 #[test]
 fn unsuitable_matrix_gives_typed_error_and_hybrid_falls_back() {
-    // A shifted grid has negative eigenvalues; a chain with positive entries no slow constants.
+    // A shifted grid has negative eigenvalues. With positive off-diagonal entries, constant vectors
+    // are not near the null space, as multigrid assumes.
     let shifted = shifted_grid(30, 0.04);
     let positive = system_from_dense(&tridiagonal(400, 2.5, 1.0), noise(400));
     for (system, cg_code, other_code) in [
@@ -178,7 +185,7 @@ fn tridiagonal(n: usize, diagonal: f64, off_diagonal: f64) -> Dense {
     (0..n).map(|i| (0..n).map(|j| entry(i, j)).collect()).collect()
 }
 
-/// The five-point matrix less `shift` on its diagonal.
+/// Returns the five-point Laplacian with `shift` subtracted from its diagonal.
 fn shifted_grid(side: usize, shift: f64) -> LinearSystem {
     let n = side * side;
     let are_neighbors =
@@ -207,7 +214,8 @@ fn hybrid_selects_amg_for_3d_poisson() {
 
 #[test]
 fn hybrid_avoids_amg_on_expander_graph() {
-    // An expander, hardly grounded: weakly dominant, wide, and nearly full when coarsened.
+    // A barely grounded expander graph: weakly dominant, with a large bandwidth, and nearly dense
+    // when coarsened.
     let n = 20_000_usize;
     let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
     let mut push = |row: usize, col: usize, value: f64| {
@@ -257,20 +265,20 @@ fn result_is_bit_identical_for_any_thread_count() {
     assert!(serial == run(2) && serial == run(5));
 }
 
-/// What is drawn: a graph, what its edges weigh, and what becomes of its diagonal.
+/// A family of random test matrices, all derived from a weighted grid graph.
 #[derive(Debug, Clone, Copy)]
 enum MatrixKind {
-    /// Weights over three decades, leaks here and there.
+    /// Edge weights span three decades, and some nodes are grounded.
     MMatrix,
-    /// Conductivities of 1 and up to 10⁷ times as much, by block.
+    /// Conductivities jump by a factor of up to 10⁷ between blocks.
     Jumps,
-    /// Other weights there than back: a wind.
+    /// Nonsymmetric: the two directions of an edge have different weights.
     Convection,
-    /// No leak: singular, with constants as its kernel.
+    /// Not grounded, and therefore singular: the null space is the constant vectors.
     Neumann,
-    /// A shift makes it indefinite.
+    /// Made indefinite by a negative diagonal shift.
     Indefinite,
-    /// Everything hangs on a few nodes as well.
+    /// Every node is also connected to one of a few hubs.
     Hubs,
 }
 
@@ -278,7 +286,7 @@ fn max_abs(dense: &Dense) -> f64 {
     dense.iter().flatten().fold(0.0, |max_abs, entry| entry.abs().max(max_abs))
 }
 
-/// The matrix and whether its solution is one that f64 can find.
+/// Generates a random matrix together with its family.
 fn random_matrix() -> impl Strategy<Value = (MatrixKind, Dense)> {
     use MatrixKind::{Convection, Hubs, Indefinite, Jumps, MMatrix, Neumann};
     let kind =
@@ -359,21 +367,22 @@ proptest! {
                 }
             };
             match (kind, outcome_code(&result)) {
-                // What f64 leaves of a residual beside entries of 10⁷ may exceed the tolerance.
+                // With entries of 10⁷, the rounding floor of the residual may exceed the tolerance.
                 (MatrixKind::Jumps, "precision_limit") => continue,
-                // A hierarchy in f32 does not see what is a millionth: a method may not get there,
-                // and says so; `hybrid` takes another.
+                // An f32 hierarchy cannot resolve jumps of 10⁶ or more. A requested method may then
+                // report a failure, but `hybrid` must switch methods and converge.
                 (MatrixKind::Jumps, found) if found != "converged" && max_abs(&dense) >= 1e6 => {
                     prop_assert!(method != Hybrid, "{}", found);
                     continue;
                 }
-                // Where coarsening would fill in, a method that was asked for says so.
+                // If coarsening causes excessive fill, a requested method reports an unsuitable
+                // preconditioner.
                 (_, "unsuitable_preconditioner") if method != Hybrid => continue,
                 (MatrixKind::MMatrix | MatrixKind::Jumps | MatrixKind::Convection | MatrixKind::Hubs, found) => {
                     prop_assert_eq!(found, "converged", "{:?}, {}", kind, method);
                 }
-                // The residual was measured by `judged` where convergence is claimed; a singular system
-                // has none or many solutions.
+                // These may have no unique solution to compare with. `checked_solve` has already
+                // verified the residual of a converged solve.
                 (MatrixKind::Neumann | MatrixKind::Indefinite, _) => continue,
             }
             let expected = dense_solution(&dense, system.rhs()).unwrap();
@@ -381,7 +390,7 @@ proptest! {
             for (found, expected) in result.x.iter().zip(&expected) {
                 prop_assert!(
                     (found - expected).abs() <= 1e-4 * scale,
-                    "{kind:?}, {method}: {found} is not {expected}"
+                    "{kind:?}, {method}: expected {expected}, found {found}"
                 );
             }
         }

@@ -1,4 +1,5 @@
-//! What the analysis says, against the definitions written out on dense matrices, and on real grids.
+//! Tests of the matrix analysis, against dense implementations of the definitions and on real power
+//! grids.
 
 use proptest::prelude::*;
 
@@ -21,7 +22,7 @@ fn transposed(dense: &Dense) -> Dense {
     (0..n).map(|i| (0..n).map(|j| dense[j][i]).collect()).collect()
 }
 
-/// `|a_ii| − Σ |a_ij|`; exact for small whole numbers.
+/// Returns the dominance gap `|a_ii| − Σ_{j≠i} |a_ij|` of each row. Exact for small integers.
 fn gaps(dense: &Dense) -> Vec<f64> {
     let off_diagonal = |i: usize| -> f64 {
         dense[i].iter().enumerate().filter(|(j, _)| *j != i).map(|(_, a)| a.abs()).sum()
@@ -29,7 +30,7 @@ fn gaps(dense: &Dense) -> Vec<f64> {
     (0..dense.len()).map(|i| dense[i][i].abs() - off_diagonal(i)).collect()
 }
 
-/// Which nodes can be reached from which: Warshall.
+/// Returns the transitive closure of the matrix graph, by Warshall's algorithm.
 fn reachable(dense: &Dense) -> Vec<Vec<bool>> {
     let n = dense.len();
     let mut reach: Vec<Vec<bool>> =
@@ -62,7 +63,8 @@ fn expected_dominance(dense: &Dense) -> DominanceKind {
     }
 }
 
-/// Inverse by Gauss-Jordan with pivoting; `None` when singular.
+/// Returns the inverse by Gauss-Jordan elimination with partial pivoting, or `None` if the matrix
+/// is singular.
 fn inverse(dense: &Dense) -> Option<Dense> {
     let n = dense.len();
     let mut work: Dense = (0..n)
@@ -87,7 +89,8 @@ fn inverse(dense: &Dense) -> Option<Dense> {
     Some(work.into_iter().map(|row| row[n..].to_vec()).collect())
 }
 
-/// H-matrix by definition: the comparison matrix has an inverse without negative entry.
+/// Returns whether `dense` is an H-matrix, by the definition: its comparison matrix has a
+/// nonnegative inverse.
 fn is_h_matrix(dense: &Dense) -> bool {
     let n = dense.len();
     let entry = |i: usize, j: usize| if i == j { dense[i][j].abs() } else { -dense[i][j].abs() };
@@ -95,7 +98,7 @@ fn is_h_matrix(dense: &Dense) -> bool {
     inverse(&comparison).is_some_and(|inverse| inverse.iter().flatten().all(|a| *a > -1e-9))
 }
 
-/// Cholesky gets through.
+/// Returns whether a Cholesky factorization of `dense` succeeds.
 fn is_positive_definite(dense: &Dense) -> bool {
     let n = dense.len();
     let mut factor = vec![vec![0.0; n]; n];
@@ -116,7 +119,8 @@ fn is_positive_definite(dense: &Dense) -> bool {
     true
 }
 
-/// Error of Jacobi or forward Gauss-Seidel on `A x = 0` after many iterations, starting from ones.
+/// Returns the error of Jacobi or forward Gauss-Seidel on `A x = 0` after 3,000 iterations,
+/// starting from all ones.
 fn stationary_error(dense: &Dense, method: MethodName) -> f64 {
     let n = dense.len();
     let mut x = vec![1.0; n];
@@ -142,7 +146,8 @@ fn components(dense: &Dense) -> (usize, usize) {
     (count, sizes.into_iter().max().unwrap())
 }
 
-/// Small whole numbers, sparse, with a diagonal that is often as large as what stands beside it.
+/// Generates a sparse matrix of small integers whose diagonal entries often equal the off-diagonal
+/// row sums in magnitude.
 fn small_matrix() -> impl Strategy<Value = Dense> {
     let cell = prop_oneof![4 => Just(0.0), 1 => Just(-1.0), 1 => Just(1.0), 1 => Just(-2.0)];
     let kind = (any::<bool>(), -1i32..3, any::<bool>());
@@ -229,7 +234,8 @@ proptest! {
             match found.suitability_for(method).verdict {
                 Verdict::Certain => prop_assert!(stationary_error(&dense, method) < 0.5, "{method}"),
                 Verdict::Impossible if found.diagonal.zeros == 0 && inverse(&dense).is_some() => {
-                    // A component of the starting error lies in the growing direction, or rounding is.
+                    // The initial error, or else rounding, has a component along the growing
+                    // eigenvector.
                     let ones = stationary_error(&dense, method);
                     prop_assert!(!is_positive_definite(&dense) && !is_positive_definite(&negated), "{ones}");
                 }
@@ -239,8 +245,8 @@ proptest! {
     }
 }
 
-/// Places with values, stored zeros among them: often mirrored, sometimes with another value, and with
-/// sums that rounding spoils.
+/// Generates an order and triplets, including explicit zeros. Entries are often mirrored, sometimes
+/// with a different value, and their sums are inexact in floating point.
 fn sparse_matrix() -> impl Strategy<Value = (usize, Vec<(u32, u32, f64)>)> {
     let value =
         prop::sample::select(vec![0.0, 0.1, -0.1, 0.3, -0.7, 1.0, -1.0, 1.0 + f64::EPSILON]);
@@ -302,12 +308,13 @@ proptest! {
         prop_assert_eq!((found.pattern, found.values), (pattern, first.is_none()));
         prop_assert_eq!(found.holds_up_to_rounding(), is_rounding);
         let reported = found.max_relative_difference;
-        prop_assert!(reported == largest || (is_rounding && reported < largest), "{reported:e}, not {largest:e}");
+        prop_assert!(reported == largest || (is_rounding && reported < largest), "expected {largest:e}, found {reported:e}");
         let reported_first = found.first_asymmetry.map(|it| (it.row, it.col, it.value, it.mirrored));
         prop_assert_eq!(reported_first, first);
     }
 
-    /// Rows are summed one by one and columns all at once: two ways to the same numbers, to the bit.
+    /// Row sums and column sums are computed by different code, which must give bit-identical
+    /// results.
     #[test]
     fn column_stats_match_row_stats_of_transpose((n, stored) in sparse_matrix()) {
         let found = analyze_triplets(n, stored.iter().copied());
@@ -327,7 +334,8 @@ proptest! {
     }
 }
 
-/// Stiffness of a truss, whose terms cancel in one triangle and leave a last bit in the other.
+/// Models a truss stiffness matrix in which terms cancel exactly in one triangle but leave a
+/// rounding error in the other.
 #[test]
 fn cancellation_error_is_not_asymmetry() {
     let dense = vec![vec![2.0, 0.0, -1.0], vec![1e-16, 3.0, 1.0], vec![-1.0, 1.0, 4.0]];
@@ -367,8 +375,10 @@ fn indefinite_grid_is_unsuitable_for_cg() {
     assert_eq!(found.suitability_for(MethodName::Jacobi).verdict, Verdict::Possible);
 }
 
-/// The Laplacian of a ring with chords, each diagonal summed in floating point, and `ground` joined to node 0.
-/// Conductances are those of resistances with three decimals, which binary does not hold exactly.
+/// Returns the Laplacian of a ring with chords, with conductance `ground` from node 0 to ground.
+///
+/// The resistances have three decimals, so the conductances and their sums on the diagonal are
+/// inexact in floating point.
 fn network(resistances: &[u16], chords: &[(usize, usize)], ground: f64) -> Dense {
     let n = resistances.len() - chords.len();
     let ring = (0..n).map(|node| (node, (node + 1) % n));

@@ -1,4 +1,4 @@
-//! The everyday API, as a caller outside the crate sees it.
+//! Tests of the high-level API, using only public items.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -114,7 +114,7 @@ fn island_is_diagnosed_and_solver_recovers() {
     solver.settle().unwrap();
     solver.apply(&line(-1.0)).unwrap();
     let live = solver.settle().unwrap_err();
-    assert_eq!(solver.settle(), Err(live.clone()), "the error stays until the next update");
+    assert_eq!(solver.settle(), Err(live.clone()), "the error must persist until the next update");
     let cold = solve(solver.matrix(), b, Options::default()).unwrap_err();
     for error in [live, cold] {
         assert_eq!((error.kind(), error.kind().code()), (ErrorKind::Inconsistent, "singular"));
@@ -168,11 +168,11 @@ fn stepping_across_threads_is_bit_identical_to_settle() {
             let apply = move || sliced.apply(&update).map(|_| sliced);
             sliced = std::thread::scope(|scope| scope.spawn(apply).join()).unwrap().unwrap();
         }
-        assert!(calls > 6, "{method}: the budget ended only {calls} calls");
+        assert!(calls > 6, "{method}: only {calls} calls exhausted their budget");
     }
 }
 
-/// The clock is read after every piece of work, so it can cancel at an exact point.
+/// The clock is read after every unit of work, so the clock callback can cancel at an exact point.
 #[test]
 fn solve_resumes_after_cancellation_at_any_point() {
     for clock_reads in 0..24 {
@@ -193,7 +193,8 @@ fn solve_resumes_after_cancellation_at_any_point() {
                 token.reset();
                 solver.settle().unwrap();
             }
-            // It may have been cancelled during its last piece of work.
+            // The token may have been cancelled during the last unit of work, in which case
+            // `settle` succeeds.
             if token.is_cancelled() {
                 kinds.push(ErrorKind::Cancelled);
                 token.reset();
@@ -206,7 +207,7 @@ fn solve_resumes_after_cancellation_at_any_point() {
             }
             solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
         }
-        assert_eq!(kinds, [ErrorKind::Cancelled], "after {clock_reads} readings");
+        assert_eq!(kinds, [ErrorKind::Cancelled], "cancelled after {clock_reads} clock reads");
     }
 }
 
@@ -217,7 +218,7 @@ fn cancelled_solver_does_no_work() {
     token.cancel();
     assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::Cancelled);
     assert_eq!(solver.solution().iterations, 0);
-    assert_eq!(solver.error_bound().kind, BoundKind::None, "nothing is known of x = 0");
+    assert_eq!(solver.error_bound().kind, BoundKind::None, "the initial x = 0 has no error bound");
 }
 
 #[test]
@@ -277,7 +278,7 @@ fn no_bound_for_nearly_singular_update_or_failed_solve() {
     let options = Options { method: MethodName::Cg, max_iterations: 1, ..Options::default() };
     let mut solver = Solver::new(a, b, options).unwrap();
     assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::IterationLimit);
-    assert_eq!(solver.error_bound().kind, BoundKind::None, "the iteration has failed");
+    assert_eq!(solver.error_bound().kind, BoundKind::None, "a failed solve has no error bound");
 }
 
 #[test]
@@ -325,8 +326,8 @@ fn clock_jumps_are_tolerated() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Updates arrive at any stage, also before the first solution, on both sides of the size up to which a change of
-    /// `A` is solved from scratch.
+    /// Updates arrive at any stage, even before the first solution. The two sizes lie on either
+    /// side of the threshold below which an update of `A` is solved from scratch.
     #[test]
     fn bound_holds_throughout_random_updates(seed: u64, is_large: bool) {
         let (mut rng, n) = (TestRng::seeded(seed), if is_large { 210 } else { 12 });

@@ -1,4 +1,5 @@
-//! Systems in: every form of the same matrix gives the same system, and every kind of damage is named.
+//! Tests of system assembly: all input formats of a matrix give the same system, and validation
+//! errors identify the field and the index.
 
 use proptest::prelude::*;
 
@@ -41,7 +42,8 @@ impl Entries {
         MatrixArrays::CompressedColumns { col_pointers, row_indices, values }
     }
 
-    /// Shuffled, and each entry whose place `halved` names split into two exact halves.
+    /// Returns the entries in coordinate format, shuffled. Every third entry, at an offset given by
+    /// `halved`, is split into two exact halves.
     fn to_coo(&self, seed: usize, halved: usize) -> MatrixArrays {
         let mut triplets: Vec<(u32, u32, f64)> = vec![];
         for (index, &(row, col, value)) in self.entries.iter().enumerate() {
@@ -58,8 +60,8 @@ impl Entries {
         MatrixArrays::Coordinates { row_indices, col_indices, values }
     }
 
-    /// Compressed lines, each in an order of its own, and each entry whose place `halved` names split
-    /// into two exact halves.
+    /// Shuffles the entries within each row (CSR) or column (CSC). Every third entry, at an offset
+    /// given by `halved`, is split into two exact halves.
     fn unsorted(&self, arrays: MatrixArrays, seed: usize, halved: usize) -> MatrixArrays {
         let mix = |pointers: Vec<u32>, indices: Vec<u32>, values: Vec<f64>| {
             let (mut new_pointers, mut new_indices, mut new_values) = (vec![0], vec![], vec![]);
@@ -115,7 +117,7 @@ fn entries() -> impl Strategy<Value = Entries> {
 }
 
 fn assembly_errors(n: usize, arrays: MatrixArrays) -> Vec<SystemError> {
-    LinearSystem::assemble(n, n, arrays, vec![0.0; n]).expect_err("damaged")
+    LinearSystem::assemble(n, n, arrays, vec![0.0; n]).expect_err("the arrays are invalid")
 }
 
 proptest! {
@@ -148,7 +150,7 @@ proptest! {
         let count = matrix.entries.len();
         let index = index % count;
         let MatrixArrays::CompressedRows { mut row_pointers, mut col_indices, mut values } = matrix.to_csr() else {
-            unreachable!("by_rows makes compressed rows")
+            unreachable!("`to_csr` returns compressed rows")
         };
         let expected = match kind {
             0 => { values[index] = f64::NAN; (M::Values, Some(index)) }

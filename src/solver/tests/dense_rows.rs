@@ -1,4 +1,5 @@
-//! Sparse systems with a few dense rows or columns: solved quickly and in little memory, whoever is dense.
+//! Tests that sparse systems with a few dense rows or columns are solved quickly and in little
+//! memory.
 
 use proptest::prelude::*;
 
@@ -6,7 +7,7 @@ use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
 use crate::tests::support::{SolveResult, solve};
 use crate::{MethodName, Options};
 
-/// Entries by row and column; later ones add up with earlier ones.
+/// A matrix in coordinate format. Duplicate entries are summed.
 #[derive(Default)]
 struct Triplets {
     rows: Vec<u32>,
@@ -21,7 +22,7 @@ impl Triplets {
         self.values.push(value);
     }
 
-    /// The system that `x` solves. All products and sums must be exact in f64.
+    /// Returns the system whose solution is `x`. All products and sums must be exact in f64.
     fn with_solution(self, x: &[f64]) -> LinearSystem {
         let mut rhs = vec![0.0; x.len()];
         for ((&row, &col), value) in self.rows.iter().zip(&self.cols).zip(&self.values) {
@@ -58,8 +59,8 @@ fn large_arrow_matrix_fits_default_memory_limit() {
     }
 }
 
-/// Networks without a reference: each row of the rest adds up to 0, so it is singular, and the dense row and
-/// column are all that makes the system regular.
+/// The leading block is the Laplacian of an ungrounded network and is singular. Only the dense row
+/// and column make the system nonsingular.
 #[test]
 fn solves_singular_block_with_dense_border() {
     let (side, n) = (40, 1_601);
@@ -87,12 +88,13 @@ fn solves_singular_block_with_dense_border() {
     assert_solution(&solve(triplets.with_solution(&x), None, options).unwrap(), &x);
 }
 
-/// A tree of strictly dominant rows with `rows` dense rows and `cols` dense columns, its rows in any order.
-/// All numbers are small multiples of 1/1024, so products and sums are exact.
+/// Returns a strictly dominant, tree-structured system with `rows` dense rows and `cols` dense
+/// columns, and its solution. The rows are permuted. All values are small dyadic fractions, so
+/// products and sums are exact.
 fn bordered(n: usize, (rows, cols): (usize, usize), samples: &[u32]) -> (LinearSystem, Vec<f64>) {
     let sample = |i: usize, salt: usize| samples[(i * 31 + salt * 17) % samples.len()] as usize;
     let small = |i: usize, salt: usize| (sample(i, salt) % 17) as f64 - 8.0;
-    // A step that shares no factor with n visits every row once.
+    // A stride that is coprime to n visits every row once.
     let step = (n / 3..).find(|step| gcd(*step, n) == 1).unwrap();
     let permute = |row: usize| (row * step + samples[0] as usize) % n;
     let borders = rows.max(cols);
@@ -126,8 +128,9 @@ fn gcd(a: usize, b: usize) -> usize {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
-    /// The tree fills nothing, so the factors have hardly more entries than the matrix. Each takes up to 48
-    /// bytes at the peak; the whole square would take 24 n² and more.
+    /// A tree causes no fill, so the factors have barely more entries than the matrix. Each entry
+    /// takes up to 48 bytes at the peak, whereas a dense factorization would take at least 24 n²
+    /// bytes.
     #[test]
     fn few_dense_borders_cost_little_memory_and_no_accuracy(
         n in 1_000..1_500_usize,

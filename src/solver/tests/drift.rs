@@ -1,5 +1,5 @@
-//! Solves that go astray, and those that do not: what is seen of the residual that is kept, and that every
-//! correction leads to the solution.
+//! Tests of drift detection and correction: the tracked residual departs from the measured residual
+//! only after a fault, and every correction leads to the solution.
 
 use crate::advanced::analysis::Analysis;
 use crate::advanced::{
@@ -10,7 +10,7 @@ use crate::tests::support::{LiveSolver, power_grid, residual_norm};
 use crate::types::outcome::Step;
 use crate::{Change, MethodName, Options, PreconditionerName, Update, gallery};
 
-/// Beyond this a session is told that it drifts.
+/// The residual gap above which a session reports drift.
 const DRIFT_THRESHOLD: f64 = 0.1;
 
 fn cold_solve(system: &LinearSystem, options: Options) -> Option<ColdSolve> {
@@ -18,7 +18,8 @@ fn cold_solve(system: &LinearSystem, options: Options) -> Option<ColdSolve> {
     ColdSolve::new(system.clone(), analysis, None, options).ok()
 }
 
-/// Steps to the end, or to the step before which `until` holds.
+/// Steps until the solve finishes and returns its outcome. Returns `None` as soon as `stop` is true
+/// before a step.
 fn run_until(
     cold: &mut ColdSolve,
     mut stop: impl FnMut(&mut ColdSolve) -> bool,
@@ -35,7 +36,7 @@ fn systems() -> Vec<(&'static str, LinearSystem)> {
     vec![
         ("poisson_2d", gallery::poisson_2d(40, 3).unwrap()),
         ("poisson_3d", gallery::poisson_3d(14, 3).unwrap()),
-        ("wind", gallery::convection_diffusion(40, 1e4, 3).unwrap()),
+        ("convection_diffusion", gallery::convection_diffusion(40, 1e4, 3).unwrap()),
         ("dominant", gallery::diagonally_dominant(2_000, 10_000, 3).unwrap()),
         ("page_rank", gallery::page_rank(10, 10_000, 3).unwrap()),
         ("resistors", gallery::resistor_grid(40, 3).unwrap()),
@@ -46,8 +47,8 @@ fn systems() -> Vec<(&'static str, LinearSystem)> {
     ]
 }
 
-/// Ill-conditioned, asymmetric and indefinite ones among them, down to where rounding is all that is left
-/// of the residual.
+/// Includes ill-conditioned, nonsymmetric and indefinite systems, solved down to the rounding
+/// floor.
 #[test]
 fn healthy_cold_solve_never_reports_drift() {
     let mut solves = 0;
@@ -110,7 +111,7 @@ fn corrupted_x_causes_residual_gap_that_restart_closes() {
         };
         assert!(
             cold.iteration() - iteration < 250,
-            "{} iterations more",
+            "{} iterations after the restart",
             cold.iteration() - iteration
         );
         assert!(residual_norm(&system, cold.solution()) <= 1e-10 * cold.rhs_norm());
@@ -265,16 +266,16 @@ fn every_correction_repairs_corrupted_live_state() {
         settle(&mut live);
         live.inject_fault(memory_fault(FaultTarget::Solution, 400, 1.0));
         live.inject_fault(memory_fault(FaultTarget::Matrix, 77, 0.5));
-        assert!(live.is_settled(), "nobody has looked");
+        assert!(live.is_settled(), "the faults must go unnoticed until the correction");
         let report = live.correct(correction).unwrap();
         assert_eq!(report.repaired_rows, 1);
         assert!(report.residual_norm > 1.0 && !live.is_settled());
         settle(&mut live);
         let changed = live.system().to_system();
-        assert_eq!(changed.matrix(), system.matrix(), "to the bit");
+        assert_eq!(changed.matrix(), system.matrix(), "the matrix must be restored exactly");
         let norm = residual_norm(&changed, &live.copy_x());
         assert!(norm <= 1e-8 * live.rhs_norm(), "{correction:?}: {norm:e}");
-        // And it goes on.
+        // The solver must still handle updates after the repair.
         add_rhs(&mut live, 9, 1.0);
         settle(&mut live);
         live.measure();
@@ -292,5 +293,5 @@ fn measurement_detects_corruption_away_from_update() {
     add_rhs(&mut live, 9, 1e-6);
     live.measure();
     assert!(live.take_gap() > DRIFT_THRESHOLD);
-    assert_eq!(live.take_gap(), 0.0, "it was told");
+    assert_eq!(live.take_gap(), 0.0, "`take_gap` must reset the gap");
 }

@@ -1,6 +1,6 @@
-//! Systems of the kinds that others solve wrongly, drawn by the hundred and judged exactly: whatever is called
-//! converged is solved in every row, factorisations are right to the last digits, and singular systems have a
-//! solution or a reason.
+//! Randomized tests on classes of systems that solvers often get wrong, checked in exact
+//! arithmetic. A converged solve must satisfy every row, direct solves must reach full precision,
+//! and singular systems must yield a solution or a diagnosis.
 
 mod live;
 mod live_bounds;
@@ -14,10 +14,11 @@ use crate::tests::support::{Dense, TestRng, system_from_dense};
 use crate::types::outcome::Step;
 use crate::{Freedom, MethodName, Options, PreconditionerName, Undetermined};
 
-/// Of the largest entry of `x`. No solver whose results are 64-bit numbers is ten times closer, but by luck.
+/// The error allowed for a full-precision solution, relative to the largest entry of `x`. No f64
+/// result can reliably be ten times more accurate.
 const FULL_PRECISION: f64 = 4.0 * f64::EPSILON;
 
-/// What a solve says in the end.
+/// The final result of a cold solve.
 pub struct SolveResult {
     pub outcome: Outcome,
     pub x: Vec<f64>,
@@ -27,7 +28,7 @@ pub struct SolveResult {
 
 pub fn solve(system: LinearSystem, options: Options) -> SolveResult {
     let analysis = Analysis::new(&system);
-    let mut cold = ColdSolve::new(system, analysis, None, options).expect("a method that suits");
+    let mut cold = ColdSolve::new(system, analysis, None, options).expect("the method is suitable");
     for _ in 0..20_000 {
         if let Step::Finished(outcome) = cold.step() {
             return SolveResult {
@@ -38,10 +39,11 @@ pub fn solve(system: LinearSystem, options: Options) -> SolveResult {
             };
         }
     }
-    panic!("the solve does not end");
+    panic!("the solve did not terminate");
 }
 
-/// Adds a line of a network: nothing goes in or out of it.
+/// Adds a line of conductance `value` between nodes `i` and `j` of a network Laplacian. Row sums
+/// are unchanged.
 pub fn connect(a: &mut Dense, (i, j): (usize, usize), value: f64) {
     a[i][i] += value;
     a[j][j] += value;
@@ -49,7 +51,7 @@ pub fn connect(a: &mut Dense, (i, j): (usize, usize), value: f64) {
     a[j][i] -= value;
 }
 
-/// A square mesh with drawn conductances.
+/// Returns the Laplacian of a square mesh with random conductances.
 fn mesh(rng: &mut TestRng, side: usize) -> Dense {
     let n = side * side;
     let mut a = vec![vec![0.0; n]; n];
@@ -68,13 +70,14 @@ fn max_abs(x: &[f64]) -> f64 {
     x.iter().fold(0.0, |max, x| x.abs().max(max))
 }
 
-/// `max |x* − x|`, where `x*` is exact.
+/// Returns `max |x* − x|`, where `x*` is the exact solution.
 fn true_error(a: &Dense, b: &[f64], x: &[f64]) -> f64 {
-    let exact = exact::solution(&a.concat(), b).expect("the drawn matrix is regular");
+    let exact = exact::solution(&a.concat(), b).expect("the random matrix is nonsingular");
     exact.iter().zip(x).map(|(exact, x)| exact::error(exact, *x).to_f64()).fold(0.0, f64::max)
 }
 
-/// The definition, row by row and as a whole, with room for the rounding of this very sum.
+/// Asserts the per-row and the norm convergence criteria, allowing for the rounding error of the
+/// check itself.
 fn assert_solved(a: &Dense, b: &[f64], x: &[f64], tolerance: f64, context: &str) {
     let norm = |values: &[f64]| values.iter().map(|value| value * value).sum::<f64>().sqrt();
     let mut residual = vec![];
@@ -83,11 +86,14 @@ fn assert_solved(a: &Dense, b: &[f64], x: &[f64], tolerance: f64, context: &str)
         let size = row.iter().map(|a| a.abs()).sum::<f64>() * max_abs(x) + b.abs();
         assert!(
             r.abs() <= (tolerance + 1e-14) * size,
-            "{context}: a row is off by {r:e} of {size:e}"
+            "{context}: row residual {r:e} is too large for row scale {size:e}"
         );
         residual.push((r.abs() - 1e-14 * size).max(0.0));
     }
-    assert!(norm(&residual) <= tolerance * norm(b), "{context}: the norm is too large");
+    assert!(
+        norm(&residual) <= tolerance * norm(b),
+        "{context}: the residual norm exceeds the tolerance"
+    );
 }
 
 #[test]
@@ -123,14 +129,18 @@ fn penalty_boundary_conditions_do_not_reduce_accuracy() {
         );
         assert_solved(&a, &b, &result.x, 1e-8, &context);
         let error = true_error(&a, &b, &result.x);
-        assert!(error <= result.error_bound, "{context}: {error:e} above {:e}", result.error_bound);
+        assert!(
+            error <= result.error_bound,
+            "{context}: error {error:e} > bound {:e}",
+            result.error_bound
+        );
         let allowed = if is_direct { FULL_PRECISION } else { 1e-4 };
-        assert!(error <= allowed * max_abs(&result.x), "{context}: off by {error:e}");
+        assert!(error <= allowed * max_abs(&result.x), "{context}: error {error:e}");
     }
 }
 
-/// Closed switches are lines of 1e9 to 1e12 beside lines of about 1: whatever keeps the rest from being seen, no answer
-/// claims more than it has.
+/// Closed switches have conductances of 1e9 to 1e12, and the other lines about 1. Even if the
+/// switches mask the rest of the network, the diagnosis and the error bound must be correct.
 #[test]
 fn huge_conductances_do_not_affect_singularity_diagnosis() {
     for seed in 0..350 {
@@ -158,8 +168,9 @@ fn huge_conductances_do_not_affect_singularity_diagnosis() {
         let method = if is_direct { MethodName::Hybrid } else { others[seed as usize / 2 % 3] };
         let result =
             solve(system_from_dense(&a, b.clone()), Options { method, ..Default::default() });
-        let context =
-            format!("seed {seed}, {method}, {n} buses, grounded {is_grounded}, {imbalance}");
+        let context = format!(
+            "seed {seed}, {method}, {n} buses, grounded {is_grounded}, imbalance {imbalance}"
+        );
         let is_solved = matches!(result.outcome, Outcome::Converged { .. });
         if is_direct && !is_grounded {
             assert_eq!((is_solved, result.undetermined.len()), (imbalance == 0.0, 1), "{context}");
@@ -168,18 +179,19 @@ fn huge_conductances_do_not_affect_singularity_diagnosis() {
         }
         if is_grounded && is_solved {
             let error = true_error(&a, &b, &result.x);
-            assert!(error <= result.error_bound, "{context}: {error:e}, {:e}", result.error_bound);
             assert!(
-                !is_direct || error <= 1e-9 * max_abs(&result.x),
-                "{context}: off by {error:e}"
+                error <= result.error_bound,
+                "{context}: error {error:e} > bound {:e}",
+                result.error_bound
             );
+            assert!(!is_direct || error <= 1e-9 * max_abs(&result.x), "{context}: error {error:e}");
         }
         assert!(is_solved || !is_direct || !is_grounded, "{context}: {:?}", result.outcome);
     }
 }
 
-/// Potentials of a tree of lines, grounded at its first bus by a line of `ground`: what flows into a bus is what its
-/// branches take.
+/// Returns the potentials in a tree network whose first bus is grounded with conductance `ground`.
+/// The flow on each line is the sum of `b` over the subtree below it.
 fn tree_potentials(lines: &[(usize, f64)], ground: f64, b: &[f64]) -> Vec<f64> {
     let mut flows = b.to_vec();
     for (k, (parent, _)) in lines.iter().enumerate().rev() {
@@ -192,7 +204,8 @@ fn tree_potentials(lines: &[(usize, f64)], ground: f64, b: &[f64]) -> Vec<f64> {
     x
 }
 
-/// Beside a closed switch a load may be left out by an `x` that solves every row: the answer says how far off that is.
+/// Next to a closed switch, an `x` can pass the test for every row and still miss a load. The error
+/// bound must cover that error.
 #[test]
 fn iterative_bounds_hold_with_huge_conductances() {
     let (mut solved, mut tight) = (0, 0);
@@ -207,7 +220,7 @@ fn iterative_bounds_hold_with_huge_conductances() {
             lines.push((rng.below(bus), value));
             connect(&mut a, (bus, lines[bus - 1].0), value);
         }
-        // A source that holds its bus is as large as a switch.
+        // A source that pins its bus has the same conductance as a switch.
         let is_pinned = rng.below(3) > 0;
         let ground = if is_pinned { switch_conductance } else { rng.eighths() };
         a[0][0] += ground;
@@ -223,12 +236,16 @@ fn iterative_bounds_hold_with_huge_conductances() {
         let error =
             result.x.iter().zip(&exact).map(|(x, exact)| (x - exact).abs()).fold(0.0, f64::max);
         let context =
-            format!("seed {seed}, {method}, {n} buses, switches of {switch_conductance:e}");
-        assert!(error <= result.error_bound, "{context}: {error:e} above {:e}", result.error_bound);
+            format!("seed {seed}, {method}, {n} buses, switch conductance {switch_conductance:e}");
+        assert!(
+            error <= result.error_bound,
+            "{context}: error {error:e} > bound {:e}",
+            result.error_bound
+        );
         solved += 1;
         tight += u32::from(result.error_bound <= 1e-3 * max_abs(&exact));
     }
-    assert!(solved > 30 && tight > 20, "{solved} solved, {tight} of them close");
+    assert!(solved > 30 && tight > 20, "{solved} solved, {tight} with a tight bound");
 }
 
 #[test]
@@ -239,7 +256,8 @@ fn kkt_systems_are_solved_to_full_precision() {
         let n = variables + constraints;
         let mut a = vec![vec![0.0; n]; n];
         for (i, row) in a.iter_mut().enumerate().take(variables) {
-            // Some are at their bounds, and some are not.
+            // The diagonal spans many decades, as when only some variables of an optimization
+            // problem are at their bounds.
             row[i] = rng.eighths() * 10_f64.powi(rng.below(12) as i32 - 5);
         }
         let pairs = (0..constraints * variables).map(|k| (k / variables, k % variables));
@@ -260,8 +278,12 @@ fn kkt_systems_are_solved_to_full_precision() {
             result.outcome
         );
         let error = true_error(&a, &b, &result.x);
-        assert!(error <= FULL_PRECISION * max_abs(&result.x), "{context}: off by {error:e}");
-        assert!(error <= result.error_bound, "{context}: {error:e} above {:e}", result.error_bound);
+        assert!(error <= FULL_PRECISION * max_abs(&result.x), "{context}: error {error:e}");
+        assert!(
+            error <= result.error_bound,
+            "{context}: error {error:e} > bound {:e}",
+            result.error_bound
+        );
     }
 }
 
@@ -299,17 +321,21 @@ fn islands_are_reported_and_rest_is_solved() {
         let context = format!("seed {seed}");
         let found: Vec<_> =
             result.undetermined.iter().map(|part| (part.unknowns.clone(), part.excess)).collect();
-        assert_eq!(found.len(), expected.len(), "{context}: {found:?}, not {expected:?}");
+        assert_eq!(
+            found.len(),
+            expected.len(),
+            "{context}: expected {expected:?}, found {found:?}"
+        );
         for ((unknowns, excess), (expected_unknowns, expected_excess)) in
             found.iter().zip(&expected)
         {
             assert_eq!(unknowns, expected_unknowns, "{context}");
             assert!(
                 (excess - expected_excess).abs() < 1e-12,
-                "{context}: {excess}, not {expected_excess}"
+                "{context}: expected excess {expected_excess}, found {excess}"
             );
             let sum: f64 = expected_unknowns.iter().map(|&k| result.x[k as usize]).sum();
-            assert!(sum.abs() < 1e-12 * max_abs(&result.x).max(1.0), "{context}: not at mean zero");
+            assert!(sum.abs() < 1e-12 * max_abs(&result.x).max(1.0), "{context}: nonzero mean");
         }
         assert!(result.undetermined.iter().all(|part| part.freedom == Freedom::Constant));
         let is_solvable = expected.iter().all(|(_, excess)| *excess == 0.0);
@@ -318,14 +344,14 @@ fn islands_are_reported_and_rest_is_solved() {
             Outcome::Stopped(StopReason::Inconsistent { .. }) => assert!(!is_solvable, "{context}"),
             other => panic!("{context}: {other:?}"),
         }
-        // Every row is solved, but for one in each part that does not balance.
+        // Every row must be solved, except for one in each unbalanced island.
         let unbalanced_rows: Vec<u32> =
             result.undetermined.iter().filter(|p| !p.is_balanced()).map(|p| p.row).collect();
         for (row, b) in
             b.iter().enumerate().filter(|(row, _)| !unbalanced_rows.contains(&(*row as u32)))
         {
             let r = b - a[row].iter().zip(&result.x).map(|(a, x)| a * x).sum::<f64>();
-            assert!(r.abs() < 1e-12, "{context}: row {row} is off by {r:e}");
+            assert!(r.abs() < 1e-12, "{context}: row {row} has residual {r:e}");
         }
     }
 }
@@ -336,7 +362,7 @@ fn rank_deficient_systems_get_minimum_norm_solution() {
         let mut rng = TestRng::seeded(3_000 + seed);
         let n = 4 + rng.below(8);
         let rank = n - 1 - rng.below(2);
-        // Whole numbers: the product is singular exactly.
+        // With integer factors, the product is exactly singular.
         let mut factor =
             || -> Dense { (0..n).map(|_| (0..rank).map(|_| rng.integer(3)).collect()).collect() };
         let (mut left, right) = (factor(), factor());
@@ -357,7 +383,8 @@ fn rank_deficient_systems_get_minimum_norm_solution() {
         let found = &result.undetermined;
         assert!(found.len() >= n - rank, "{context}: {found:?}, A = {a:?}, b = {b:?}");
         assert_solved(&a, &b, &result.x, 1e-8, &context);
-        // Of least norm is what lies in the rows of `A`, which are made of the columns of `right`.
+        // The minimum-norm solution lies in the row space of `A`, which is spanned by the columns
+        // of `right`.
         let columns: Dense = (0..rank).map(|k| right.iter().map(|row| row[k]).collect()).collect();
         let gram: Dense = columns
             .iter()
@@ -372,7 +399,7 @@ fn rank_deficient_systems_get_minimum_norm_solution() {
                 let min_norm = dot(row, &coefficients);
                 assert!(
                     (x - min_norm).abs() < 1e-8 * max_abs(&x_true),
-                    "{context}: {x}, not {min_norm}"
+                    "{context}: expected {min_norm}, found {x}"
                 );
             }
         }
@@ -380,7 +407,7 @@ fn rank_deficient_systems_get_minimum_norm_solution() {
         let result = solve(system_from_dense(&a, b), Options::default());
         let is_inconsistent =
             matches!(result.outcome, Outcome::Stopped(StopReason::Inconsistent { .. }));
-        assert!(is_inconsistent, "{context}: {:?} of a sum that does not add up", result.outcome);
+        assert!(is_inconsistent, "{context}: expected `Inconsistent`, found {:?}", result.outcome);
     }
 }
 
@@ -409,14 +436,14 @@ fn known_matrices_report_each_undetermined_part() {
     check(&islands, &[&[0, 1], &[2, 3]]);
     check(&[&[1.0, 1.0, 0.0], &[1.0, 1.0, 0.0], &[1.0, 0.0, 0.0]], &[&[2]]);
     check(&[&[0.0, 0.0], &[0.0, 0.0]], &[&[0], &[1]]);
-    // The diagonal is the sum of the others, rounded.
+    // Each diagonal entry is the rounded sum of the off-diagonal magnitudes in its row.
     let chain: [&[f64]; 3] = [
         &[1.1, -1.1, 0.0],
         &[-1.1, 1_000_001.378_199_999_9, -1_000_000.278_2],
         &[0.0, -1_000_000.278_2, 1_000_000.278_2],
     ];
     check(&chain, &[&[0, 1, 2]]);
-    // Nearly singular is regular, however near.
+    // A nearly singular matrix must not be reported as singular.
     check(&[&[1.0, 1.0], &[1.0, 1.0 + 1e-12]], &[]);
     let from_fn = |n: usize, entry: &dyn Fn(usize, usize) -> f64| -> Dense {
         (0..n).map(|i| (0..n).map(|j| entry(i, j)).collect()).collect()
@@ -428,12 +455,13 @@ fn known_matrices_report_each_undetermined_part() {
     }
 }
 
-/// Whatever method is asked for: an unfinished solve is no lack of balance, and a lack of it is found.
+/// With every method, slow convergence must not be mistaken for inconsistency, and real
+/// inconsistency must be detected.
 #[test]
 fn every_method_distinguishes_consistent_from_inconsistent() {
     for seed in 0..160 {
         let mut rng = TestRng::seeded(5_000 + seed);
-        // The slowest take a thousand sweeps of it.
+        // Keep n small: the slowest methods already need a thousand sweeps.
         let n = 3 + rng.below(12);
         let mut a: Dense = vec![vec![0.0; n]; n];
         for bus in 1..n {
@@ -447,7 +475,7 @@ fn every_method_distinguishes_consistent_from_inconsistent() {
         let method = MethodName::ALL[seed as usize % MethodName::ALL.len()];
         let options = Options { method, ..Options::default() };
         let result = solve(system_from_dense(&a, b.clone()), options);
-        let context = format!("seed {seed}, {method}, {n} buses, {imbalance} too much");
+        let context = format!("seed {seed}, {method}, {n} buses, imbalance {imbalance}");
         match &result.outcome {
             Outcome::Converged { .. } => {
                 assert!(imbalance == 0.0, "{context}");
@@ -462,7 +490,8 @@ fn every_method_distinguishes_consistent_from_inconsistent() {
     }
 }
 
-/// Large enough that it is not factorised, asymmetric, and singular: nothing is left of `y` but a constant.
+/// The matrix is nonsymmetric, singular and too large to factorize. The solution must equal `y` up
+/// to a constant.
 #[test]
 fn solves_large_singular_directed_laplacian() {
     let n = 4_000;
@@ -484,7 +513,7 @@ fn solves_large_singular_directed_laplacian() {
     assert!(error.fold(0.0, f64::max) < 1e-5);
 }
 
-/// Chains `x = P x + b` whose states are left for good or visited for ever, undiscounted.
+/// Solves `x = P x + b` for undiscounted Markov chains with transient and recurrent states.
 #[test]
 fn markov_chain_is_solvable_iff_recurrent_class_balances() {
     for seed in 0..200 {
@@ -497,7 +526,7 @@ fn markov_chain_is_solvable_iff_recurrent_class_balances() {
                 true => state + 1,
                 false => transient + (state + 1 - transient) % recurrent,
             };
-            // Sixteenths add up exactly.
+            // Multiples of 1/16 add exactly.
             let reachable = if state < transient { 0 } else { transient };
             let other = reachable + rng.below(n - reachable);
             let part = (1 + rng.below(15)) as f64 / 16.0;
@@ -510,7 +539,9 @@ fn markov_chain_is_solvable_iff_recurrent_class_balances() {
             a.iter().map(|row| row.iter().zip(&x_true).map(|(a, x)| a * x).sum()).collect();
         let perturbed = rng.below(n);
         b[perturbed] += 1.0;
-        let context = format!("seed {seed}, {perturbed} of {transient} + {recurrent}, A = {a:?}");
+        let context = format!(
+            "seed {seed}, row {perturbed} perturbed, {transient} + {recurrent} states, A = {a:?}"
+        );
         let result = solve(system_from_dense(&a, b.clone()), Options::default());
         let parts: Vec<Freedom> = result.undetermined.iter().map(|part| part.freedom).collect();
         assert_eq!(parts, [Freedom::Constant], "{context}");
@@ -527,7 +558,7 @@ fn markov_chain_is_solvable_iff_recurrent_class_balances() {
     }
 }
 
-/// What leaves a state arrives elsewhere: columns add up to 0, at rates of six decades.
+/// The columns of a rate matrix sum to 0. The rates span six decades.
 #[test]
 fn stiff_rate_matrices_have_nullity_one() {
     for seed in 0..200 {
@@ -549,7 +580,8 @@ fn stiff_rate_matrices_have_nullity_one() {
     }
 }
 
-/// Rank 3 of 4 to the last bit, and nearly singular a second time: neither hides the other.
+/// The matrix has rank exactly 3, and one more singular value is tiny. Only the true null vector
+/// must be reported.
 #[test]
 fn solves_singular_block_next_to_nearly_singular_block() {
     let a: Dense = vec![
@@ -561,7 +593,7 @@ fn solves_singular_block_next_to_nearly_singular_block() {
     let b = vec![2.0, 2.0, 2.0, 2.0 + 1e-11];
     let result = solve(system_from_dense(&a, b.clone()), Options::default());
     assert!(matches!(result.outcome, Outcome::Converged { .. }), "{:?}", result.outcome);
-    assert_solved(&a, &b, &result.x, 1e-8, "twice nearly singular");
+    assert_solved(&a, &b, &result.x, 1e-8, "singular and nearly singular blocks");
     assert_eq!(result.undetermined.len(), 1, "{:?}", result.undetermined);
     assert_eq!(result.undetermined[0].unknowns, [0, 1]);
 }
@@ -585,7 +617,8 @@ fn singular_systems_of_extreme_magnitude_are_diagnosed() {
     }
 }
 
-/// A guess that meets the norm and leaves a row is no worse a start than none.
+/// The guess meets the norm tolerance but leaves one row unsolved, so it must not be accepted as
+/// the solution.
 #[test]
 fn direct_solve_fixes_small_row_missed_by_guess() {
     let system = system_from_dense(&vec![vec![3e12, 0.0], vec![0.0, 1.0]], vec![1e12, 1.0]);

@@ -1,6 +1,5 @@
-//! A live engine keeps a solve solved while its costs change: whatever comes, every settled state
-//! solves the system as it stands, within the bound that is announced for it, and what cannot be
-//! solved ends by type.
+//! Tests of `LiveState` under updates: every settled state solves the current system within its
+//! reported error bound, and unsolvable systems give typed errors.
 
 mod background;
 mod cold_setup;
@@ -25,10 +24,10 @@ use crate::{
     BoundKind, Change, ErrorBound, MethodName, Options, PreconditionerName, Update, gallery,
 };
 
-/// Calls until an engine must have settled a small system.
+/// The maximum number of calls allowed for settling a small system.
 const MAX_CALLS: usize = 3_000;
 
-/// What is held, in the plainest form.
+/// A dense reference copy of the current system.
 struct Model {
     a: Dense,
     b: Vec<f64>,
@@ -55,7 +54,7 @@ impl Model {
         self.b[row] = value;
     }
 
-    /// `‖b − A x‖₂`.
+    /// Returns `‖b − A x‖₂`.
     fn residual_norm(&self, x: &[f64]) -> f64 {
         let rows = self.a.iter().zip(&self.b);
         let square = |(row, b): (&Vec<f64>, &f64)| {
@@ -69,7 +68,7 @@ impl Model {
         self.b.iter().map(|b| b * b).sum::<f64>().sqrt()
     }
 
-    /// `‖A‖∞ ‖A⁻¹‖∞`, infinite where elimination meets a zero.
+    /// Returns the condition number `‖A‖∞ ‖A⁻¹‖∞`, or infinity if elimination finds a zero pivot.
     fn condition(&self) -> f64 {
         let n = self.b.len();
         let norm = |rows: &Dense| {
@@ -94,7 +93,8 @@ fn solved_by(system: LinearSystem, method: MethodName) -> LiveSolver {
     solved_live(system, Options { method, ..Options::default() })
 }
 
-/// Solved by `hybrid` without the update tolerance, so that relaxation may work beside a factorization.
+/// Returns a live solver that uses `hybrid` with the update tolerance disabled, so that relaxation
+/// is available alongside a factorization.
 fn relaxable_live(system: LinearSystem) -> LiveSolver {
     solved_live(system, Options { update_tolerance: 0.0, ..Options::default() })
 }
@@ -109,7 +109,7 @@ fn settle_with(live: &mut LiveSolver, strategy: Strategy, max_entries: u64) -> W
     panic!("not settled after {MAX_CALLS} calls");
 }
 
-/// A settled state solves what the model holds, and its bounds are true.
+/// Asserts that `x` solves the model's system to `tolerance`, and that the error bounds hold.
 fn check_settled(live: &mut LiveSolver, model: &Model, tolerance: f64, context: &str) {
     let x = live.copy_x();
     let (found, allowed) = (model.residual_norm(&x), tolerance * model.rhs_norm());
@@ -117,22 +117,22 @@ fn check_settled(live: &mut LiveSolver, model: &Model, tolerance: f64, context: 
     check_bound(live, model, context);
 }
 
-/// The bound that is proven covers the distance to what a dense solver finds.
+/// Asserts that a proven bound covers the difference from a dense reference solution.
 fn check_bound(live: &mut LiveSolver, model: &Model, context: &str) {
     let bound = live.error_bound();
     if bound.kind != BoundKind::Proven {
-        // What an estimate is worth is counted elsewhere.
+        // Estimated bounds are tested statistically in `error_bounds::estimated`.
         return;
     }
     let x = live.copy_x();
-    let exact = dense_solution(&model.a, &model.b).expect("an H-matrix is not singular");
+    let exact = dense_solution(&model.a, &model.b).expect("an H-matrix is nonsingular");
     let size = exact.iter().fold(0.0_f64, |max, x| max.max(x.abs()));
     let error = x.iter().zip(&exact).map(|(x, e)| (x - e).abs()).fold(0.0, f64::max);
-    // The dense solver rounds, too.
+    // Allow for the rounding error of the dense solver.
     let allowed = bound.absolute + 1e-12 * size;
     assert!(error <= allowed, "{context}: error {error:e}, bound {:e}", bound.absolute);
     for row in [0, x.len() / 2] {
-        let (value, entry_bound) = live.read(row).expect("a row");
+        let (value, entry_bound) = live.read(row).expect("the row is in range");
         assert_eq!(value, x[row]);
         assert!(
             (value - exact[row]).abs() <= entry_bound.absolute + 1e-12 * size,
@@ -154,7 +154,7 @@ fn dominant(n: usize, rng: &mut TestRng) -> LinearSystem {
     system_from_dense(&a, (0..n).map(|_| rng.number()).collect())
 }
 
-/// One delta of a few edits of every kind, and its effect on the model.
+/// Returns an update with a few random edits of any kind, and applies it to `model`.
 fn random_update(rng: &mut TestRng, model: &mut Model) -> Update {
     let n = model.b.len();
     let mut update = Update::default();
@@ -166,7 +166,7 @@ fn random_update(rng: &mut TestRng, model: &mut Model) -> Update {
             4 => model.set_entry(&mut update, row, col, 0.3 * rng.number()),
             5 => model.set_entry(&mut update, row, col, -current),
             6 => model.set_entry(&mut update, row, col, 0.0),
-            // Dominance goes, and comes back.
+            // This case destroys diagonal dominance, and the next one restores it.
             7 => model.set_entry(&mut update, row, row, 0.1 * rng.number()),
             _ => {
                 for row in 0..n {
@@ -193,8 +193,8 @@ fn random_updates_are_solved_or_give_typed_errors() {
         for step in 0..400 {
             let context = format!("seed {seed}, step {step}");
             let update = random_update(&mut rng, &mut model);
-            live.apply(&update).expect("what the model holds is held");
-            // Also while the change waits.
+            live.apply(&update).expect("the expected old values match the model");
+            // The bound must hold even before the update is settled.
             check_bound(&mut live, &model, &context);
             match live.settle() {
                 None => {
@@ -210,7 +210,10 @@ fn random_updates_are_solved_or_give_typed_errors() {
             }
         }
     }
-    assert!(settled > 2_000 && proven > 500 && stopped < 300, "{settled} {proven} {stopped}");
+    assert!(
+        settled > 2_000 && proven > 500 && stopped < 300,
+        "{settled} settled, {proven} proven, {stopped} stopped"
+    );
 }
 
 #[test]
@@ -226,7 +229,7 @@ fn each_strategy_settles_updates_on_its_own() {
             model.set_rhs(&mut update, row, rng.number());
             let (row, value) = (rng.below(60), 0.01 * rng.number());
             model.set_entry(&mut update, row, rng.below(60), value);
-            live.apply_to_state(&update).expect("what the model holds is held");
+            live.apply_to_state(&update).expect("the expected old values match the model");
             assert!(
                 live.cost_estimates().iter().any(|estimate| estimate.strategy == strategy),
                 "{strategy}"
@@ -248,7 +251,8 @@ fn dense_updates_settle_by_norm_and_carry_over_active_rows() {
     let (mut pauses, mut leftover_rows, mut rounds_with_leftovers) = (0, 0, 0);
     for round in 0..40 {
         let mut update = Update::default();
-        // Everything, a third, and one row beside what was left.
+        // Update all rows, a third of them, or a single row, in addition to the rows that are still
+        // active.
         let count = [N, N / 3, 1][round % 3];
         for row in 0..count {
             model.set_rhs(&mut update, row, rng.number());
@@ -257,10 +261,13 @@ fn dense_updates_settle_by_norm_and_carry_over_active_rows() {
         assert!(!live.is_settled(), "round {round}");
         loop {
             let end = live.work(Strategy::Relaxation, 1).end;
-            // Whatever the end, the residual kept is that of the x kept.
+            // However the call ended, the tracked residual must match the current `x`.
             let (tracked, found) = (live.residual_norm(), model.residual_norm(&live.copy_x()));
             let slack = 1e-12 * model.rhs_norm();
-            assert!((tracked - found).abs() <= slack, "round {round}: {tracked:e}, {found:e}");
+            assert!(
+                (tracked - found).abs() <= slack,
+                "round {round}: tracked {tracked:e}, measured {found:e}"
+            );
             match end {
                 WorkEnd::Paused => pauses += 1,
                 WorkEnd::Settled => break,
@@ -273,10 +280,10 @@ fn dense_updates_settle_by_norm_and_carry_over_active_rows() {
         leftover_rows += live.system().active_rows();
         rounds_with_leftovers += usize::from(live.system().active_rows() > 0);
     }
-    check_settled(&mut live, &model, 1e-8, "after all");
+    check_settled(&mut live, &model, 1e-8, "after the last round");
     assert!(
         pauses > 20 && leftover_rows > 0 && rounds_with_leftovers < 40,
-        "{pauses} pauses, {leftover_rows} rows left {rounds_with_leftovers} times"
+        "{pauses} pauses, {leftover_rows} rows left active in {rounds_with_leftovers} rounds"
     );
 }
 
@@ -300,7 +307,7 @@ fn zero_rhs_gives_zero_solution_and_accepts_further_updates() {
     live.apply(&update).unwrap();
     assert!(!live.is_settled());
     assert_eq!(live.settle(), None);
-    check_settled(&mut live, &model, 1e-8, "after zero");
+    check_settled(&mut live, &model, 1e-8, "after a zero right-hand side");
 }
 
 #[test]
@@ -332,7 +339,7 @@ fn run_after_edits(method: MethodName, edits: &[(usize, usize, f64)]) -> WorkEnd
     live.apply_to_state(&update).unwrap();
     let end = settle_with(&mut live, Strategy::Iteration, 1_000_000);
     assert!(live.cost_estimates().iter().all(|estimate| estimate.strategy != Strategy::Iteration));
-    // What is mended is taken up again.
+    // Once the edits are reverted, the method must work again.
     let mut revert = Update::default();
     for &(row, col, _) in edits {
         let value = if row == col { 4.0 } else { -1.0 };
@@ -348,7 +355,7 @@ fn requested_method_reports_lost_matrix_property() {
     let WorkEnd::Failed(StrategyError::Rejected(error)) =
         run_after_edits(MethodName::Cg, &[(3, 4, 0.5)])
     else {
-        panic!("cg takes an asymmetric matrix")
+        panic!("cg must reject a nonsymmetric matrix")
     };
     assert!(matches!(error, MethodError::NotSymmetric { row: 3, col: 4, .. }), "{error}");
     let end = run_after_edits(MethodName::Cg, &[(9, 9, -4.0)]);
@@ -361,7 +368,7 @@ fn requested_method_reports_lost_matrix_property() {
         let end = run_after_edits(method, &[(9, 9, 0.5)]);
         let WorkEnd::Failed(StrategyError::DominanceLost { method: found, reason, .. }) = end
         else {
-            panic!("{method} goes on: {end:?}")
+            panic!("{method}: expected `DominanceLost`, found {end:?}")
         };
         assert_eq!(found, method);
         assert!(!reason.is_empty());
@@ -389,7 +396,7 @@ fn factor_updates_keep_other_indefinite_grids_solved() {
     }
 }
 
-/// Symmetric and indefinite: everything that relaxes may diverge on it.
+/// Runs `steps` updates on a symmetric indefinite grid, on which any relaxation method may diverge.
 fn check_indefinite_grid(name: &str, steps: usize) {
     let system = power_grid(name);
     let n = system.order();
@@ -401,7 +408,7 @@ fn check_indefinite_grid(name: &str, steps: usize) {
         let row = rng.below(n);
         let current = live.system().rhs()[row];
         update.edit_rhs(row, Change::Set(current + 0.1 * rng.number()), None);
-        // A line's susceptance changes: both ends and the entry between them, on both sides.
+        // Change the susceptance of a line: two diagonal and two off-diagonal entries.
         let entry = live.system().matrix().row(row).find(|(col, _)| *col as usize != row);
         if let Some((col, value)) = entry {
             let change = 0.05 * value * rng.number();
@@ -422,9 +429,12 @@ fn check_indefinite_grid(name: &str, steps: usize) {
         }
         let (found, threshold) = (live.measure(), live.residual_threshold());
         assert!(found <= threshold, "{name}, step {step}: {found:e} > {threshold:e}");
-        assert_ne!(live.error_bound().kind, BoundKind::Proven, "it is indefinite");
+        assert_ne!(live.error_bound().kind, BoundKind::Proven, "the grid is indefinite");
     }
-    assert!(by_factor_update > 5 * by_others, "{name}: {by_factor_update} {by_others}");
+    assert!(
+        by_factor_update > 5 * by_others,
+        "{name}: {by_factor_update} by factor update, {by_others} by other strategies"
+    );
 }
 
 #[test]
@@ -445,10 +455,11 @@ fn hub_exceeding_push_budget_falls_back_to_other_strategy() {
         assert!(live.measure() <= live.residual_threshold());
         touched.push(live.0.take_work_stats().touched_entries);
     }
-    // What comes after is learnt from: no push is begun, but for a rare try.
+    // After the first updates, the planner should have learned to skip push, except for an
+    // occasional retry.
     let late: u64 = touched[20..].iter().sum();
     let nonzeros = live.nonzeros() as u64;
-    assert!(late < 40 * 40 * nonzeros, "{late} entries of {nonzeros}");
+    assert!(late < 40 * 40 * nonzeros, "{late} entries touched, {nonzeros} nonzeros");
 }
 
 #[test]
@@ -466,7 +477,7 @@ fn singular_update_fails_and_later_fix_recovers() {
             model.set_rhs(&mut update, 3, 1.0);
             model.set_rhs(&mut update, 4, -1.0);
             live.apply(&update).unwrap();
-            let stop = live.settle().expect("nothing solves it");
+            let stop = live.settle().expect("the system has no solution");
             assert!(!stop.to_string().is_empty() && live.cost_estimates().is_empty());
             assert!(live.copy_x().iter().all(|x| x.is_finite()));
             assert_eq!(live.error_bound().kind, BoundKind::None);
@@ -475,7 +486,7 @@ fn singular_update_fails_and_later_fix_recovers() {
         (0..n).for_each(|col| model.set_entry(&mut update, 4, col, fourth[col]));
         live.apply(&update).unwrap();
         assert_eq!(live.settle(), None, "n = {n}");
-        check_settled(&mut live, &model, 1e-8, "mended");
+        check_settled(&mut live, &model, 1e-8, "after restoring the row");
     }
 }
 
@@ -491,8 +502,11 @@ fn unreachable_tolerance_settles_at_rounding_floor() {
     live.apply(&update).unwrap();
     assert_eq!(live.settle(), None);
     assert!(live.accuracy().rounding_limited && live.cost_estimates().is_empty());
-    assert!(live.measure() <= 1e-13 * live.rhs_norm(), "what can be reached is reached");
-    check_bound(&mut live, &model, "at the limit");
+    assert!(
+        live.measure() <= 1e-13 * live.rhs_norm(),
+        "the residual must reach the rounding floor"
+    );
+    check_bound(&mut live, &model, "at the rounding floor");
 }
 
 #[test]
@@ -511,7 +525,8 @@ fn stale_factors_and_preconditioners_do_not_affect_accuracy() {
         for step in 0..120 {
             let mut update = Update::default();
             for _ in 0..8 {
-                // Rows grow with their diagonals, until nothing is left of what was factorised.
+                // Grow the rows, preserving dominance, until `A` no longer resembles the matrix
+                // that was factorized.
                 let (row, col) = (rng.below(150), rng.below(150));
                 let value = model.a[row][col] + if row == col { 0.0 } else { rng.number() };
                 let grown = model.a[row][row] + value.abs() + 0.1;

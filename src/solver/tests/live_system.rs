@@ -1,5 +1,5 @@
-//! A live system stays true under change: whatever deltas come, `A` is what an independent model holds,
-//! `r` is `b − A x`, and relaxation reaches what a dense solver finds.
+//! Tests of `LiveSystem` under updates: `A` matches an independent model, the tracked residual
+//! equals `b − A x`, and relaxation agrees with a dense solver.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::{Change, Update, gallery};
 
 const NO_LIMIT: u64 = u64::MAX;
 
-/// What is held, in the plainest form.
+/// A simple reference copy of the current system.
 #[derive(Debug, Clone)]
 struct Model {
     n: usize,
@@ -39,13 +39,13 @@ impl Model {
         self.entries.get(&(row, col)).copied().unwrap_or(0.0)
     }
 
-    /// `b − A x` and `|b| + |A| |x|`, row by row, in twice the precision of f64.
+    /// Returns `b − A x`, computed in twice the precision of f64, and `|b| + |A| |x|`.
     fn residual(&self, x: &[f64]) -> (Vec<f64>, Vec<f64>) {
         let mut exact: Vec<(f64, f64)> = self.b.iter().map(|b| (*b, 0.0)).collect();
         let mut size: Vec<f64> = self.b.iter().map(|b| b.abs()).collect();
         for (&(row, col), value) in &self.entries {
             let product = -value * x[col];
-            // What the product lost, by splitting both factors (Dekker 1971).
+            // Compute the rounding error of the product by splitting both factors (Dekker 1971).
             let split = |a: f64| {
                 let c = 134_217_729.0 * a;
                 (c - (c - a), a - (c - (c - a)))
@@ -61,7 +61,7 @@ impl Model {
         (exact.into_iter().map(|(sum, low)| sum + low).collect(), size)
     }
 
-    /// Takes over every value that is held; returns the largest difference.
+    /// Copies the values of `live` into the model, and returns the largest difference.
     fn sync_from(&mut self, live: &LiveSystem) -> f64 {
         let mut largest = 0.0_f64;
         let mut sync = |value: &mut f64, current: f64| {
@@ -75,7 +75,7 @@ impl Model {
         largest
     }
 
-    /// Gaussian elimination with partial pivoting on a dense copy.
+    /// Solves the system by Gaussian elimination with partial pivoting on a dense copy.
     fn solution(&self) -> Vec<f64> {
         let n = self.n;
         let mut a = vec![vec![0.0; n + 1]; n];
@@ -103,7 +103,8 @@ impl Model {
     }
 }
 
-/// The delta without the comparisons of values that an edit before it has touched.
+/// Returns `update` without the compare-and-set conditions on positions that an earlier edit has
+/// touched.
 fn drop_repeated_comparisons(update: &Update, touched: &mut BTreeSet<(usize, usize)>) -> Update {
     const RHS: usize = usize::MAX;
     let mut filtered = Update::default();
@@ -130,12 +131,12 @@ impl TestRng {
         ((u128::from(self.0.next_u64()) * count as u128) >> 64) as usize
     }
 
-    /// Uniform in [−1, 1).
+    /// Returns a uniform random number in [−1, 1).
     fn number(&mut self) -> f64 {
         (self.0.next_u64() >> 11) as f64 / (1u64 << 52) as f64 - 1.0
     }
 
-    /// A delta of a few edits of every kind, and its effect on the model.
+    /// Returns an update with a few random edits of any kind, and applies it to `model`.
     fn random_update(&mut self, model: &mut Model) -> Update {
         let mut update = Update::default();
         for _ in 0..1 + self.below(6) {
@@ -158,7 +159,8 @@ impl TestRng {
         update
     }
 
-    /// A new value, a sum, another sign, or zero; and what that makes of the value held.
+    /// Returns a random change (set, add, negate or zero) and the value that it produces from
+    /// `current`.
     fn random_change(&mut self, current: f64) -> (Change, f64) {
         let number = self.number();
         match self.below(4) {
@@ -174,7 +176,7 @@ fn live_system(system: LinearSystem, x: &[f64], threshold: f64) -> LiveSystem {
     LiveSystem::new(system, x, threshold, 1 << 24).unwrap()
 }
 
-/// Dominance is the tests' own claim about the systems that they relax.
+/// Returns an unchecked relaxation proof. The calling test is responsible for diagonal dominance.
 fn relaxation_proof(live: &LiveSystem) -> RelaxationProof {
     RelaxationProof::new(ProofBasis::HMatrix { margin: 1e-3 }, live.matrix().version()).unwrap()
 }
@@ -183,7 +185,7 @@ fn assert_true_residual(live: &LiveSystem, model: &Model) {
     let (expected, size) = model.residual(&live.copy_x());
     for row in 0..model.n {
         let error = (live.residual(row) - expected[row]).abs();
-        assert!(error <= 1e-12 * size[row], "row {row}: off by {error:e} of {:e}", size[row]);
+        assert!(error <= 1e-12 * size[row], "row {row}: error {error:e}, scale {:e}", size[row]);
     }
 }
 
@@ -192,13 +194,13 @@ fn assert_same_matrix(live: &LiveSystem, model: &Model) {
     let (mut by_rows, mut by_columns) = (BTreeMap::new(), BTreeMap::new());
     for line in 0..model.n {
         for (col, value) in matrix.row(line) {
-            assert_eq!(by_rows.insert((line, col as usize), value), None, "stored twice");
+            assert_eq!(by_rows.insert((line, col as usize), value), None, "duplicate entry");
         }
         for (row, value) in matrix.column(line) {
-            assert_eq!(by_columns.insert((row as usize, line), value), None, "stored twice");
+            assert_eq!(by_columns.insert((row as usize, line), value), None, "duplicate entry");
         }
     }
-    assert_eq!(by_rows, by_columns, "rows and columns hold the same");
+    assert_eq!(by_rows, by_columns, "the row and column views must agree");
     assert_eq!(by_rows.len(), matrix.nonzeros());
     by_rows.retain(|_, value| *value != 0.0);
     let mut expected = model.entries.clone();
@@ -278,7 +280,11 @@ fn overlay_merges_automatically_and_memory_stays_bounded() {
         overlaid = live.matrix().overlay_len();
         assert!(overlaid <= 256.max(live.matrix().nonzeros() / 16) + 1);
         let bound = 40 * live.matrix().nonzeros() + 64 * n;
-        assert!(live.memory_bytes() <= bound as u64, "{} of {bound}", live.memory_bytes());
+        assert!(
+            live.memory_bytes() <= bound as u64,
+            "{} bytes, limit {bound}",
+            live.memory_bytes()
+        );
     }
     assert!(merges >= 5, "{merges} merges");
     assert_same_matrix(&live, &model);
@@ -316,7 +322,7 @@ fn invalid_update_changes_nothing() {
             EditError::NotFinite { value: f64::INFINITY },
         ),
         (
-            // The first edit of the entry has changed what the second one meets.
+            // The condition is compared with the value left by the earlier edit of the same entry.
             |update| update.edit_entry(4, 4, Change::Set(1.0), Some(5.0)),
             UpdateField::Entries,
             2,
@@ -366,7 +372,7 @@ fn entry_limit_is_exact() {
     assert_eq!((errors[0].index, live.matrix().nonzeros()), (0, 20));
     update.edit_entry(0, 3, Change::Set(0.0), None);
     live.apply(&update).unwrap();
-    assert_eq!(live.matrix().nonzeros(), 22, "zeros make no entries");
+    assert_eq!(live.matrix().nonzeros(), 22, "setting a missing entry to zero must not insert it");
 }
 
 #[test]
@@ -384,7 +390,8 @@ fn new_rejects_invalid_arguments() {
     assert!(matches!(error(&[0.0; 5], 1e-8, 6), LiveSystemError::TooManyEntries { .. }));
 }
 
-/// Relaxes after every delta of a storm that keeps dominance, and compares with dense LU.
+/// Applies random updates that preserve dominance, relaxes after each one, and compares the result
+/// with dense LU.
 fn check_random_updates(n: usize, entries: usize, seed: u64, by_push: bool) {
     let system = gallery::diagonally_dominant(n, entries, seed).unwrap();
     let mut model = Model::from_system(&system);
@@ -399,7 +406,7 @@ fn check_random_updates(n: usize, entries: usize, seed: u64, by_push: bool) {
             model.b[row] += number;
             let (col, weight) = (rng.below(n), rng.number());
             if row != col {
-                // The diagonal follows, so that the row stays dominant.
+                // Adjust the diagonal so that the row stays dominant.
                 let increase = weight.abs() - model.value(row, col).abs();
                 update.edit_entry(row, col, Change::Set(weight), None);
                 update.edit_entry(row, row, Change::Add(increase), None);
@@ -441,7 +448,7 @@ fn relaxation_matches_dense_lu_on_dominant_systems() {
     }
 }
 
-/// The crowd that calls for sweeps, and a system that is looked at ahead.
+/// Enough rows are active to trigger sweeps, and the system is large enough for prefetching.
 #[test]
 fn sweeps_settle_large_system_with_and_without_overlay() {
     let n = 40_000;
@@ -473,12 +480,15 @@ fn sweeps_settle_large_system_with_and_without_overlay() {
         }
         steps.push((by_push.steps, relaxed.steps));
     }
-    assert!(steps.iter().all(|(push, relax)| push != relax), "sweeps took part: {steps:?}");
+    assert!(
+        steps.iter().all(|(push, relax)| push != relax),
+        "`relax` must have used sweeps: {steps:?}"
+    );
 }
 
 #[test]
 fn hub_exceeding_budget_leaves_valid_state() {
-    // Column 0 reaches every row.
+    // Column 0 has an entry in every row.
     let n = 5_000;
     let mut arrays = (vec![], vec![], vec![]);
     for row in 0..n as u32 {
@@ -503,7 +513,7 @@ fn hub_exceeding_budget_leaves_valid_state() {
     let relaxation_proof = relaxation_proof(&live);
     for budget in [0, 1, 2, 4_999, 5_000, 7_777, 20_000] {
         let report = live.push(&relaxation_proof, budget).unwrap();
-        assert_eq!(report.end, RelaxationEnd::OverBudget, "at {budget}");
+        assert_eq!(report.end, RelaxationEnd::OverBudget, "budget {budget}");
         assert!(report.entries <= budget && !live.is_settled());
         assert_true_residual(&live, &model);
     }
@@ -526,7 +536,7 @@ fn relaxation_rejects_stale_proof() {
     live.apply(&update).unwrap();
     assert!(
         live.push(&relaxation_proof, 10).is_ok(),
-        "b is not what the relaxation_proof is about"
+        "an update of b must not invalidate the proof"
     );
     let mut update = Update::default();
     update.edit_entry(0, 0, Change::Set(1e-3), None);
@@ -543,7 +553,7 @@ fn dense(n: usize, values: &[f64], b: &[f64]) -> LinearSystem {
     LinearSystem::assemble(n, n, arrays, b.to_vec()).unwrap()
 }
 
-/// A relaxation proof that is not true must not lead to a wrong answer: relaxation ends with the reason.
+/// A false relaxation proof must lead to a typed failure, never to a wrong solution.
 #[test]
 fn false_proof_gives_typed_failure_and_valid_state() {
     let diverging = dense(2, &[1.0, 3.0, 3.0, 1.0], &[1.0, 0.0]);
@@ -587,7 +597,7 @@ fn threshold_below_ulp_stops_at_rounding_limit() {
         let report = live.push(&relaxation_proof, 10_000).unwrap();
         match report.end {
             RelaxationEnd::RoundingLimit { rows } => assert_eq!(rows, live.active_rows()),
-            // Rounding may as well leave nothing at all.
+            // The residual may also round to exactly zero.
             end => assert!(
                 matches!(end, RelaxationEnd::NeedsMeasurement) && live.is_settled(),
                 "{end:?}"
@@ -641,7 +651,8 @@ fn transient_huge_entry_loses_no_residual_precision() {
     }
 }
 
-/// Entries whose products with `x` leave the range of f64 are held and undone without a trace.
+/// An entry whose product with `x` overflows f64 can be stored and then reverted with no lasting
+/// effect.
 #[test]
 fn residual_overflow_is_reported_and_recoverable() {
     let system = dense(2, &[4.0, 1.0, 1.0, 4.0], &[1.0, 1.0]);
@@ -683,8 +694,8 @@ fn measurement_reports_no_spurious_drift() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Random systems of every shape, indefinite and singular ones too; permuted, disconnected, with
-    /// hubs; and scales from 10⁻⁴⁵ to 10²⁷.
+    /// Covers arbitrary sparsity patterns, including indefinite, singular and disconnected systems,
+    /// at scales from 10⁻⁴⁵ to 10²⁷.
     #[test]
     fn random_system_matches_model_after_merged_updates(
         n in 1..24usize,
@@ -707,7 +718,8 @@ proptest! {
         for _ in 0..60 {
             let update = rng.random_update(&mut model);
             pending.push(drop_repeated_comparisons(&update, &mut touched));
-            // Merged sums are rounded otherwise than one by one: a sender learns what is held now.
+            // Merged additions round differently from sequential ones, so the model reads the
+            // values back, as a client would.
             if rng.below(3) > 0 {
                 live.apply(&Update::merged(pending.drain(..))).unwrap();
                 prop_assert!(model.sync_from(&live) <= 1e-14 * scale.max(8.0));
@@ -719,7 +731,7 @@ proptest! {
         let (expected, size) = model.residual(&x);
         for row in 0..n {
             let error = (live.residual(row) - expected[row]).abs();
-            prop_assert!(error <= 1e-12 * size[row], "row {row}: {error:e} of {:e}, drift {:e}", size[row], live.drift());
+            prop_assert!(error <= 1e-12 * size[row], "row {row}: error {error:e}, scale {:e}, drift {:e}", size[row], live.drift());
             for col in 0..n {
                 let (found, current) = (live.matrix().value(row, col), model.value(row, col));
                 prop_assert!((found - current).abs() <= 1e-14 * scale.max(8.0));

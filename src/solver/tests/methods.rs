@@ -1,4 +1,4 @@
-//! What a mathematician expects of every method: the right answer, or a typed reason why not.
+//! Tests that every method returns either a correct solution or a typed error.
 
 use MethodName::{Bicgstab, Cg, Direct, GaussSeidel, Gmres, Hybrid, Jacobi};
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ fn options_for(method: MethodName) -> Options {
     Options { method, ..Default::default() }
 }
 
-/// Solves and, when the engine claims convergence, holds it to its word.
+/// Solves the system and returns the outcome. If the solve converged, asserts that `x` is accurate.
 fn checked_outcome(dense: &Dense, rhs: &[f64], options: Options) -> Result<Outcome, MethodError> {
     let system = system_from_dense(dense, rhs.to_vec());
     let result = solve(system.clone(), None, options.clone())?;
@@ -24,15 +24,16 @@ fn checked_outcome(dense: &Dense, rhs: &[f64], options: Options) -> Result<Outco
         let norm = rhs.iter().map(|b| b * b).sum::<f64>().sqrt();
         let measured = residual_norm(&system, &result.x);
         if measured > options.tolerance * norm * (1.0 + 1e-6) {
-            // The residual is at the rounding floor, and `x` is as accurate as a backward stable solve leaves it.
-            let exact = exact::solution(&dense.concat(), rhs).expect("a regular matrix");
+            // The residual is at the rounding floor, so `x` must be as accurate as that of a
+            // backward stable solve.
+            let exact = exact::solution(&dense.concat(), rhs).expect("the matrix is nonsingular");
             let size = result.x.iter().fold(0.0_f64, |size, x| size.max(x.abs()));
             let error =
                 exact.iter().zip(&result.x).map(|(exact, x)| exact::error(exact, *x).to_f64());
             let error = error.fold(0.0, f64::max);
             assert!(
                 error <= options.tolerance.max(1e-12) * size,
-                "{error} of {size}: {measured} {claimed}"
+                "error {error}, ‖x‖∞ {size}, residual measured {measured}, reported {claimed}"
             );
         }
     }
@@ -44,21 +45,24 @@ fn assert_solves(dense: &Dense, rhs: &[f64], options: Options) {
     let outcome = checked_outcome(dense, rhs, options.clone()).expect(&name);
     assert!(matches!(outcome, Outcome::Converged { .. }), "{name}: {outcome:?}");
     let result = solve(system_from_dense(dense, rhs.to_vec()), None, options).expect(&name);
-    let expected = dense_solution(dense, rhs).expect("regular");
+    let expected = dense_solution(dense, rhs).expect("the matrix is nonsingular");
     let scale = expected.iter().fold(0.0_f64, |scale, x| scale.max(x.abs()));
     for (found, expected) in result.x.iter().zip(&expected) {
-        assert!((found - expected).abs() <= 1e-5 * scale, "{name}: {found} is not {expected}");
+        assert!(
+            (found - expected).abs() <= 1e-5 * scale,
+            "{name}: expected {expected}, found {found}"
+        );
     }
 }
 
 fn stop_code(dense: &Dense, rhs: &[f64], options: Options) -> &'static str {
-    match checked_outcome(dense, rhs, options).expect("no refusal") {
+    match checked_outcome(dense, rhs, options).expect("the method accepts the system") {
         Outcome::Converged { .. } => "converged",
         Outcome::Stopped(reason) => reason.code(),
     }
 }
 
-/// Tridiagonal `(−1, 2 + gap, −1)`.
+/// Returns the n × n tridiagonal matrix with rows `(−1, 2 + gap, −1)`.
 fn chain(n: usize, gap: f64) -> Dense {
     let entry = |i: usize, j: usize| match i.abs_diff(j) {
         0 => 2.0 + gap,
@@ -68,7 +72,7 @@ fn chain(n: usize, gap: f64) -> Dense {
     (0..n).map(|i| (0..n).map(|j| entry(i, j)).collect()).collect()
 }
 
-/// `x_i ← x_{i+1}`, around.
+/// Returns the permutation matrix that maps `x_i ← x_{(i+1) mod n}`.
 fn cyclic_shift(n: usize) -> Dense {
     (0..n).map(|i| (0..n).map(|j| f64::from(u8::from(j == (i + 1) % n))).collect()).collect()
 }
@@ -156,7 +160,7 @@ fn iteration_limit_is_exact() {
         let measured = residual_norm(&system, &result.x);
         assert!(
             (measured - reported).abs() <= 1e-9 * reported,
-            "{method}: {reported} is not {measured}"
+            "{method}: reported {reported}, measured {measured}"
         );
     }
 }
@@ -191,7 +195,8 @@ fn cg_detects_indefinite_matrix() {
     let indefinite = vec![vec![2.0, 1.9, 1.9], vec![1.9, 2.0, -1.9], vec![1.9, -1.9, 2.0]];
     for name in PreconditionerName::ALL {
         let options = Options { preconditioner: Some(name), ..options_for(Cg) };
-        // Multigrid refuses entries that are mostly positive before it knows.
+        // Multigrid rejects the mostly positive off-diagonal entries before it can detect
+        // indefiniteness.
         let is_multigrid = name == PreconditionerName::Amg;
         let expected = if is_multigrid { "unsuitable_preconditioner" } else { "indefinite" };
         assert_eq!(stop_code(&indefinite, &[1.0, -2.0, 0.5], options), expected, "{name}");
@@ -249,7 +254,10 @@ fn singular_system_converges_only_if_consistent() {
         for method in MethodName::ALL {
             let code = stop_code(&singular, &rhs, options_for(method));
             let consistent = rhs[1] == 2.0;
-            assert!(code != "converged" || consistent, "{method} cannot solve {rhs:?}");
+            assert!(
+                code != "converged" || consistent,
+                "{method} reported convergence for the inconsistent b = {rhs:?}"
+            );
         }
     }
     assert_eq!(stop_code(&singular, &[1.0, 0.0], options_for(Direct)), "singular");
@@ -268,7 +276,8 @@ fn hilbert_system_converges_or_gives_typed_error() {
         for method in [Cg, Gmres, Direct, Hybrid] {
             checked_outcome(&hilbert, &ones, options_for(method)).unwrap();
         }
-        // A right-hand side along the smallest singular direction asks for entries of 1e16 and more.
+        // A right-hand side along the smallest singular vector makes the solution huge: 1e16 and
+        // more for large n.
         let mut rough = vec![1.0; n];
         rough.iter_mut().step_by(2).for_each(|b| *b = -1.0);
         for method in [Direct, Hybrid] {
@@ -310,7 +319,10 @@ fn solves_systems_of_extreme_magnitude() {
             assert!(residual_norm <= 1e-6 * rhs_scale);
             for (found, expected) in result.x.iter().zip(&expected) {
                 let found = found * matrix_scale / rhs_scale;
-                assert!((found - expected).abs() <= 1e-5, "{method}: {found} is not {expected}");
+                assert!(
+                    (found - expected).abs() <= 1e-5,
+                    "{method}: expected {expected}, found {found}"
+                );
             }
         }
     }
@@ -380,12 +392,12 @@ fn factorization_over_memory_budget_is_rejected_up_front() {
     let hybrid = solve(system, None, Options { method: Hybrid, ..tight }).unwrap();
     assert!(matches!(hybrid.outcome, Outcome::Converged { .. }));
     let switched = hybrid.steps.iter().any(|step| matches!(step, Step::Switched(_)));
-    assert!(switched, "hybrid must say that it gave up on the factorisation");
+    assert!(switched, "hybrid must report the switch from the direct method");
 }
 
-/// What `direct` says that it needs.
+/// Returns the memory, in bytes, that `direct` predicts it needs for `system`.
 fn predicted_bytes(system: &LinearSystem) -> u64 {
-    // Enough for the quick look at a large graph, too little for any factor.
+    // Enough memory for the quick estimate on a large graph, but too little for any factor.
     let tight = Options { max_memory_bytes: 1_000_000, ..options_for(Direct) };
     let mut cold = ColdSolve::new(system.clone(), Analysis::new(system), None, tight).unwrap();
     match cold.step() {
@@ -398,8 +410,8 @@ fn predicted_bytes(system: &LinearSystem) -> u64 {
 
 #[test]
 fn lu_memory_prediction_tightly_bounds_measured_peak() {
-    // VmHWM of a process that factorised, less VmRSS before it, in MB, on Linux with
-    // mimalloc, which holds on to freed pages for a while.
+    // Measured peaks in MB: VmHWM after the factorization minus VmRSS before it, on Linux with
+    // mimalloc, which retains freed pages for a while.
     let cases = [
         (87.2, gallery::convection_diffusion(200, 50.0, 1)),
         (68.6, gallery::diagonally_dominant(4_000, 20_000, 1)),
@@ -431,8 +443,8 @@ fn result_is_bit_identical_for_any_thread_count() {
                 pool.install(|| solve(gallery::poisson_2d(130, 3).unwrap(), None, options));
             result.unwrap().x.iter().map(|x| x.to_bits()).collect::<Vec<_>>()
         });
-        assert_eq!(bits[0], bits[1], "{method}: one thread and two differ");
-        assert_eq!(bits[0], bits[2], "{method}: one thread and four differ");
+        assert_eq!(bits[0], bits[1], "{method}: results differ between 1 and 2 threads");
+        assert_eq!(bits[0], bits[2], "{method}: results differ between 1 and 4 threads");
     }
 }
 
@@ -449,7 +461,10 @@ fn reported_residual_matches_measured_at_every_step() {
             let measured = residual_norm(&system, &x);
             let reported = cold.true_residual_norm();
             let slack = 1e-12 * cold.rhs_norm();
-            assert!((reported - measured).abs() <= slack, "{method}: {reported} {measured}");
+            assert!(
+                (reported - measured).abs() <= slack,
+                "{method}: reported {reported}, measured {measured}"
+            );
             match step {
                 Step::Iterated(progress) => {
                     let tolerance =
@@ -464,7 +479,8 @@ fn reported_residual_matches_measured_at_every_step() {
     }
 }
 
-/// Holds every state that an engine can be asked for to its word, before the first step and after each.
+/// Asserts that `x` is finite and that the reported residual norm is correct, before the first step
+/// and after every step.
 fn assert_true_residuals(system: &LinearSystem, guess: Option<Vec<f64>>, options: Options) {
     let name = format!("{options:?} {guess:?}");
     let mut cold = match ColdSolve::new(system.clone(), Analysis::new(system), guess, options) {
@@ -477,12 +493,12 @@ fn assert_true_residuals(system: &LinearSystem, guess: Option<Vec<f64>>, options
         let x = cold.solution().to_vec();
         assert!(x.iter().all(|x| x.is_finite()) && norm.is_finite(), "{name}: {norm} {step:?}");
         let relative = if cold.rhs_norm() > 0.0 { norm / cold.rhs_norm() } else { norm };
-        assert!(relative.is_finite(), "{name}: {norm} of {} {step:?}", cold.rhs_norm());
+        assert!(relative.is_finite(), "{name}: ‖r‖ = {norm}, ‖b‖ = {}, {step:?}", cold.rhs_norm());
         let (measured, size) = scaled_residual(system, &x);
         let slack = 1e-9 * measured + 1e-12 * size;
         let is_beyond_range = !measured.is_finite() && norm == f64::MAX;
         let is_accurate = is_beyond_range || (norm - measured).abs() <= slack;
-        assert!(is_accurate, "{name}: {norm:e} {measured:e} {step:?}");
+        assert!(is_accurate, "{name}: reported {norm:e}, measured {measured:e}, {step:?}");
         match step {
             Some(Step::Finished(Outcome::Converged { residual_norm })) => {
                 assert_eq!(residual_norm, norm, "{name}");
@@ -502,8 +518,8 @@ fn assert_true_residuals(system: &LinearSystem, guess: Option<Vec<f64>>, options
     }
 }
 
-/// `‖b − A x‖₂` and the size of its terms, summed in units of the largest term so that nothing
-/// overflows on the way.
+/// Returns `‖b − A x‖₂` and `‖|b| + |A| |x|‖₂`. The terms are scaled by the largest one to avoid
+/// intermediate overflow.
 fn scaled_residual(system: &LinearSystem, x: &[f64]) -> (f64, f64) {
     let (matrix, rhs) = system.clone().into_parts();
     let terms: Vec<Vec<f64>> = matrix
@@ -597,7 +613,7 @@ fn ill_conditioned_triangular_matrix_is_not_reported_singular() {
 
 #[test]
 fn singular_matrix_is_factorized_once_without_fallback() {
-    // A ring of resistors without ground, charged at one node.
+    // An ungrounded ring of resistors, with current injected at one node.
     let n = 30;
     let entry = |i: usize, j: usize| match (i + n - j) % n {
         0 => 2.0,
@@ -635,7 +651,9 @@ fn gmres_shortens_restart_to_fit_memory_budget() {
     let new_solve = |options| ColdSolve::new(system.clone(), Analysis::new(&system), None, options);
     let mut cold = new_solve(options(22)).unwrap();
     let before = cold.memory_bytes();
-    let Step::Prepared(preparation) = cold.step() else { panic!("the set-up comes first") };
+    let Step::Prepared(preparation) = cold.step() else {
+        panic!("the first step must be the setup")
+    };
     assert!(preparation.description.contains("from 50 to 20"), "{preparation:?}");
     assert_eq!(cold.memory_bytes() - before, 22 * vector_bytes);
     while !matches!(cold.step(), Step::Finished(_)) {}
@@ -664,7 +682,7 @@ fn setup_memory_matches_prediction_and_respects_budget() {
     for ((method, system), preconditioner) in cases
         .into_iter()
         .flat_map(|case| PreconditionerName::ALL.map(move |preconditioner| (case, preconditioner)))
-        // Multigrid asks for its memory piece by piece as it coarsens.
+        // Multigrid requests its memory level by level as it coarsens.
         .filter(|(_, preconditioner)| *preconditioner != PreconditionerName::Amg)
     {
         let options = |max_memory_bytes| Options {
@@ -683,9 +701,12 @@ fn setup_memory_matches_prediction_and_respects_budget() {
             needed_bytes, ..
         })) = rejected.step()
         else {
-            panic!("{name} must be refused before it is set up")
+            panic!("{name} must be rejected before its setup")
         };
-        assert!(rejected.memory_bytes() <= baseline_bytes, "{name} allocated something");
+        assert!(
+            rejected.memory_bytes() <= baseline_bytes,
+            "{name} allocated memory despite the rejection"
+        );
         let mut allowed = new_solve(needed_bytes);
         assert!(matches!(allowed.step(), Step::Prepared(_)), "{name}");
         assert_eq!(allowed.memory_bytes() - baseline_bytes, needed_bytes, "{name}");
@@ -701,7 +722,7 @@ fn cancelled_factorization_can_be_restarted() {
         LinearSystem::new(matrix.map(|value| -value), rhs).unwrap()
     };
     let cases = [
-        // With dense blocks and without.
+        // Each factorization is tested with and without dense blocks.
         ("LLᵀ", gallery::poisson_3d(20, 1).unwrap()),
         ("LLᵀ", gallery::poisson_2d(50, 1).unwrap()),
         ("LDLᵀ", negated(gallery::poisson_3d(20, 1).unwrap())),
@@ -716,12 +737,16 @@ fn cancelled_factorization_can_be_restarted() {
         let cancel = CancelToken::new();
         cold.set_cancel_token(cancel.clone());
         let baseline_bytes = cold.memory_bytes();
-        let Step::Prepared(ordering) = cold.step() else { panic!("{name}: the ordering is first") };
+        let Step::Prepared(ordering) = cold.step() else {
+            panic!("{name}: the first step must be the ordering")
+        };
         assert!(ordering.description.contains(name), "{ordering:?}");
         cancel.cancel();
-        let Step::Prepared(cancelled) = cold.step() else { panic!("{name}: a set-up is left off") };
-        assert!(cancelled.description.contains("left off"), "{cancelled:?}");
-        assert_eq!(cold.memory_bytes(), baseline_bytes, "{name}: nothing is left of it");
+        let Step::Prepared(cancelled) = cold.step() else {
+            panic!("{name}: a cancelled setup must still be reported")
+        };
+        assert!(cancelled.description.contains("cancelled"), "{cancelled:?}");
+        assert_eq!(cold.memory_bytes(), baseline_bytes, "{name}: the memory must be released");
         cancel.reset();
         let outcome = std::iter::repeat_with(|| cold.step()).find_map(|step| match step {
             Step::Finished(outcome) => Some(outcome),
@@ -754,15 +779,18 @@ fn direct_rejects_large_graph_without_separators_before_ordering() {
     let Step::Finished(Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, .. })) =
         cold.step()
     else {
-        panic!("no ordering takes less than a minimum degree one, which predicts 6.3e9 bytes")
+        panic!(
+            "expected `OutOfMemoryBudget` before the ordering (minimum degree predicts 6.3e9 bytes)"
+        )
     };
     assert!((200_000_000..4_000_000_000).contains(&needed_bytes), "{needed_bytes}");
 }
 
 #[test]
 fn hybrid_factorizes_large_branching_graph() {
-    // A resistor network of 600 grids of 10 by 10 around one node, with so strong a contrast that an
-    // incomplete factor is of little use, and a negative resistor that takes definiteness away.
+    // A resistor network of 600 grids of 10 × 10 nodes around one hub. The contrast in conductance
+    // is too high for an incomplete factorization, and a negative resistor makes the matrix
+    // indefinite.
     let (count, side) = (600_usize, 10_usize);
     let n = 1 + count * side * side;
     let index = |grid: usize, i: usize, j: usize| 1 + (grid * side + i) * side + j;
@@ -799,7 +827,7 @@ fn hybrid_factorizes_large_branching_graph() {
     let switched = result.steps.iter().any(|step| matches!(step, Step::Switched(_)));
     assert!(
         !switched && result.iterations <= 4,
-        "the factorisation comes first: {:?}",
+        "hybrid must choose the direct method first: {:?}",
         result.steps
     );
 }
@@ -808,7 +836,8 @@ fn hybrid_factorizes_large_branching_graph() {
 fn hybrid_avoids_direct_for_large_graph_without_separators() {
     let wide = gallery::page_rank(16, 400_000, 1).unwrap();
     let n = wide.order();
-    // Widening the diagonal by less than a hundredth leaves too little dominance to rely on.
+    // Shrinking the diagonal to 0.86 leaves a dominance margin of about 0.01, too little to rely
+    // on.
     let (matrix, rhs) = wide.into_parts();
     let loose = matrix.map(|value| if *value == 1.0 { 0.86 } else { *value });
     let system = LinearSystem::new(loose, rhs).unwrap();
@@ -817,8 +846,9 @@ fn hybrid_avoids_direct_for_large_graph_without_separators() {
     assert_ne!(cold.selection().method, Direct, "{n} unknowns: {:?}", cold.selection());
 }
 
-/// A weighted 20-wide grid with one leak of 0.001 to ground per node, plus `shift` on the diagonal, plus
-/// `along[k].1` at distance `along[k].0` above (below, if negative) the diagonal.
+/// Returns a weighted grid of width 20 in which every node is grounded by 0.001, with `shift` added
+/// to the diagonal. For each `(offset, value)` in `bands`, `value` is added to that superdiagonal
+/// (subdiagonal, if `offset` is negative).
 fn reference_system(shift: f64, bands: &[(isize, f64)]) -> (Dense, Vec<f64>) {
     let n = 400;
     let mut dense = vec![vec![0.0; n]; n];
@@ -846,7 +876,7 @@ fn reference_system(shift: f64, bands: &[(isize, f64)]) -> (Dense, Vec<f64>) {
     (dense, rhs)
 }
 
-/// Compares entries 0, 199, 399 and the norm of `x` with those that SciPy 1.17.1 finds:
+/// Compares entries 0, 199 and 399 and the norm of `x` with the values computed by SciPy 1.17.1:
 /// ```python
 /// import numpy as np, scipy.sparse as sp, scipy.sparse.linalg as sla
 /// n = 400; i = np.arange(n); b = ((37 * i) % 101 - 50) / 10
@@ -868,7 +898,10 @@ fn assert_matches_scipy(system: &(Dense, Vec<f64>), methods: &[MethodName], expe
         let norm = result.x.iter().map(|x| x * x).sum::<f64>().sqrt();
         let found = [result.x[0], result.x[199], result.x[399], norm];
         for (found, expected) in found.iter().zip(expected) {
-            assert!((found - expected).abs() <= 1e-7 * norm, "{method}: {found} is not {expected}");
+            assert!(
+                (found - expected).abs() <= 1e-7 * norm,
+                "{method}: expected {expected}, found {found}"
+            );
         }
     }
 }
@@ -911,7 +944,8 @@ fn indefinite_grid_matches_scipy() {
     assert!(matches!(error, MethodError::NotPositiveDefinite { .. }), "{error:?}");
 }
 
-/// Entries in [−1, 1] on a random pattern, about four in a row.
+/// Generates an n × n matrix with about four entries per row, at random positions and with values
+/// in [−1, 1].
 fn sparse_entries(n: usize) -> impl Strategy<Value = Dense> {
     let density = (4.0 / n as f64).min(0.8);
     let entry = (proptest::bool::weighted(density), -1.0..1.0_f64);
@@ -932,7 +966,7 @@ fn with_rhs(
     })
 }
 
-/// Makes every row strictly dominant with a relative margin of a tenth, signs alternating.
+/// Makes every row strictly dominant by a margin of 10%. Every third diagonal entry is negative.
 fn dominant(mut dense: Dense) -> Dense {
     for (i, row) in dense.iter_mut().enumerate() {
         row[i] = 0.0;
@@ -942,7 +976,8 @@ fn dominant(mut dense: Dense) -> Dense {
     dense
 }
 
-/// Rows 0 and 1 agree in columns 0 and 1, so the second pivot of ILU(0) is 0. Column 2 tells them apart.
+/// Makes rows 0 and 1 equal in columns 0 and 1, so that the second pivot of ILU(0) is 0. The rows
+/// differ in column 2.
 fn without_second_pivot(dense: Dense) -> Dense {
     let mut dense = dominant(dense);
     let pivot = dense[0][0];
@@ -952,7 +987,7 @@ fn without_second_pivot(dense: Dense) -> Dense {
     dense
 }
 
-/// `Bᵀ B + I/4`.
+/// Returns the positive definite matrix `Bᵀ B + I/4`, where `B` is `dense`.
 fn definite(dense: Dense) -> Dense {
     let n = dense.len();
     let product = |i: usize, j: usize| (0..n).map(|k| dense[k][i] * dense[k][j]).sum::<f64>();
@@ -960,7 +995,7 @@ fn definite(dense: Dense) -> Dense {
     (0..n).map(|i| (0..n).map(|j| entry(i, j)).collect()).collect()
 }
 
-/// `B + Bᵀ`, with eigenvalues of both signs.
+/// Returns the symmetric, typically indefinite matrix `B + Bᵀ`, where `B` is `dense`.
 fn symmetric(dense: Dense) -> Dense {
     let n = dense.len();
     (0..n).map(|i| (0..n).map(|j| dense[i][j] + dense[j][i]).collect()).collect()
@@ -997,7 +1032,8 @@ fn options() -> impl Strategy<Value = Options> {
     )
 }
 
-/// Powers of ten by which matrix, right-hand side and guess are multiplied; 0 stands for none at all.
+/// Generates scale factors for the matrix, the right-hand side and the initial guess. A factor of 0
+/// means a zero right-hand side, or no guess.
 fn scales() -> impl Strategy<Value = [f64; 3]> {
     let matrix = proptest::sample::select(vec![1.0, 1e-160, 1e160, 1e-290]);
     let rhs = proptest::sample::select(vec![1.0, 0.0, 1e-160, 1e200]);
@@ -1005,7 +1041,7 @@ fn scales() -> impl Strategy<Value = [f64; 3]> {
     (matrix, rhs, guess).prop_map(|(matrix, rhs, guess)| [matrix, rhs, guess])
 }
 
-/// Unknown 5 is in no row: it leaves the range of numbers, and no residual shows it.
+/// Column 5 is empty, so `x[5]` can overflow without affecting the residual.
 #[test]
 fn overflow_in_empty_column_is_not_exposed() {
     let entries = [
@@ -1059,7 +1095,7 @@ proptest! {
         for method in [Jacobi, GaussSeidel, Bicgstab, Gmres, Direct, Hybrid] {
             let options = Options { max_iterations: 2_000, ..options_for(method) };
             let outcome = checked_outcome(&dense, &rhs, options.clone()).unwrap();
-            // BiCGStab alone may break down on an unlucky residual.
+            // BiCGStab is the only method that may break down on an unlucky residual.
             if method == Bicgstab && !matches!(outcome, Outcome::Converged { .. }) {
                 continue;
             }
@@ -1078,7 +1114,8 @@ proptest! {
         }
         for name in PreconditionerName::ALL {
             let options = Options { preconditioner: Some(name), ..options_for(Cg) };
-            // Multigrid does not take mostly positive entries, however definite they are.
+            // Multigrid rejects a matrix with mostly positive off-diagonal entries, even if it is
+            // positive definite.
             let is_unsuitable = name == PreconditionerName::Amg
                 && stop_code(&dense, &rhs, options.clone()) == "unsuitable_preconditioner";
             if !is_unsuitable {
@@ -1094,7 +1131,8 @@ proptest! {
         prop_assume!(well_conditioned(&dense));
         let without_correction = |method| Options { auto_correction: false, ..options_for(method) };
         prop_assert_eq!(stop_code(&dense, &rhs, without_correction(Gmres)), "converged");
-        // It may break down on an unlucky residual, but not for its preconditioner.
+        // BiCGStab may break down on an unlucky residual, but must not fail because of its
+        // preconditioner.
         prop_assert_ne!(stop_code(&dense, &rhs, without_correction(Bicgstab)), "unsuitable_preconditioner");
         for method in [Gmres, Bicgstab] {
             let requested = Options { preconditioner: Some(PreconditionerName::Ilu), ..without_correction(method) };
@@ -1114,8 +1152,8 @@ proptest! {
     }
 }
 
-/// No method may claim what is not so, or fail to end; where the inverse is moderate, `direct` and
-/// `hybrid` must find the solution.
+/// Asserts that every method terminates and never falsely reports convergence, and that `direct`
+/// and `hybrid` solve the system if it is well conditioned.
 fn check_all_methods(dense: &Dense, rhs: &[f64]) {
     for method in MethodName::ALL {
         let options = Options { max_iterations: 500, ..options_for(method) };

@@ -1,5 +1,5 @@
-//! Tests of the solver against independent oracles. `api` uses only the public API. The others may look inside, which
-//! is why they are compiled with the library.
+//! Tests of the solver against independent oracles. `api` uses only the public API. The other
+//! modules use private items, which is why the tests are compiled with the library.
 
 mod amg_hierarchy;
 mod amg_solve;

@@ -1,10 +1,11 @@
-//! Seeded random numbers and dense reference computations. The tests of the server include this file too.
+//! Seeded random numbers and dense reference computations. The server's tests include this file
+//! too.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, random};
 
-/// Draws of a test, all of them from its seed.
+/// A seeded random number generator for tests.
 pub struct TestRng(ChaCha8Rng);
 
 impl TestRng {
@@ -16,26 +17,27 @@ impl TestRng {
         random::uniform_index(&mut self.0, count)
     }
 
-    /// Uniform in [−1, 1).
+    /// Returns a uniform random number in [−1, 1).
     pub fn number(&mut self) -> f64 {
         random::uniform_signed(&mut self.0)
     }
 
-    /// A multiple of an eighth from 1/8 to 8: binary holds it, and sums of some, exactly.
+    /// Returns a random multiple of 1/8 from 1/8 to 8. Such values and their sums are exact in
+    /// floating point.
     pub fn eighths(&mut self) -> f64 {
         (1 + self.below(64)) as f64 / 8.0
     }
 
-    /// A whole number from `-most` to `most`.
+    /// Returns a random integer from `-max` to `max`, inclusive.
     pub fn integer(&mut self, max: usize) -> f64 {
         self.below(2 * max + 1) as f64 - max as f64
     }
 }
 
-/// A dense matrix, row by row.
+/// A dense matrix, stored as a vector of rows.
 pub type Dense = Vec<Vec<f64>>;
 
-/// The system of a dense matrix, stored without its zeros.
+/// Builds a sparse system from the nonzero entries of a dense matrix.
 pub fn system_from_dense(dense: &Dense, rhs: Vec<f64>) -> LinearSystem {
     let n = dense.len();
     let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
@@ -49,10 +51,10 @@ pub fn system_from_dense(dense: &Dense, rhs: Vec<f64>) -> LinearSystem {
         }
     }
     let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
-    LinearSystem::assemble(n, n, arrays, rhs).expect("the test's system is well formed")
+    LinearSystem::assemble(n, n, arrays, rhs).expect("the test system is valid")
 }
 
-/// The matrix of a system, with its zeros.
+/// Returns a dense copy of the matrix of `system`.
 pub fn to_dense(system: &LinearSystem) -> Dense {
     let order = system.order();
     let mut dense = vec![vec![0.0; order]; order];
@@ -63,8 +65,8 @@ pub fn to_dense(system: &LinearSystem) -> Dense {
     dense
 }
 
-/// Solves `A x = b` by Gaussian elimination with partial pivoting, none when a pivot is zero.
-/// Shares no code with the methods it judges.
+/// Solves `A x = b` by Gaussian elimination with partial pivoting, or returns `None` if a pivot is
+/// zero. Shares no code with the solver.
 pub fn dense_solution(dense: &Dense, rhs: &[f64]) -> Option<Vec<f64>> {
     let n = rhs.len();
     let mut rows: Vec<Vec<f64>> =
@@ -91,7 +93,7 @@ pub fn dense_solution(dense: &Dense, rhs: &[f64]) -> Option<Vec<f64>> {
     Some(x)
 }
 
-/// `‖b − A x‖₂`, entry by entry from the assembled system.
+/// Returns `‖b − A x‖₂`, computed without the solver's kernels.
 pub fn residual_norm(system: &LinearSystem, x: &[f64]) -> f64 {
     let squares = system.matrix().outer_iterator().zip(system.rhs()).map(|(row, b)| {
         let product: f64 = row.iter().map(|(col, value)| value * x[col]).sum();

@@ -1,4 +1,4 @@
-//! Shared setup: the shipped power grids, and drivers for cold and live solves.
+//! Shared test helpers: the bundled power grids, and drivers for cold and live solves.
 
 use std::ops::{Deref, DerefMut};
 
@@ -12,7 +12,7 @@ use crate::phase::Phase;
 use crate::types::outcome::Step;
 use crate::{Matrix, Options, Solver, Status, Update};
 
-/// Matrix entries after which a solve counts as a livelock.
+/// The number of touched matrix entries after which a solve is considered livelocked.
 const MAX_WORK: u64 = 2_000_000_000;
 
 /// Reads a power grid from `scenarios/systems`.
@@ -24,7 +24,7 @@ pub fn power_grid(name: &str) -> LinearSystem {
     Matrix::from(a).into_system(b.map(|line| line.parse().unwrap()).collect()).unwrap()
 }
 
-/// How a solve went.
+/// The result of a cold solve, with all of its steps.
 #[derive(Debug)]
 pub struct SolveResult {
     pub outcome: Outcome,
@@ -33,7 +33,7 @@ pub struct SolveResult {
     pub steps: Vec<Step>,
 }
 
-/// Runs a solve to its end.
+/// Runs a cold solve to completion.
 pub fn solve(
     system: LinearSystem,
     guess: Option<Vec<f64>>,
@@ -46,7 +46,7 @@ pub fn solve(
     loop {
         let step = cold.step();
         steps.push(step.clone());
-        assert!(steps.len() as u64 <= max_steps, "the solve does not end");
+        assert!(steps.len() as u64 <= max_steps, "the solve did not terminate");
         if let Step::Finished(outcome) = step {
             let x = cold.solution().to_vec();
             let iterations = cold.iteration();
@@ -55,18 +55,19 @@ pub fn solve(
     }
 }
 
-/// A live [`Solver`] that dereferences to its engine, so that a test can also run one strategy directly.
+/// A live [`Solver`] that dereferences to its `LiveState`, so that a test can also run one strategy
+/// directly.
 pub struct LiveSolver(pub Solver);
 
 impl LiveSolver {
-    /// Takes over a cold solve in any state.
+    /// Creates a live solver from a cold solve, finished or not.
     pub fn from_cold(cold: ColdSolve) -> Self {
         let mut solver = Solver::from_cold(cold);
         solver.phases.go_live().unwrap();
         Self(solver)
     }
 
-    /// Solves the system and goes live, without any setup for later updates.
+    /// Solves the system and makes the solver live, without running any setup for later updates.
     pub fn solved(system: LinearSystem, guess: Option<Vec<f64>>, options: Options) -> Self {
         let analysis = Analysis::new(&system);
         let mut cold = ColdSolve::new(system, analysis, guess, options).unwrap();
@@ -81,17 +82,18 @@ impl LiveSolver {
         })
     }
 
-    /// Applies an update to the engine alone, for a test that runs strategies directly. [`Solver::apply`] would leave a
-    /// small system without a proven bound to a solve from scratch.
+    /// Applies an update directly to the `LiveState`, for tests that run a specific strategy. With
+    /// [`Solver::apply`], a small system without a proven bound would be solved from scratch
+    /// instead.
     pub fn apply_to_state(&mut self, update: &Update) -> Result<AppliedUpdate, Vec<UpdateError>> {
         LiveState::apply(self, update)
     }
 
-    /// Works until the solver is idle. Returns the reason if the system is not settled.
+    /// Runs the solver until it is idle. Returns the error if the system could not be settled.
     pub fn settle(&mut self) -> Option<StrategyError> {
         match self.0.step(MAX_WORK) {
             Ok(Status::Idle) => None,
-            Ok(status) => panic!("still {status:?} after {MAX_WORK} entries"),
+            Ok(status) => panic!("still {status:?} after touching {MAX_WORK} entries"),
             Err(error) => match error.diagnosis() {
                 Diagnosis::Stuck(stop) => Some(stop.clone()),
                 _ => panic!("{error:?}"),
@@ -104,7 +106,9 @@ impl Deref for LiveSolver {
     type Target = LiveState;
 
     fn deref(&self) -> &LiveState {
-        let Phase::Live(live) = self.0.phases.get() else { unreachable!("it went live") };
+        let Phase::Live(live) = self.0.phases.get() else {
+            unreachable!("a `LiveSolver` is always live")
+        };
         live.state()
     }
 }

@@ -1,5 +1,5 @@
-//! The path engine against independent answers: dense elimination with pivoting, and its own
-//! factorisation made anew.
+//! Tests of `UpdatableFactor` against dense elimination with pivoting, and against a factorization
+//! from scratch.
 
 use proptest::prelude::*;
 use rand_chacha::ChaCha8Rng;
@@ -16,7 +16,7 @@ const LOOSE_LIMITS: FactorUpdateLimits =
     FactorUpdateLimits { max_memory_bytes: 1 << 32, max_flops: 1e12 };
 
 fn plan(system: &LinearSystem) -> FactorUpdatePlan {
-    FactorUpdatePlan::new(system.rows(), LOOSE_LIMITS).expect("a plan")
+    FactorUpdatePlan::new(system.rows(), LOOSE_LIMITS).expect("the plan fits the loose limits")
 }
 
 fn factorize(system: &LinearSystem) -> Result<UpdatableFactor, FactorizationError> {
@@ -25,7 +25,7 @@ fn factorize(system: &LinearSystem) -> Result<UpdatableFactor, FactorizationErro
 
 fn solution(factor: &mut UpdatableFactor) -> Vec<f64> {
     let mut x = vec![0.0; factor.order()];
-    factor.solution(&mut x).expect("a finite solution");
+    factor.solution(&mut x).expect("the solution is finite");
     x
 }
 
@@ -33,7 +33,7 @@ fn bits(x: &[f64]) -> Vec<u64> {
     x.iter().map(|x| x.to_bits()).collect()
 }
 
-/// Uniform in [−1, 1).
+/// Returns a uniform random number in [−1, 1).
 fn uniform(rng: &mut ChaCha8Rng) -> f64 {
     rng.next_u32() as f64 / 2.0_f64.powi(31) - 1.0
 }
@@ -50,16 +50,16 @@ fn assert_close(found: &[f64], expected: &[f64], tolerance: f64, context: &str) 
     }
 }
 
-/// Shapes of graphs that elimination treats differently.
+/// Graph shapes with different elimination trees and fill.
 #[derive(Debug, Clone, Copy)]
 enum Shape {
     Random,
     Chain,
     Tree,
     Grid,
-    /// A hub that everything is joined to, in the middle of the numbering.
+    /// A hub, numbered in the middle, that is connected to every other node.
     Arrow,
-    /// Several small pieces and rows with nothing but a diagonal.
+    /// Several small components, and rows with only a diagonal entry.
     Scattered,
     Full,
 }
@@ -80,8 +80,8 @@ fn edges(shape: Shape, n: usize, rng: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
     }
 }
 
-/// A matrix whose elimination needs no pivoting in any order: dominant by rows, with diagonals of both
-/// signs where `indefinite`. Renumbered at random.
+/// Returns a randomly permuted matrix that is dominant by rows, so that elimination needs no
+/// pivoting in any order. If `indefinite`, the diagonal has mixed signs.
 fn dominant(shape: Shape, n: usize, symmetric: bool, indefinite: bool, seed: u64) -> Dense {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut permutation: Vec<usize> = (0..n).collect();
@@ -138,12 +138,12 @@ proptest! {
     ) {
         let dense = dominant(shape, n, symmetric, indefinite, seed);
         let rhs = random_rhs(n, seed);
-        let mut factor = factorize(&system_from_dense(&dense, rhs.clone())).expect("dominant");
-        let expected = dense_solution(&dense, &rhs).expect("regular");
+        let mut factor = factorize(&system_from_dense(&dense, rhs.clone())).expect("a dominant matrix needs no pivoting");
+        let expected = dense_solution(&dense, &rhs).expect("a dominant matrix is nonsingular");
         let found = solution(&mut factor);
         assert_close(&found, &expected, 1e-11, "solution");
-        // Reads one by one, in an engine that has not solved for all, give the same bits.
-        let mut other = factorize(&system_from_dense(&dense, rhs)).expect("dominant");
+        // Reading entries one at a time, without a full solve, must give bit-identical values.
+        let mut other = factorize(&system_from_dense(&dense, rhs)).expect("a dominant matrix needs no pivoting");
         for row in (0..n).rev() {
             prop_assert_eq!(other.read(row).unwrap().value.to_bits(), found[row].to_bits());
         }
@@ -160,7 +160,7 @@ proptest! {
         let mut dense = dominant(shape, n, symmetric, indefinite, seed);
         let mut rhs = random_rhs(n, seed);
         let system = system_from_dense(&dense, rhs.clone());
-        let mut factor = factorize(&system).expect("dominant");
+        let mut factor = factorize(&system).expect("a dominant matrix needs no pivoting");
         let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0xc4a);
         for _ in 0..40 {
             let (row, col) = (below(&mut rng, n), below(&mut rng, n));
@@ -169,23 +169,23 @@ proptest! {
                 rhs[row] += delta;
                 factor.update_rhs(row, delta).unwrap();
             } else if dense[row][col] != 0.0 {
-                // Dominance is kept, so that no pivot may vanish.
+                // Preserve dominance, so that no pivot can vanish.
                 let widen = if dense[row][row] < 0.0 { -0.05 } else { 0.05 };
                 dense[row][row] += widen;
                 dense[row][col] += delta;
                 factor.update_entry(row, row, widen).unwrap();
                 factor.update_entry(row, col, delta).unwrap();
             }
-            let expected = dense_solution(&dense, &rhs).expect("regular");
+            let expected = dense_solution(&dense, &rhs).expect("a dominant matrix is nonsingular");
             let read = factor.read(row).unwrap().value;
-            assert_close(&solution(&mut factor), &expected, 1e-10, "after a change");
+            assert_close(&solution(&mut factor), &expected, 1e-10, "after an update");
             prop_assert_eq!(factor.read(row).unwrap().value.to_bits(), read.to_bits());
         }
         prop_assert!(factor.estimated_error() < 1e-12);
     }
 }
 
-/// The stored entries of a matrix, changed in place beside an engine.
+/// A reference copy of the system, updated together with the factor.
 struct Model {
     matrix: CsrMatrix,
     rhs: Vec<f64>,
@@ -200,7 +200,7 @@ impl Model {
         LinearSystem::new(self.matrix.clone(), self.rhs.clone()).unwrap()
     }
 
-    /// A stored place, uniform.
+    /// Returns the row, column and storage index of a uniformly chosen stored entry.
     fn random_entry(&self, rng: &mut ChaCha8Rng) -> (usize, usize, usize) {
         let entry = below(rng, self.matrix.nnz());
         let pointers = self.matrix.indptr();
@@ -213,7 +213,8 @@ fn pegase() -> LinearSystem {
     power_grid("case9241pegase")
 }
 
-/// Works `changes` random relative changes of stored entries in; those refused must not count.
+/// Applies `updates` random changes of relative size up to `size` to stored entries. Changes that
+/// the factor rejects are not applied to the model.
 fn apply_random_updates(
     model: &mut Model,
     factor: &mut UpdatableFactor,
@@ -244,14 +245,14 @@ fn many_updates_of_indefinite_grid_match_refactorization() {
     let found = solution(&mut factor);
     factor.refactorize(changed.rows(), changed.rhs()).unwrap();
     assert_eq!(factor.estimated_error(), 0.0);
-    assert_close(&found, &solution(&mut factor), 1e-7, "worked in against made anew");
+    assert_close(&found, &solution(&mut factor), 1e-7, "updated vs. refactorized");
 }
 
 #[test]
 fn many_updates_of_asymmetric_grid_match_refactorization() {
     let system = gallery::convection_diffusion(24, 30.0, 3).unwrap();
     let mut model = Model::from_system(&system);
-    // Away from singular, so that a storm of changes leaves it regular.
+    // Shift the diagonal so that the matrix stays nonsingular under many updates.
     for row in 0..model.rhs.len() {
         *model.matrix.get_mut(row, row).unwrap() += 1.0;
     }
@@ -260,7 +261,7 @@ fn many_updates_of_asymmetric_grid_match_refactorization() {
     let changed = model.system();
     let found = solution(&mut factor);
     factor.refactorize(changed.rows(), changed.rhs()).unwrap();
-    assert_close(&found, &solution(&mut factor), 1e-9, "worked in against made anew");
+    assert_close(&found, &solution(&mut factor), 1e-9, "updated vs. refactorized");
     let accuracy = factor.measure(changed.rows(), changed.rhs()).unwrap();
     assert!(accuracy.backward_error < 1e-14, "{accuracy:?}");
 }
@@ -282,7 +283,7 @@ fn pegase_9241_has_16_negative_pivots_and_short_paths() {
     assert!(touched > 0 && touched <= forecast.max_path_entries);
     let first = factor.read(17).unwrap();
     assert_eq!(first.touched_entries, touched);
-    assert_eq!(factor.read(17).unwrap().touched_entries, 0, "nothing has changed since");
+    assert_eq!(factor.read(17).unwrap().touched_entries, 0, "a repeated read must be cached");
 }
 
 #[test]
@@ -290,7 +291,7 @@ fn acyclic_graphs_have_no_fill() {
     for shape in [Shape::Chain, Shape::Tree, Shape::Arrow] {
         let dense = dominant(shape, 60, true, false, 4);
         let forecast = plan(&system_from_dense(&dense, vec![1.0; 60])).forecast();
-        // Columns that share rows store a few zeros.
+        // Supernodes store a few explicit zeros.
         assert!((59..120).contains(&forecast.entries), "{shape:?}: {forecast:?}");
     }
     let scalar = plan(&system_from_dense(&vec![vec![2.0]], vec![1.0])).forecast();
@@ -303,7 +304,7 @@ fn rejected_update_leaves_factor_unchanged() {
     let mut factor = factorize(&system).unwrap();
     let before = solution(&mut factor);
     let order = factor.order();
-    // The change of a_ii that makes A singular is −1 / (A⁻¹)_ii.
+    // Adding `−1 / (A⁻¹)_ii` to `a_ii` makes `A` singular.
     for row in [0, 7, order / 2, order - 1] {
         let mut unit = vec![0.0; order];
         unit[row] = 1.0;
@@ -339,7 +340,7 @@ fn rejected_update_leaves_factor_unchanged() {
     }
     factor.read(order).unwrap_err();
     assert_eq!(bits(&solution(&mut factor)), bits(&before));
-    // It still takes changes, and rightly.
+    // The factor must still apply valid updates correctly.
     let mut model = Model::from_system(&system);
     apply_random_updates(&mut model, &mut factor, 200, 0.1, 6);
     let changed = model.system();
@@ -359,7 +360,7 @@ fn overflowing_rhs_update_is_rolled_back() {
 
 #[test]
 fn entries_can_be_inserted_within_fill_pattern() {
-    // A ring: eliminating a node joins its neighbours.
+    // In a ring, eliminating a node creates fill between its neighbors.
     let n = 12;
     let mut dense = dominant(Shape::Chain, n, true, false, 9);
     let ends: Vec<usize> =
@@ -376,7 +377,7 @@ fn entries_can_be_inserted_within_fill_pattern() {
             }
         }
     }
-    assert!(inserted > n, "{inserted} entries were made");
+    assert!(inserted > n, "only {inserted} entries were inserted");
     let expected = dense_solution(&dense, &rhs).unwrap();
     assert_close(&solution(&mut factor), &expected, 1e-12, "with new entries");
 }
@@ -391,7 +392,7 @@ fn matrices_that_need_pivoting_are_rejected() {
     assert!(matches!(error(&singular), FactorizationError::VanishingPivot { .. }));
     let empty_row = vec![vec![1.0, 1.0], vec![0.0, 0.0]];
     assert!(matches!(error(&empty_row), FactorizationError::VanishingPivot { .. }));
-    // Every pivot is there, but the first is so small that the rest drowns in rounding.
+    // No pivot is zero, but the first is so small that rounding errors swamp the other entries.
     let growing = vec![vec![1e-13, 1.0, 0.3], vec![1.0, 1e-13, 0.7], vec![0.3, 0.7, 1e-13]];
     assert!(
         matches!(error(&growing), FactorizationError::Inaccurate { .. }),
@@ -412,7 +413,7 @@ fn plan_over_budget_is_rejected() {
     let slow = FactorUpdateLimits { max_flops: forecast.flops / 2.0, ..LOOSE_LIMITS };
     let error = FactorUpdatePlan::new(system.rows(), slow).unwrap_err();
     assert!(matches!(error, FactorizationError::OutOfWorkBudget { .. }));
-    // A wide random graph is given up before it is ordered, which would take minutes.
+    // A large random graph is rejected before the ordering, which would take minutes.
     let wide = gallery::diagonally_dominant(60_000, 300_000, 1).unwrap();
     let small = FactorUpdateLimits { max_memory_bytes: 64 << 20, ..LOOSE_LIMITS };
     let error = FactorUpdatePlan::new(wide.rows(), small).unwrap_err();
@@ -442,16 +443,16 @@ fn failed_refactorization_keeps_old_factor() {
 
 #[test]
 fn corrections_recover_accuracy_lost_to_pivot_growth() {
-    // The small diagonal costs about seven digits.
+    // The tiny diagonal entries cost about seven digits of accuracy.
     let mut dense = dominant(Shape::Grid, 36, false, true, 11);
     for row in (0..36).step_by(7) {
         dense[row][row] = 1e-7;
     }
     let rhs = random_rhs(36, 11);
     let system = system_from_dense(&dense, rhs.clone());
-    let mut factor = factorize(&system).expect("accurate enough to be mended");
+    let mut factor = factorize(&system).expect("the factor is accurate enough for refinement");
     let before = factor.measure(system.rows(), system.rhs()).unwrap();
-    assert!(before.backward_error > 1e-12, "nothing to mend: {before:?}");
+    assert!(before.backward_error > 1e-12, "the test needs an inaccurate factor: {before:?}");
     let uncorrected = solution(&mut factor);
     let mut x = uncorrected.clone();
     for _ in 0..3 {
@@ -465,7 +466,11 @@ fn corrections_recover_accuracy_lost_to_pivot_growth() {
     }
     let expected = dense_solution(&dense, &rhs).unwrap();
     assert_close(&x, &expected, 1e-13, "corrected");
-    assert_eq!(bits(&solution(&mut factor)), bits(&uncorrected), "the engine's own x stays");
+    assert_eq!(
+        bits(&solution(&mut factor)),
+        bits(&uncorrected),
+        "the factor's own solution must be unchanged"
+    );
 }
 
 #[test]
@@ -478,16 +483,19 @@ fn refinement_compensates_for_perturbed_matrix() {
     });
     let changed = model.system();
     let before = factor.refine(changed.rows(), changed.rhs()).unwrap();
-    assert!(before.backward_error > 1e-8, "nothing to mend: {before:?}");
+    assert!(before.backward_error > 1e-8, "the test needs an inaccurate factor: {before:?}");
     factor.refine(changed.rows(), changed.rhs()).unwrap();
     factor.refine(changed.rows(), changed.rhs()).unwrap();
     let mut exact = factorize(&changed).unwrap();
     let expected = solution(&mut exact);
     for row in [40, 0, 17, 80] {
         let (read, expected) = (factor.read(row).unwrap().value, expected[row]);
-        assert!((read - expected).abs() <= 1e-12 * expected.abs(), "{read} is not {expected}");
+        assert!(
+            (read - expected).abs() <= 1e-12 * expected.abs(),
+            "expected {expected}, found {read}"
+        );
     }
-    // Later changes keep the correction, up to their own size times what is wrong with the factor.
+    // Later updates preserve the refinement, up to their own size times the error in the factor.
     let mut rhs = changed.rhs().to_vec();
     rhs[30] += 1e-3;
     factor.update_rhs(30, 1e-3).unwrap();
@@ -505,7 +513,7 @@ fn same_updates_give_same_bits_regardless_of_reads() {
         two.update_rhs(row, 0.5).unwrap();
         one.update_entry(row, row, 0.25).unwrap();
         two.update_entry(row, row, 0.25).unwrap();
-        // Only one of them is read in between.
+        // Read from only one of the two factors between updates.
         one.read(step).unwrap();
     }
     assert_eq!(bits(&solution(&mut one)), bits(&solution(&mut two)));

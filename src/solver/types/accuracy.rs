@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::types::undetermined::Undetermined;
 
-/// Relative errors from which on no digit is certain, or fewer than three.
+/// Relative errors at or above which no digit, or fewer than three digits, can be guaranteed.
 const NO_DIGITS_ERROR: f64 = 0.5;
 const THREE_DIGITS_ERROR: f64 = 1e-3;
 
@@ -12,20 +12,21 @@ const THREE_DIGITS_ERROR: f64 = 1e-3;
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Accuracy {
-    /// Bound on `‖x* − x‖∞`, where `x*` is the exact solution for `A` and `b` as they are stored.
+    /// Bound on `‖x* − x‖∞`, where `x*` is the exact solution for the stored `A` and `b`.
     pub error_bound: ErrorBound,
-    /// A warning, if fewer than three digits of `x` are certain.
+    /// A warning, present if fewer than three significant digits of `x` can be guaranteed.
     pub accuracy_warning: Option<String>,
-    /// Whether rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
+    /// Whether rounding errors keep the residual above the tolerance. `x` then has the best
+    /// attainable accuracy.
     pub rounding_limited: bool,
-    /// If `A` is singular: the parts of `x` that it does not determine, at most 100.
+    /// For a singular `A`, the groups of unknowns that it does not determine (at most 100).
     pub undetermined: Vec<Undetermined>,
-    /// The number of further such parts.
+    /// The number of groups omitted from `undetermined`.
     pub undetermined_omitted: usize,
 }
 
 impl Accuracy {
-    /// Creates a report that has only this bound.
+    /// Creates a report with the given bound, no warning and no undetermined unknowns.
     pub fn from_bound(error_bound: ErrorBound) -> Self {
         Self {
             error_bound,
@@ -36,16 +37,21 @@ impl Accuracy {
         }
     }
 
-    /// What is to be said of an `x` with this relative error, which rounding of `A` would change by `sensitivity`.
+    /// Returns a warning if fewer than three digits of `x` can be guaranteed.
+    ///
+    /// `error` is the relative error of `x`. `sensitivity` is the relative change in `x` that
+    /// rounding the entries of `A` could cause.
     pub(crate) fn accuracy_warning(error: f64, sensitivity: f64) -> Option<&'static str> {
         match (error, sensitivity) {
-            (NO_DIGITS_ERROR.., _) => Some("no digit of x is certain"),
-            (THREE_DIGITS_ERROR.., _) => Some("fewer than three digits of x are certain"),
+            (NO_DIGITS_ERROR.., _) => Some("x may have no correct digits"),
+            (THREE_DIGITS_ERROR.., _) => Some("x may have fewer than three correct digits"),
             (_, NO_DIGITS_ERROR..) => Some(
-                "the matrix is nearly singular: x is right for its entries as they are, and no digit is certain if they are rounded",
+                "the matrix is nearly singular: x is accurate for the entries as stored, but may \
+                 have no correct digits if they contain rounding errors",
             ),
             (_, THREE_DIGITS_ERROR..) => Some(
-                "the matrix is nearly singular: x is right for its entries as they are, and fewer than three digits are certain if they are rounded",
+                "the matrix is nearly singular: x is accurate for the entries as stored, but may \
+                 have fewer than three correct digits if they contain rounding errors",
             ),
             (_, _) => None,
         }
@@ -58,7 +64,8 @@ impl Accuracy {
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum BoundKind {
-    /// A rigorous bound that includes rounding errors. It needs an H-matrix, such as a diagonally dominant one.
+    /// A rigorous bound that includes rounding errors. Requires an H-matrix, such as a strictly
+    /// diagonally dominant matrix.
     Proven,
     /// An estimate from iterative refinement or from the convergence history.
     Estimated,
@@ -67,7 +74,7 @@ pub enum BoundKind {
 }
 
 impl BoundKind {
-    /// The name on the wire.
+    /// Returns the name used in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Proven => "proven",
@@ -85,7 +92,8 @@ pub struct ErrorBound {
     pub kind: BoundKind,
     /// Bound on the absolute error, in the units of `x`. Infinite if `kind` is [`BoundKind::None`].
     pub absolute: f64,
-    /// Bound on the error relative to `‖x*‖∞`, or to the exact entry. `None` if that may be 0.
+    /// Bound on the error relative to `‖x*‖∞`, or to the exact entry. `None` if the exact value may
+    /// be 0.
     pub relative: Option<f64>,
 }
 
@@ -95,7 +103,7 @@ impl fmt::Display for ErrorBound {
         if self.kind == BoundKind::None {
             return f.write_str("unknown");
         }
-        // Rounding to two digits takes off less than 5 %.
+        // Rounding to two digits lowers a value by less than 5%.
         write!(f, "{:.1e} ({})", 1.05 * self.absolute, self.kind.as_str())
     }
 }
@@ -104,12 +112,13 @@ impl ErrorBound {
     /// The absence of a bound.
     pub const NONE: Self = Self { kind: BoundKind::None, absolute: f64::INFINITY, relative: None };
 
-    /// Whether it guarantees three digits, so that `x` needs no warning.
+    /// Returns whether the bound guarantees three significant digits, so that `x` needs no warning.
     pub(crate) fn is_tight(self) -> bool {
         self.relative.is_some_and(|relative| relative < THREE_DIGITS_ERROR)
     }
 
-    /// A bound of something that is now `size`.
+    /// Creates a bound from an absolute error. The relative bound is derived from `magnitude`, the
+    /// size of the computed value.
     pub(crate) fn new(kind: BoundKind, absolute: f64, magnitude: f64) -> Self {
         let min_magnitude = (magnitude.abs() - absolute).next_down();
         let relative = match () {

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A flag that interrupts a solve from another thread. Clones share the flag.
 ///
-/// The solver checks it between iterations, and every few milliseconds during a numeric factorization. The
-/// fill-reducing ordering before it cannot be interrupted.
+/// The solver checks it between iterations, and every few milliseconds during a numeric
+/// factorization. The fill-reducing ordering that precedes the factorization cannot be interrupted.
 #[derive(Debug, Clone, Default)]
 pub struct CancelToken(Arc<AtomicBool>);
 
@@ -16,12 +16,13 @@ impl CancelToken {
         Self::default()
     }
 
-    /// Asks every solver that holds this token to stop. Does not wait for them.
+    /// Requests cancellation of every solve that uses this token. Does not wait for them to stop.
     pub fn cancel(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Clears the flag, so that an interrupted solve can be resumed. Call it only after the solve has returned.
+    /// Clears the flag, so that an interrupted solve can be resumed. Call it only after the solve
+    /// has returned.
     pub fn reset(&self) {
         self.0.store(false, Ordering::Relaxed);
     }

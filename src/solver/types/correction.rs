@@ -1,34 +1,36 @@
-//! What can be done about a solve that has gone astray, and what was done. When it is done is decided by
-//! the caller (`policy::correction`).
+//! Corrective actions for a solve that drifts, stagnates or diverges, and the report of their
+//! effect. The caller decides when to apply them (`policy::correction`).
 
 use crate::types::options::{MethodName, PreconditionerName};
 
-/// What the weight of a relaxation's steps is multiplied with (plan 5.4).
+/// Factor by which [`Correction::Damp`] multiplies the relaxation weight.
 pub const DAMPING_FACTOR: f64 = 0.8;
 
-/// A way to bring a solve back, the mildest first.
+/// A corrective action for a solve that drifts, stagnates or diverges, ordered from mildest to
+/// strongest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Correction {
-    /// The residual is measured afresh, and the method goes on from it with what it has set up.
+    /// Recomputes the residual. The method continues with its existing preconditioner or
+    /// factorization.
     Measure,
-    /// The weight of the steps times 0.8.
+    /// Multiplies the relaxation weight by 0.8.
     Damp,
-    /// Starts again from the present `x` with ILU, or with a set-up made anew where there was one.
+    /// Restarts from the current `x` with an ILU preconditioner, or rebuilds the existing
+    /// preconditioner.
     Precondition,
-    /// Starts again from the best `x` that is known; everything that was derived from `A` and `b` is made
-    /// anew.
+    /// Restarts from the best known `x` and rebuilds everything derived from `A` and `b`.
     Restart,
-    /// Goes on with what `hybrid` would choose.
+    /// Continues with the method that `hybrid` would choose.
     SwitchMethod,
-    /// Rows of `A` that are not what was accepted are mended from the second copy, where there is one.
+    /// Restores corrupted rows of `A` from the second copy of the matrix, if there is one.
     Repair,
 }
 
 impl Correction {
-    /// The name on the wire.
+    /// Returns the name used in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Measure => "measure",
@@ -41,7 +43,7 @@ impl Correction {
     }
 }
 
-/// Which corrections change anything at present.
+/// The corrections that would have an effect in the solver's current state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AvailableCorrections {
     pub can_damp: bool,
@@ -49,16 +51,17 @@ pub struct AvailableCorrections {
     pub can_switch_method: bool,
 }
 
-/// What a correction came to.
+/// The state of the solver after a correction.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CorrectionReport {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
-    /// The weight of a relaxation's steps, where such a method is in force.
+    /// The relaxation weight, if the current method is a relaxation method.
     pub damping: Option<f64>,
-    /// `‖b − A x‖₂` as it was believed to be, and as it was measured afterwards.
+    /// `‖b − A x‖₂` as tracked before the correction. `residual_norm` is the value measured after
+    /// it.
     pub tracked_norm: f64,
     pub residual_norm: f64,
-    /// Rows that were mended.
+    /// Number of corrupted rows that were restored.
     pub repaired_rows: usize,
 }

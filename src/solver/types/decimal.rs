@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-/// Displays a number for people: `2.4`, `1.066667`, `2e-9`.
+/// Displays a number in human-readable form: `2.4`, `1.066667`, `2e-9`.
 ///
 /// The number is rounded to seven significant digits, or to the precision of the format (`{:.3}`).
-/// Trailing zeros are dropped, and only magnitudes below 10⁻⁴ or from 10⁹ get an exponent.
+/// Trailing zeros are dropped. Only magnitudes below 10⁻⁴ or at least 10⁹ get an exponent.
 #[derive(Debug, Clone, Copy)]
 pub struct Decimal(pub f64);
 

@@ -1,23 +1,25 @@
-//! A number in memory that becomes another one, as a failing module or a stray write would have it: what
-//! a state must be found out for. Strikes in simulated worlds only.
+//! Simulated memory corruption, as caused by faulty hardware or a stray write. The simulator
+//! injects these faults to check that the solver detects them; they are never injected in
+//! production.
 
-/// One number that is altered behind everybody's back.
+/// A silent corruption of one stored value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MemoryFault {
     pub target: FaultTarget,
-    /// Taken modulo n.
+    /// The affected row, taken modulo n.
     pub row: usize,
-    /// Is added to the number.
+    /// The amount added to the value.
     pub delta: f64,
 }
 
-/// Which number of a row is altered.
+/// The value in a row that a [`MemoryFault`] corrupts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultTarget {
-    /// Its entry of `x`.
+    /// The row's entry of `x`.
     Solution,
-    /// Its first entry of `A`, where the rows are stored; a copy by columns stays as it is.
+    /// The row's first stored entry of `A`. Only the row-wise copy is altered, not a column-wise
+    /// copy.
     Matrix,
-    /// Its entry of `b`, as a change that was accepted and got lost would leave it.
+    /// The row's entry of `b`, as if an accepted update had been lost.
     Rhs,
 }

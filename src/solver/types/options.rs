@@ -3,10 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// An iterative or direct method, or `hybrid`, which chooses one from the analysis.
+/// An iterative or direct method, or `hybrid`, which chooses one from an analysis of the matrix.
 ///
-/// `jacobi` and `gauss_seidel` need a diagonally dominant matrix, and `cg` a symmetric positive definite one.
-/// `bicgstab`, `gmres` and `direct` (sparse Cholesky, LDLᵀ or LU) accept any square matrix.
+/// `jacobi` and `gauss_seidel` need a diagonally dominant matrix, and `cg` a symmetric positive
+/// definite one. `bicgstab`, `gmres` and `direct` (sparse Cholesky, LDLᵀ or LU) accept any square
+/// matrix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -32,7 +33,7 @@ impl MethodName {
         Self::Hybrid,
     ];
 
-    /// The name on the wire and on the command line.
+    /// Returns the name used in JSON and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Jacobi => "jacobi",
@@ -46,7 +47,7 @@ impl MethodName {
     }
 }
 
-/// How the residual is transformed before it becomes a correction.
+/// A preconditioner `M` for an iterative method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -55,16 +56,16 @@ pub enum PreconditionerName {
     None,
     /// `M = diag(A)`.
     Jacobi,
-    /// ILU(0); IC(0) inside `cg`.
+    /// Incomplete LU factorization, ILU(0). With `cg`, incomplete Cholesky factorization, IC(0).
     Ilu,
-    /// A cycle of algebraic multigrid, for M-matrices and their kin.
+    /// One cycle of algebraic multigrid, for M-matrices and similar matrices.
     Amg,
 }
 
 impl PreconditionerName {
     pub const ALL: [Self; 4] = [Self::None, Self::Jacobi, Self::Ilu, Self::Amg];
 
-    /// The name on the wire and on the command line.
+    /// Returns the name used in JSON and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -88,7 +89,7 @@ pub enum Sweep {
 impl Sweep {
     pub const ALL: [Self; 2] = [Self::Forward, Self::Symmetric];
 
-    /// The name on the wire and on the command line.
+    /// Returns the name used in JSON and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Forward => "forward",
@@ -99,7 +100,7 @@ impl Sweep {
 
 /// The error of parsing a [`MethodName`], [`PreconditionerName`] or [`Sweep`] from text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{found}` is not one of {}", expected.join(", "))]
+#[error("expected one of {}, found `{found}`", expected.join(", "))]
 pub struct ParseNameError {
     pub found: String,
     pub expected: Vec<&'static str>,
@@ -144,16 +145,18 @@ pub struct Options {
     pub method: MethodName,
     /// The preconditioner. Default: `None`, which lets the method choose.
     pub preconditioner: Option<PreconditionerName>,
-    /// Relative residual tolerance, in `(0, 1)`. A solution has `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`, and the residual of each
-    /// row is small relative to the scale of that row. Default: 1e-8.
+    /// Relative residual tolerance, in `(0, 1)`. A solution has `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`,
+    /// and the residual of each row is small relative to the scale of that row. Default: 1e-8.
     pub tolerance: f64,
-    /// A second tolerance for a [`Solver`](crate::Solver), so that small updates are not lost below `tolerance`. After an
-    /// update, the residual of every row is at most this fraction of the update's size: the mean absolute change that it
-    /// made to the residuals of the rows it touched. In `[0, 1)`; 0 disables it. Default: 1e-6.
+    /// A second tolerance for a [`Solver`](crate::Solver), so that small updates are not lost below
+    /// `tolerance`. After an update, the residual of every row is at most this fraction of the
+    /// update's size: the mean absolute change that it made to the residuals of the rows it
+    /// touched. In `[0, 1)`; 0 disables it. Default: 1e-6.
     ///
-    /// An update so small that this limit comes close to the rounding errors of the system needs a step of extra-precise
-    /// refinement. Without a factorization, that costs about as much as a solve from scratch. Use 0 if `tolerance` alone
-    /// is accurate enough; time stepping usually needs the default.
+    /// If an update is so small that this limit approaches the rounding errors of the system, it
+    /// needs a step of extra-precise refinement. Without a factorization, that costs about as much
+    /// as a solve from scratch. Use 0 if `tolerance` alone is accurate enough; time stepping
+    /// usually needs the default.
     pub update_tolerance: f64,
     /// Maximum number of iterations, at least 1. Default: 10,000.
     pub max_iterations: u64,
@@ -163,8 +166,8 @@ pub struct Options {
     pub sweep: Sweep,
     /// Iterations of `gmres` between restarts, 1 to 1,000. Default: 50.
     pub restart: usize,
-    /// Whether a requested method that stagnates or diverges may be damped, preconditioned, restarted or replaced.
-    /// Default: `false`.
+    /// Whether a requested method that stagnates or diverges may be damped, preconditioned,
+    /// restarted or replaced. Default: `false`.
     pub auto_correction: bool,
     /// Memory limit for factors, preconditioners and work vectors, in bytes. Default: 4 GiB.
     pub max_memory_bytes: u64,
@@ -187,11 +190,11 @@ impl Default for Options {
     }
 }
 
-/// An option outside its range.
+/// An option whose value is out of range.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("`{field}` must be {expected}, found {found}")]
 pub struct OptionError {
-    /// The member's name, as in [`Options`].
+    /// The name of the field in [`Options`].
     pub field: &'static str,
     pub expected: &'static str,
     pub found: String,
@@ -204,7 +207,7 @@ impl Options {
             (
                 self.tolerance > 0.0 && self.tolerance < 1.0,
                 "tolerance",
-                "between 0 and 1, both excluded",
+                "greater than 0 and less than 1",
                 self.tolerance.to_string(),
             ),
             (
@@ -222,10 +225,15 @@ impl Options {
             (
                 self.damping > 0.0 && self.damping < 2.0,
                 "damping",
-                "between 0 and 2, both excluded",
+                "greater than 0 and less than 2",
                 self.damping.to_string(),
             ),
-            ((1..=1_000).contains(&self.restart), "restart", "1 to 1000", self.restart.to_string()),
+            (
+                (1..=1_000).contains(&self.restart),
+                "restart",
+                "from 1 to 1000",
+                self.restart.to_string(),
+            ),
             (
                 self.max_memory_bytes > 0,
                 "max_memory_bytes",

@@ -1,13 +1,13 @@
-//! What one step of an engine reports, and the ways in which a solve can end. Every end has a type:
-//! there is no silent wrong answer and no endless loop.
+//! The result of one solver step, and the ways in which a solve can end. Every ending is typed, so
+//! a solve neither returns a wrong answer silently nor loops forever.
 
 use crate::types::decimal::Decimal;
 use crate::types::options::{MethodName, PreconditionerName};
 
-/// How much a step did, or is predicted to do.
+/// The actual or predicted cost of a step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Work {
-    /// Stored entries read or written, the unit in which simulated time is charged.
+    /// Stored entries read or written. Simulated time is charged in this unit.
     pub nonzeros: u64,
     /// Floating-point additions and multiplications.
     pub flops: u64,
@@ -41,104 +41,124 @@ impl std::ops::AddAssign for Work {
     }
 }
 
-/// What one call of [`Engine::step`](crate::cold::Engine::step) did.
+/// The result of one call of [`ColdSolve::step`](crate::cold::ColdSolve::step).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Step {
-    /// A preconditioner or factorisation was set up; no iteration was counted.
+    /// A preconditioner or factorization was set up. Does not count as an iteration.
     Prepared(Preparation),
     Iterated(Progress),
-    /// `hybrid` gave up on a method; `x` and its residual stay, the next step prepares the new one.
+    /// `hybrid` abandoned a method. `x` and its residual are retained, and the next step sets up
+    /// the new method.
     Switched(MethodSwitch),
-    /// Nothing more will happen; further steps return the same outcome.
+    /// The solve has ended. Further steps return the same outcome.
     Finished(Outcome),
 }
 
-/// A set-up that was done.
+/// A completed setup of a preconditioner or factorization.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Preparation {
-    /// For people, such as "ILU(0), 49,988 entries".
+    /// Human-readable summary, such as "ILU(0), 49,988 entries".
     pub description: String,
     pub work: Work,
 }
 
-/// One iteration, as the method itself sees it.
+/// The progress that a method reports after one iteration.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Progress {
-    /// Iterations done so far, over all methods of this engine.
+    /// Iterations so far, summed over all methods used in this solve.
     pub iteration: u64,
-    /// `‖b − A x‖₂` as tracked by the method. Only true when `is_true_residual`.
+    /// `‖b − A x‖₂` as tracked by the method. Unless `is_true_residual` is set, it may have drifted
+    /// from the true value.
     pub residual_norm: f64,
     pub is_true_residual: bool,
     pub work: Work,
 }
 
-/// `hybrid` changed its mind.
+/// A switch from one method to another by `hybrid`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MethodSwitch {
     pub from: MethodName,
     pub to: MethodName,
-    /// What the first one ended with; none where it was foreseen to be too dear.
+    /// Why the previous method stopped. `None` if it was abandoned because of its predicted cost.
     pub cause: Option<StopReason>,
-    /// For people: what was seen, such as "no progress over 50 iterations".
+    /// Human-readable reason for the switch, such as "no progress over 50 iterations".
     pub reason: String,
 }
 
 /// How a solve ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
-    /// The true residual, recomputed from `b − A x` at the end, meets the tolerance or is at the rounding floor.
+    /// The true residual, recomputed from `b − A x` at the end, meets the tolerance or is at the
+    /// rounding floor.
     Converged {
         residual_norm: f64,
     },
     Stopped(StopReason),
 }
 
-/// Why a solve ended without meeting its tolerance. `x` keeps the best finite state.
+/// Why a solve ended without meeting its tolerance. `x` retains the best finite iterate.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum StopReason {
-    #[error("reached max_iterations = {max_iterations} at residual norm {residual_norm:.3e}")]
+    #[error(
+        "no convergence within `max_iterations` = {max_iterations} (residual norm \
+         {residual_norm:.3e}); increase `max_iterations` or `tolerance`"
+    )]
     IterationLimit { max_iterations: u64, residual_norm: f64 },
-    /// A quantity that the method divides by vanished.
-    #[error("{method} broke down at iteration {iteration}: {quantity} vanished")]
+    /// A quantity that the method divides by became zero.
+    #[error("{method} broke down at iteration {iteration}: {quantity} is numerically zero")]
     Breakdown { method: MethodName, iteration: u64, quantity: &'static str },
-    /// `pᵀ A p ≤ 0`, or multigrid found as much: `A` is not positive definite.
-    #[error("{method} needs a positive definite matrix: {evidence} at iteration {iteration}")]
+    /// `A` is not positive definite: either `pᵀ A p ≤ 0`, or the multigrid setup proved it.
+    #[error(
+        "{method} requires a positive definite matrix, but this matrix is not: {evidence} \
+         (iteration {iteration})"
+    )]
     Indefinite { method: MethodName, iteration: u64, evidence: String },
     #[error(
-        "{method} diverges: residual norm grew from {from:.3e} to {to:.3e} by iteration {iteration}"
+        "{method} diverged: the residual norm grew from {from:.3e} to {to:.3e} by iteration \
+         {iteration}"
     )]
     Diverged { method: MethodName, iteration: u64, from: f64, to: f64 },
     #[error(
-        "{method} stagnates: residual norm {residual_norm:.3e} fell by less than {expected_fall_percent} % over the last {window} iterations"
+        "{method} stagnated at residual norm {residual_norm:.3e}, which decreased by less than \
+         {expected_fall_percent}% over the last {window} iterations"
     )]
     Stagnated { method: MethodName, residual_norm: f64, window: u64, expected_fall_percent: u32 },
-    /// `A` is singular to working precision, and neither a solution nor a proof that there is none was found.
+    /// `A` is singular to working precision, and neither a solution nor a proof that there is none
+    /// was found.
     #[error(
         "could not determine whether a solution exists: the matrix is numerically singular, {evidence}"
     )]
     Singular { evidence: String },
-    /// `A` is singular and `b` does not suit it: no `x` solves all rows.
-    #[error("no x solves the system to working precision: {evidence}")]
+    /// `A` is singular and `b` is not in its range, so the system has no solution. Also reported if
+    /// the solution overflows `f64`.
+    #[error("{evidence}")]
     Inconsistent { evidence: String, hint: String },
-    /// The residual stopped improving above the tolerance, and rounding errors are too large to accept `x`.
+    /// The residual stopped improving above the tolerance, and rounding errors are too large to
+    /// accept `x`.
     #[error(
-        "residual norm {residual_norm:.3e} is at the rounding limit {rounding_limit:.3e}, above the tolerance"
+        "the tolerance is not attainable in double precision: the residual norm is \
+         {residual_norm:.3e}, and rounding errors alone can cause {rounding_limit:.3e}"
     )]
     PrecisionLimit { residual_norm: f64, rounding_limit: f64 },
     /// The preconditioner cannot be set up for this matrix.
-    #[error("{preconditioner} does not suit the matrix: {evidence}")]
+    #[error("preconditioner `{preconditioner}` is not suitable for this matrix: {evidence}")]
     Unsuitable { preconditioner: PreconditionerName, evidence: String },
-    #[error("{needed_bytes} bytes would be needed, more than max_memory_bytes = {limit_bytes}")]
-    OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
-    /// Numbers in memory are not those that were accepted, and there is no second copy.
     #[error(
-        "{rows} rows of the system, row {first_row} the first, do not hold what was accepted: memory was altered"
+        "memory limit exceeded: the solve needs {needed_bytes} bytes, but `max_memory_bytes` is \
+         {limit_bytes}"
+    )]
+    OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
+    /// The stored system is corrupted, and there is no second copy to restore it from.
+    #[error(
+        "memory corruption detected: the stored system differs from the accepted data (corrupted \
+         rows: {rows}, starting at row {first_row})"
     )]
     Corrupted { rows: usize, first_row: usize },
 }
 
 impl StopReason {
-    /// Whether the reason lies in the numbers of the system, and not in a limit or in memory.
+    /// Returns whether the failure depends on the values in the system, so that an update may
+    /// resolve it.
     pub fn is_fixable_by_update(&self) -> bool {
         match self {
             Self::Breakdown { .. }
@@ -157,30 +177,36 @@ impl StopReason {
     }
 }
 
-/// Why a method will not even start on a system. Says what would work instead.
+/// Why a method cannot start on a system. Names an alternative method where one applies.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum MethodError {
     #[error(
-        "{method} divides by the diagonal, but row {row} has none (or a zero); try {alternative}"
+        "{method} requires a nonzero diagonal, but the diagonal entry of row {row} is zero or \
+         missing; try method `{alternative}`"
     )]
     ZeroDiagonal { method: String, row: usize, alternative: MethodName },
     #[error(
-        "cg needs a symmetric matrix, but entry ({row}, {col}) is {value} and entry ({col}, {row}) is {mirrored}; try {alternative}"
+        "cg requires a symmetric matrix, but entry ({row}, {col}) is {value} and entry ({col}, \
+         {row}) is {mirrored}; try method `{alternative}`"
     )]
     NotSymmetric { row: usize, col: usize, value: f64, mirrored: f64, alternative: MethodName },
-    /// A negative or zero diagonal entry alone proves that `A` is not positive definite.
+    /// A diagonal entry is negative or zero, which proves that `A` is not positive definite.
     #[error(
-        "cg needs a positive definite matrix, but diagonal entry {row} is {}; try {alternative}", Decimal(*value)
+        "cg requires a positive definite matrix, but diagonal entry {row} is {}; try method \
+         `{alternative}`", Decimal(*value)
     )]
     NotPositiveDefinite { row: usize, value: f64, alternative: MethodName },
-    /// A symmetric indefinite matrix whose splitting by the diagonal is known not to contract.
-    #[error("{method} is not for this class of matrix: {evidence}; try {alternative}")]
+    /// Jacobi or Gauss-Seidel was requested for a matrix outside its class, such as a symmetric
+    /// indefinite matrix that is not an H-matrix.
+    #[error("{method} is not suitable for this matrix: {evidence}; try method `{alternative}`")]
     UnsuitableMatrix { method: MethodName, evidence: String, alternative: MethodName },
-    #[error("{method} takes no preconditioner `{preconditioner}`; leave it out")]
+    #[error(
+        "{method} does not support the preconditioner `{preconditioner}`; omit the preconditioner"
+    )]
     UnsupportedPreconditioner { method: MethodName, preconditioner: PreconditionerName },
-    #[error("initial guess has {found} entries, the system has {expected} unknowns")]
+    #[error("initial guess: expected length {expected} (one entry per unknown), found {found}")]
     GuessLength { expected: usize, found: usize },
-    #[error("initial guess entry {index} is {value}; entries must be finite")]
+    #[error("initial guess, entry {index}: expected a finite number, found {value}")]
     GuessNotFinite { index: usize, value: f64 },
     #[error(transparent)]
     Option(#[from] crate::types::options::OptionError),

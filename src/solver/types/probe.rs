@@ -1,26 +1,29 @@
-//! A look at one row of a system that depends on nothing but the row, `b` and `x`.
+//! Row probes: recompute the residual of one row from only that row, `b` and `x`, independently of
+//! any tracked state.
 
-/// What a row shows.
+/// The result of probing one row.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RowProbe {
     pub row: usize,
-    /// `bᵢ − aᵢ·x`, worked out now.
+    /// The recomputed residual `bᵢ − aᵢ·x`.
     pub residual: f64,
-    /// `|bᵢ| + Σⱼ |aᵢⱼ xⱼ|`, in which the residual may have been rounded.
+    /// `|bᵢ| + Σⱼ |aᵢⱼ xⱼ|`, the scale of the rounding error in `residual`.
     pub magnitude: f64,
-    /// `|bᵢ|` and `‖aᵢ‖₁`, by which the row is judged.
+    /// `|bᵢ|`. Together with `norm`, which is `‖aᵢ‖₁`, it determines the row's convergence limit.
     pub rhs: f64,
     pub norm: f64,
-    /// Products that were summed up.
+    /// Number of products in the sum.
     pub entries: usize,
-    /// Whether the residual that is kept of the row, where one is, is this one up to rounding.
+    /// Whether the row's tracked residual agrees with `residual` up to rounding. True if none is
+    /// tracked.
     pub is_tracked: bool,
-    /// Whether the row, where this is followed, holds what was opened with and accepted.
+    /// Whether the row matches the initial system plus all accepted updates. True if this is not
+    /// checked.
     pub is_intact: bool,
 }
 
-/// Looks at row `row` with right-hand side `rhs`, given its values, each with the entry of `x` that it
-/// meets.
+/// Probes one row, given its right-hand side and the pairs `(aᵢⱼ, xⱼ)`. Sets both consistency flags
+/// to true.
 pub(crate) fn probe_row(
     row: usize,
     rhs: f64,

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use crate::types::outcome::Work;
 
-/// The time per matrix entry on one core that is assumed when nothing is measured.
+/// Assumed single-core time per matrix entry, used when no clock is supplied.
 const NANOSECONDS_PER_ENTRY: u64 = 2;
 
-/// A longer lap is a jump of the caller's clock. The limit keeps sums of laps from overflowing.
+/// A longer lap is treated as a jump of the caller's clock. The limit keeps sums of laps from
+/// overflowing.
 const MAX_LAP: Duration = Duration::from_secs(86_400);
 
 /// Measures or models how long each piece of work took.
@@ -24,7 +25,7 @@ pub(crate) fn modeled_time(work: Work) -> Duration {
 /// A function that returns the time since a fixed instant.
 pub(crate) type Clock = Box<dyn Fn() -> Duration + Send + Sync>;
 
-/// The timer of one call of [`Solver::step`](crate::Solver::step). It also counts the work.
+/// The timer for one call of [`Solver::step`](crate::Solver::step). Also accumulates the work done.
 pub(crate) struct StepTimer<'a> {
     /// The caller's clock and its last reading.
     clock: Option<(&'a Clock, Duration)>,

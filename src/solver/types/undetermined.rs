@@ -4,10 +4,10 @@ use std::fmt;
 
 use crate::types::decimal::Decimal;
 
-/// Unknowns that are named in a sentence; of more the number is told.
+/// Maximum number of unknowns named in a message. The rest are only counted.
 const MAX_NAMED_UNKNOWNS: usize = 5;
 
-/// Unknowns that are listed of a part.
+/// Maximum length of [`Undetermined::unknowns`].
 pub const MAX_LISTED_UNKNOWNS: usize = 100;
 
 /// A group of unknowns that a singular `A` does not determine: one direction of its null space.
@@ -17,15 +17,16 @@ pub const MAX_LISTED_UNKNOWNS: usize = 100;
 pub struct Undetermined {
     /// What can be added to these unknowns without changing `A x`.
     pub freedom: Freedom,
-    /// Their indices in ascending order, at most 100.
+    /// The indices of the unknowns in ascending order, truncated to 100.
     pub unknowns: Vec<u32>,
-    /// Their total number.
+    /// The total number of unknowns in the group.
     pub count: usize,
     /// A row that depends linearly on the others.
     pub row: u32,
     /// Adding an entry at `(row, col)` removes this direction from the null space.
     pub col: u32,
-    /// The amount by which `b[row]` exceeds the value that the other rows imply. 0 if a solution exists.
+    /// The amount by which `b[row]` exceeds the value that the other rows imply. 0 if a solution
+    /// exists.
     pub excess: f64,
 }
 
@@ -35,36 +36,39 @@ pub struct Undetermined {
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Freedom {
-    /// The same constant can be added to all unknowns of the part. Their rows sum to 0.
+    /// The same constant can be added to all unknowns of the group. Their rows sum to 0.
     Constant,
     /// The unknown can have any value, because its column is empty.
     Arbitrary,
-    /// Multiples of one vector.
+    /// Any multiple of one null vector can be added to the unknowns.
     Vector,
 }
 
 impl Undetermined {
-    /// Returns whether `b` is consistent in this part.
+    /// Returns whether `b` is consistent for this group, so that its equations have a solution.
     pub fn is_balanced(&self) -> bool {
         self.excess == 0.0
     }
 
-    /// Returns whether `unknown` may belong to this part. Always true if the list is truncated.
+    /// Returns whether `unknown` may belong to this group. Always true if the list is truncated.
     pub fn may_contain(&self, unknown: usize) -> bool {
         self.unknowns.binary_search(&(unknown as u32)).is_ok() || self.count > self.unknowns.len()
     }
 
-    /// Returns a hint on how to make the solution unique.
+    /// Returns a hint on how to make the solution unique or, if `b` is inconsistent, how to make
+    /// the system solvable.
     pub fn hint(&self) -> String {
         let Self { row, col, excess, .. } = self;
         match self.is_balanced() {
             true => format!(
-                "hold x[{col}], such as by adding to the entry at ({row}, {col}) as much as there is"
+                "ground x[{col}] by adding a value of typical magnitude to matrix entry ({row}, \
+                 {col})"
             ),
             false => {
                 let change = Decimal(-excess);
                 format!(
-                    "change b[{row}] by {change:.12} to bring b into balance, or hold x[{col}], such as by adding to the entry at ({row}, {col}) as much as there is"
+                    "change b[{row}] by {change:.12} to balance the system, or ground x[{col}] by \
+                     adding a value of typical magnitude to matrix entry ({row}, {col})"
                 )
             }
         }
@@ -78,7 +82,7 @@ impl fmt::Display for Undetermined {
 }
 
 impl Undetermined {
-    /// Describes the part in one sentence, calling each unknown `name(index)`.
+    /// Describes the group in one sentence, using `name(index)` as the name of each unknown.
     pub fn describe(&self, name: impl Fn(u32) -> String) -> String {
         let Self { freedom, unknowns, count, row, col, excess } = self;
         let excess = Decimal(*excess);
@@ -89,23 +93,33 @@ impl Undetermined {
         }
         match (freedom, self.is_balanced()) {
             (Freedom::Constant, true) => {
-                format!("nothing holds {names}: any constant may be added to all of them")
-            }
-            // The row follows from those of this part alone.
-            (Freedom::Constant, false) if row == col => {
                 format!(
-                    "nothing holds {names}, and their b is not in balance: it is off by {excess}"
+                    "{names} are not grounded, so they are determined only up to an additive constant"
                 )
             }
-            (Freedom::Arbitrary, true) => format!("no row names {names}: any value will do"),
+            // The dependent row is a combination of this group's rows only.
+            (Freedom::Constant, false) if row == col => {
+                format!(
+                    "{names} are not grounded and their right-hand sides are out of balance by \
+                     {excess}"
+                )
+            }
+            (Freedom::Arbitrary, true) => {
+                format!("{names} is disconnected, so it can take any value")
+            }
             (Freedom::Vector, true) => format!(
-                "row {row} follows from the others: multiples of one vector may be added to {names}"
+                "row {row} depends linearly on the other rows, so {names} can vary along a null \
+                 vector"
             ),
             (Freedom::Arbitrary, false) => {
-                format!("nothing holds {names}, and row {row} leaves {excess} of its b unexplained")
+                format!(
+                    "{names} is disconnected and the right-hand side of row {row} is out of \
+                     balance by {excess}"
+                )
             }
             (Freedom::Constant | Freedom::Vector, false) => format!(
-                "row {row} follows from the others, which leave {excess} of its b unexplained"
+                "row {row} depends linearly on the other rows, but its right-hand side differs by \
+                 {excess} from the value they imply"
             ),
         }
     }

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-/// Faults listed for one delta; a delta with more is refused all the same.
+/// Maximum number of errors reported for one update. Further errors are omitted.
 pub const MAX_ERRORS: usize = 64;
 
-/// The largest magnitude of a value that a live system holds.
+/// Maximum magnitude of a value in a live system.
 pub const MAX_VALUE: f64 = 1e30;
 
 /// How an edit changes a value. See [`Update::edit_rhs`].
@@ -18,8 +18,8 @@ pub enum Change {
     Add(f64),
 }
 
-/// One change of one value. With `old_value` it is a compare-and-set: it holds only if the value
-/// is equal to it when the edit's turn comes.
+/// An edit of one entry of `A` or `b`. With `old_value` it is a compare-and-set: it succeeds only
+/// if the entry equals `old_value` when the edit is applied.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Edit<Position> {
@@ -28,7 +28,7 @@ pub struct Edit<Position> {
     pub old_value: Option<f64>,
 }
 
-/// An entry of `A`, stored or not. One that is not stored holds 0.
+/// The position of an entry of `A`. An entry that is not stored has the value 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryIndex {
@@ -36,7 +36,7 @@ pub struct EntryIndex {
     pub col: usize,
 }
 
-/// An entry of `b`.
+/// The position of an entry of `b`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RhsIndex {
@@ -45,9 +45,9 @@ pub struct RhsIndex {
 
 /// Edits of `b` and of entries of `A` that are applied atomically. Indices count from 0.
 ///
-/// Edits of the same value take effect in order. Setting an entry of `A` to 0 deletes it, and editing one that is not
-/// stored creates it. To keep `A` symmetric, edit both `(i, j)` and `(j, i)` in one update. The number of unknowns
-/// is fixed.
+/// Edits of the same value take effect in order. Setting an entry of `A` to 0 deletes it, and
+/// editing one that is not stored creates it. To keep `A` symmetric, edit both `(i, j)` and
+/// `(j, i)` in one update. The number of unknowns is fixed.
 ///
 /// ```
 /// use weir_solver::Update;
@@ -63,7 +63,7 @@ pub struct Update {
     entries: Vec<Edit<EntryIndex>>,
 }
 
-/// The list of a delta that a fault is about.
+/// The list of edits in an [`Update`] that an error refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum UpdateField {
@@ -71,38 +71,45 @@ pub enum UpdateField {
     Entries,
 }
 
-/// One thing wrong with an arriving delta.
+/// An invalid edit, with its location in the update.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[error("{field}[{index}]: {error}")]
 pub struct UpdateError {
     pub field: UpdateField,
-    /// The edit's position in its member.
+    /// The index of the edit in the list that `field` names.
     pub index: usize,
     pub error: EditError,
 }
 
-/// Why an edit cannot be made.
+/// Why an edit cannot be applied.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum EditError {
-    #[error("row {row} lies outside the {order} rows")]
+    #[error("expected a row index less than {order}, found {row}")]
     RowOutOfRange { row: usize, order: usize },
-    #[error("column {col} lies outside the {order} columns")]
+    #[error("expected a column index less than {order}, found {col}")]
     ColOutOfRange { col: usize, order: usize },
     #[error("expected a finite value, found {value}")]
     NotFinite { value: f64 },
     #[error("expected a finite old value, found {value}")]
     OldValueNotFinite { value: f64 },
-    /// The sender edited a value that is not held any more, so it has missed a change.
-    #[error("the value held is {current}, the sender expected {expected}")]
+    /// A compare-and-set failed: the entry has changed since the sender read it.
+    #[error(
+        "stale `old_value`: the current value is {current}, not {expected}; retry with the \
+         current value"
+    )]
     Stale { current: f64, expected: f64 },
-    #[error("{current} + {added} is beyond the largest number")]
+    #[error("{current} + {added} overflows; add a smaller value")]
     Overflow { current: f64, added: f64 },
-    /// Nobody could open a session with such a value, so none could go on with it after a restart.
+    /// The value exceeds `MAX_VALUE`. A system with such a value cannot be opened, so it could not
+    /// be restored after a restart.
     #[error("expected a magnitude of at most {MAX_VALUE:e}, found {value:e}")]
     TooLarge { value: f64 },
-    #[error("the matrix may hold {max_entries} entries, this would be one more")]
+    #[error(
+        "the matrix has reached its limit of {max_entries} stored entries; set other entries to 0 \
+         to delete them"
+    )]
     TooManyEntries { max_entries: usize },
 }
 
@@ -153,15 +160,16 @@ impl Update {
 
     /// Adds `value` to `A[row, col]`. The entry need not be stored yet.
     ///
-    /// To remove an entry, set it to 0. Subtracting it may leave a rounding residue, and with it a nearly singular `A`.
+    /// To remove an entry, set it to 0. Subtracting it may leave a rounding residue, and with it a
+    /// nearly singular `A`.
     #[must_use]
     pub fn add_entry(mut self, row: usize, col: usize, value: f64) -> Self {
         self.edit_entry(row, col, Change::Add(value), None);
         self
     }
 
-    /// Appends an edit of `b[row]`. With `old_value` it is a compare-and-set: the update is rejected unless the entry
-    /// has exactly that value.
+    /// Appends an edit of `b[row]`. With `old_value` it is a compare-and-set: the update is
+    /// rejected unless the entry has exactly that value.
     pub fn edit_rhs(&mut self, row: usize, change: Change, old_value: Option<f64>) {
         self.rhs.push(Edit { position: RhsIndex { row }, change, old_value });
     }
@@ -171,12 +179,12 @@ impl Update {
         self.entries.push(Edit { position: EntryIndex { row, col }, change, old_value });
     }
 
-    /// Edits of `b`, in their order.
+    /// Returns the edits of `b`, in order.
     pub fn rhs(&self) -> &[Edit<RhsIndex>] {
         &self.rhs
     }
 
-    /// Edits of `A`, in their order.
+    /// Returns the edits of `A`, in order.
     pub fn entries(&self) -> &[Edit<EntryIndex>] {
         &self.entries
     }
@@ -193,8 +201,9 @@ impl Update {
 
     /// Combines updates into one with the same effect, up to the rounding of sums.
     ///
-    /// Edits of the same value are joined where that is possible without knowing the system. The result is rejected if
-    /// one of the updates would be, except for an overflow in an intermediate sum.
+    /// Edits of the same value are merged where that is possible without knowing the system. The
+    /// result is rejected if one of the updates would be, except for an overflow in an intermediate
+    /// sum.
     ///
     /// O(m log m) for m edits. The edits of the result are sorted by position.
     pub fn merged(updates: impl IntoIterator<Item = Self>) -> Self {
@@ -223,10 +232,10 @@ impl Change {
 }
 
 impl<Position> Edit<Position> {
-    /// What the edit makes of the value held.
+    /// Returns the result of applying the edit to the value `current`.
     ///
     /// # Errors
-    /// A number is not finite, the old value is stale, or the sum overflows.
+    /// Fails if an operand is not finite, `old_value` is stale, or the sum overflows.
     pub fn apply_to(&self, current: f64) -> Result<f64, EditError> {
         let value = self.change.operand();
         if !value.is_finite() {
@@ -247,7 +256,7 @@ impl<Position> Edit<Position> {
         }
     }
 
-    /// What the edit leaves, where that follows from the edit alone.
+    /// Returns the value after the edit, if it can be determined without knowing the current value.
     fn known_result(&self) -> Option<f64> {
         match (self.change, self.old_value) {
             (Change::Set(value), _) => Some(value),
@@ -258,7 +267,7 @@ impl<Position> Edit<Position> {
 }
 
 impl<Position: PartialEq + Copy> Edit<Position> {
-    /// One edit with the effect of `self` and then `later`, where there is one.
+    /// Returns a single edit equivalent to `self` followed by `later`, if one exists.
     fn merged_with(&self, later: &Self) -> Option<Self> {
         let is_valid = |edit: &Self| {
             edit.change.operand().is_finite() && edit.old_value.is_none_or(f64::is_finite)
@@ -274,7 +283,7 @@ impl<Position: PartialEq + Copy> Edit<Position> {
             (Change::Set(value), Change::Add(added)) => Change::Set(value + added),
             (Change::Add(first), Change::Add(second)) => Change::Add(first + second),
         };
-        // An addition that overflows by itself, or meets a value that is known, is left to fail.
+        // Do not merge away an overflow: the edits must still fail when they are applied.
         let overflows = !change.operand().is_finite()
             || self.known_result().is_some_and(|result| !result.is_finite());
         (!overflows).then_some(Self { position: self.position, change, old_value: self.old_value })
@@ -297,8 +306,8 @@ fn merge_edits<Position: Ord + Copy>(edits: &mut Vec<Edit<Position>>) {
     edits.truncate(len);
 }
 
-/// What a list of edits comes to: each place once, ascending, with where it was found and the value
-/// it will hold.
+/// The net effect of all edits of one position: its storage slot, its current value and its new
+/// value.
 pub(crate) struct PlannedEdit<Position, Slot> {
     pub position: Position,
     pub slot: Slot,
@@ -306,8 +315,11 @@ pub(crate) struct PlannedEdit<Position, Slot> {
     pub value: f64,
 }
 
-/// Plays `edits` through without changing anything. `find` looks a place up that `check` lets pass.
-/// Faults are added to `faults`, each edit's first one, up to [`MAX_ERRORS`] in all.
+/// Validates `edits` in a dry run and returns their net effect, one element per position, in
+/// ascending order.
+///
+/// `check` validates a position, and `find` returns the slot and current value of a valid one. The
+/// first error of each edit is appended to `errors`, up to [`MAX_ERRORS`] in total.
 pub(crate) fn plan_edits<Position: Ord + Copy, Slot>(
     field: UpdateField,
     edits: &[Edit<Position>],
@@ -332,7 +344,7 @@ pub(crate) fn plan_edits<Position: Ord + Copy, Slot>(
             let (slot, current) = find(edit.position);
             planned.push(PlannedEdit { position: edit.position, slot, current, value: current });
         }
-        let last = planned.last_mut().expect("the edit's place was planned just now");
+        let last = planned.last_mut().expect("the edit's position was just planned");
         match edit.apply_to(last.value) {
             Ok(value) if value.abs() <= MAX_VALUE => last.value = value,
             Ok(value) => {
@@ -428,7 +440,7 @@ mod tests {
         proptest::collection::vec((0..3usize, change, old_value), 0..24)
     }
 
-    /// Plays edits one after the other; `None` if one of them does not hold.
+    /// Applies the edits sequentially. Returns `None` if any of them fails.
     fn apply_in_order(update: &Update, mut current: [f64; 3]) -> Option<[f64; 3]> {
         for edit in update.rhs() {
             current[edit.position.row] = edit.apply_to(current[edit.position.row]).ok()?;
@@ -449,7 +461,7 @@ mod tests {
             }
             let current = [f64::from(start); 3];
             let expected = apply_in_order(&combined, current);
-            // Small integers: sums are exact in every order.
+            // Sums of small integers are exact in any order.
             prop_assert_eq!(apply_in_order(&Update::merged([combined.clone()]), current), expected);
             prop_assert_eq!(apply_in_order(&incremental, current), expected);
             let mut errors = vec![];

@@ -1,4 +1,4 @@
-//! A server that does not let everybody do everything: who is let in, what he gets, and how much of it.
+//! Tests of authentication, authorization and rate limits, and the helpers that they share.
 
 mod operations;
 mod secrets;
@@ -21,31 +21,33 @@ use crate::http::client::{Response, request};
 use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 
-/// So many requests come from one address that the usual limits would end a test.
+/// Access settings that disable the rate limits and the per-address stream limit. All test requests
+/// come from one address, and would exceed the defaults.
 pub const UNLIMITED: &str =
     "limits: {user: {requests: off}, address: {requests: off, streams: off}}";
 
-/// A server with an `access.yaml`.
+/// A test server with an `access.yaml`.
 pub struct AuthServer {
     pub inner: TestServer,
     dir: TempDir,
-    /// What the file has beside keys.
+    /// The contents of `access.yaml` other than the keys.
     extra_config: String,
 }
 
-/// A key and its line.
+/// An API key and its entry in `access.yaml`.
 pub struct ApiKey {
     pub secret: String,
     entry: String,
 }
 
 impl ApiKey {
-    /// `may` is a list with commas.
+    /// Creates a key whose secret is derived from its name and tenant. `permissions` is a
+    /// comma-separated list.
     pub fn new(name: &str, tenant: &str, permissions: &str) -> Self {
         Self::with_secret(&format!("weir_{tenant}_{name}"), name, tenant, permissions)
     }
 
-    /// One more for somebody who may have others.
+    /// Creates a key with an explicit secret, so that one user can have several keys.
     pub fn with_secret(key: &str, name: &str, tenant: &str, permissions: &str) -> Self {
         let hash = KeyHash::from_key(key);
         let entry = format!(
@@ -64,7 +66,7 @@ impl AuthServer {
         Self::behind_proxies(&[], keys, extra_config)
     }
 
-    /// One that believes these proxies.
+    /// Starts a server that trusts the given reverse proxies.
     pub fn behind_proxies(proxies: &[&str], keys: &[&ApiKey], extra_config: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("access.yaml");
@@ -78,17 +80,17 @@ impl AuthServer {
         Self { inner, dir, extra_config: extra_config.to_owned() }
     }
 
-    /// Writes the file anew, with these keys alone.
+    /// Rewrites `access.yaml` with exactly these keys.
     pub fn set_keys(&self, keys: &[&ApiKey]) {
         self.set_config(&self.extra_config, keys);
     }
 
-    /// The same with other limits.
+    /// Rewrites `access.yaml` with these settings and keys.
     pub fn set_config(&self, extra_config: &str, keys: &[&ApiKey]) {
         fs::write(self.dir.path().join("access.yaml"), access_yaml(keys, extra_config)).unwrap();
     }
 
-    /// Asks with this in `Authorization`, if anything.
+    /// Sends a request with an optional `Authorization` header.
     pub fn request(&self, request_line: &str, authorization: Option<&str>, body: &str) -> Response {
         let mut headers = vec![];
         headers.extend(authorization.map(|value| ("authorization", value)));
@@ -96,7 +98,8 @@ impl AuthServer {
         request(self.inner.address, request_line, &headers, body.as_bytes())
     }
 
-    /// The status of an answer that has no body, whatever its head says.
+    /// Sends a `HEAD` request and returns the status, without expecting the body that the response
+    /// headers describe.
     pub fn head(&self, request_line: &str, authorization: Option<&str>) -> u16 {
         let mut socket = TcpStream::connect(self.inner.address).unwrap();
         let header = authorization.map(|value| format!("authorization: {value}\r\n"));
@@ -110,7 +113,7 @@ impl AuthServer {
         response[9..12].parse().unwrap()
     }
 
-    /// Opens a live session of 36 unknowns.
+    /// Opens a live session with 36 unknowns and returns its ID.
     pub fn open(&self, key: &ApiKey) -> String {
         let body = poisson(6, "hybrid", json!({"live": true}));
         let opened = self.request("POST /api/v1/sessions", Some(&key.header()), &body);
@@ -119,13 +122,13 @@ impl AuthServer {
     }
 }
 
-/// The text of such a file.
+/// Returns the contents of an `access.yaml` with these keys and settings.
 pub fn access_yaml(keys: &[&ApiKey], extra_config: &str) -> String {
     let entries: Vec<&str> = keys.iter().map(|key| key.entry.as_str()).collect();
     format!("keys:\n{}\n{extra_config}\n", entries.join("\n"))
 }
 
-/// The last segment of a problem's type.
+/// Returns the last path segment of a problem's `type`.
 pub fn problem_code(problem: &Value) -> String {
     problem["type"].as_str().unwrap_or_default().trim_start_matches("/problems/").to_owned()
 }

@@ -1,4 +1,4 @@
-//! A real browser: its EventSource, and the start page. And Node, which speaks HTTP/2.
+//! Tests `EventSource`, WebSockets and the start page in a real browser, and HTTP/2 from Node.js.
 
 mod heavy;
 
@@ -12,7 +12,7 @@ use crate::http::client::post_json;
 use crate::http::process::Process;
 use crate::http::server::TestServer;
 
-/// Runs a script of `tests/browser` against the server and returns what it prints.
+/// Runs a script from `tests/browser` against the server and returns its JSON output.
 pub fn run_in_browser(server: &TestServer, script: &str) -> Value {
     run_script(script, &[&server.url("/")])
 }
@@ -23,7 +23,7 @@ fn run_script(script: &str, arguments: &[&str]) -> Value {
         .arg(format!("tests/browser/{script}"))
         .args(arguments)
         .output()
-        .expect("node is installed: `.ci/run setup` sees to it");
+        .expect("cannot run node; install it with `.ci/run setup`");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {errors}"))
@@ -50,7 +50,10 @@ fn browser_clients_resume_after_a_server_restart() {
     check_restart("http", &[], |address| address);
 }
 
-/// The same for servers with these arguments, which clients without TLS reach `through` another address.
+/// Checks that `EventSource` and WebSocket clients resume their streams after a server restart.
+///
+/// The server is started with `arguments`. `proxy` maps its address to one that the test's own
+/// client can reach without TLS.
 pub fn check_restart(
     scheme: &str,
     arguments: &[&str],
@@ -76,7 +79,7 @@ pub fn check_restart(
         .args(["tests/browser/restart.mjs", &format!("{scheme}://{server_address}/"), session])
         .stdout(Stdio::piped())
         .spawn()
-        .expect("node is installed: `.ci/run setup` sees to it");
+        .expect("cannot run node; install it with `.ci/run setup`");
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
     send_update(r#"{"rhs_updates": [{"index": 1, "new_value": 20}]}"#);
@@ -96,7 +99,7 @@ pub fn check_restart(
             .collect();
         assert_eq!(observed["connections"], 2, "{transport}: {observed}");
         assert!(kinds.contains(&"end"), "{transport}: {kinds:?}");
-        // Of the first life nothing is missing.
+        // No frame of the first epoch is missing. The next epoch's sequence numbers start at 10¹⁰.
         let mut gaps = observed["gaps"].as_array().unwrap().iter();
         assert!(gaps.all(|from| from.as_u64() > Some(10_000_000_000)), "{transport}: {observed}");
         let sequences: Vec<u64> = observed["sequences"]
@@ -119,51 +122,59 @@ fn stalled_http2_stream_is_reset_while_others_continue() {
     });
     let observed = run_in_browser(&server, "http2_stall.mjs");
     assert_eq!(observed["reason"], "subscriber_disconnected", "{observed}");
-    assert!(observed["more"].as_u64() > Some(1_000_000), "the other stream went on: {observed}");
-    assert!(observed["code"].as_u64() > Some(0), "the stalled one was reset: {observed}");
+    assert!(
+        observed["bytes_after_reset"].as_u64() > Some(1_000_000),
+        "the other stream continues: {observed}"
+    );
+    assert!(observed["reset_code"].as_u64() > Some(0), "the stalled stream is reset: {observed}");
     assert_eq!(observed["connection_closed"], false, "{observed}");
 }
 
-/// A member that is a number.
 fn number(value: &Value) -> f64 {
-    value.as_f64().unwrap_or_else(|| panic!("{value} is no number"))
+    value.as_f64().unwrap_or_else(|| panic!("expected a number, found {value}"))
 }
 
 #[test]
 fn start_page_interactions_update_the_system_and_its_picture() {
     let observed = run_in_browser(&TestServer::start(), "start_page.mjs");
     assert_eq!(observed["errors"], json!([]));
-    assert_eq!(observed["foreign_requests"], json!([]), "the page works offline");
-    assert_eq!(observed["violations"], json!([]), "axe finds nothing");
-    // The picture is the solution, to the bit.
-    for pointer in ["/opened", "/pulled/off", "/clicked/off", "/keyboard/off", "/touched/off"] {
+    assert_eq!(observed["external_requests"], json!([]), "the page works offline");
+    assert_eq!(observed["violations"], json!([]), "axe finds no accessibility violations");
+    // The plotted values equal the server's solution exactly.
+    for pointer in [
+        "/initial_mismatch",
+        "/drag/mismatch",
+        "/click/mismatch",
+        "/keyboard/mismatch",
+        "/touch/mismatch",
+    ] {
         assert_eq!(observed.pointer(pointer), Some(&json!(0)), "{pointer}: {observed}");
     }
-    let pulled = &observed["pulled"];
+    let pulled = &observed["drag"];
     assert!(number(&pulled["moved"]) > 0.05, "{pulled}");
     assert!(
-        number(&pulled["from_pointer"]).abs() < 4.0,
-        "the node is where it was pulled: {pulled}"
+        number(&pulled["pointer_offset"]).abs() < 4.0,
+        "the dragged node follows the pointer: {pulled}"
     );
-    assert_eq!(pulled["pixel"], pulled["colour"], "and is drawn there");
-    let verdict = observed["verdict"].as_str().unwrap();
-    assert!(
-        verdict.starts_with("Solved again after ") && verdict.ends_with("proven."),
-        "{verdict}"
-    );
+    assert_eq!(pulled["pixel"], pulled["expected_color"], "the node is drawn at its new position");
+    let verdict = observed["status"].as_str().unwrap();
+    assert!(verdict.starts_with("Re-solved in ") && verdict.ends_with("(proven)."), "{verdict}");
     for language in ["curl", "python", "javascript"] {
-        let program = &observed["programs"][language];
+        let program = &observed["snippets"][language];
         let difference = number(&program["moved"]) - number(&pulled["moved"]);
-        assert!(difference.abs() < 1e-6, "{language} does what the hand did: {observed}");
+        assert!(difference.abs() < 1e-6, "the {language} snippet reproduces the drag: {observed}");
         assert_eq!(program["printed_x"], true, "{language}");
     }
-    let clicked = &observed["clicked"];
+    let clicked = &observed["click"];
     assert!(number(&clicked["moved"]) > 1e-4, "{clicked}");
-    assert!(number(&clicked["closed"][0]) < 0.0, "{clicked}");
-    assert_eq!(clicked["open"], json!([0, 0]));
+    assert!(number(&clicked["couplings_before"][0]) < 0.0, "{clicked}");
+    assert_eq!(clicked["couplings_after"], json!([0, 0]));
     let keyboard = &observed["keyboard"];
-    assert!(number(&keyboard["moved"]) > 1e-3 && number(&keyboard["parted"]) > 1e-6, "{keyboard}");
-    let touched = &observed["touched"];
+    assert!(
+        number(&keyboard["moved"]) > 1e-3 && number(&keyboard["moved_by_disconnect"]) > 1e-6,
+        "{keyboard}"
+    );
+    let touched = &observed["touch"];
     assert!(number(&touched["moved"]) > 0.05, "{touched}");
-    assert_eq!(touched["scrolled"], 0, "a finger on a node does not move the page");
+    assert_eq!(touched["scrolled"], 0, "dragging a node by touch does not scroll the page");
 }

@@ -1,4 +1,6 @@
-//! A plain HTTP/1.1 client over a blocking socket, so that a test sees every byte and when it comes.
+//! A minimal blocking HTTP/1.1 client, which lets tests observe every byte as it arrives.
+//!
+//! Responses are validated against the OpenAPI document.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,29 +10,32 @@ use serde_json::Value;
 
 use crate::http::contract::{self, BodyChecker};
 
-/// No answer of a healthy server takes longer.
+/// Socket read timeout, longer than any delay of a healthy server.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Larger bodies are as their smaller kin.
+/// Request bodies of this size or larger are not validated against the schema; smaller bodies cover
+/// the same shapes.
 const MAX_CHECKED_BODY_BYTES: usize = 1 << 20;
 
-/// A response whose head has been read.
+/// An HTTP response whose status and headers have been read. The body is read on demand.
 pub struct Response {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     reader: BufReader<TcpStream>,
     framing: Framing,
-    /// Holds the body against the description, until its end.
+    /// Validates the body against the OpenAPI document as it is read. Consumed at the end of the
+    /// body.
     checker: Option<BodyChecker>,
 }
 
 enum Framing {
-    /// Bytes left of the present chunk.
+    /// Chunked transfer encoding, with the number of bytes left in the current chunk.
     Chunked(usize),
     Length(usize),
 }
 
-/// Sends a request and reads the head of its answer.
+/// Sends a request and reads the response headers. `line` is the method and path, such as
+/// `GET /api/v1/health`.
 pub fn request(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
     let mut socket = TcpStream::connect(address).unwrap();
     socket.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
@@ -42,7 +47,7 @@ pub fn request(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: 
         head += &format!("content-length: {}\r\n", body.len());
     }
     socket.write_all((head + "\r\n").as_bytes()).unwrap();
-    // A server may answer and close before it has read everything.
+    // The server may respond and close the connection before it has read the whole body.
     let _ = socket.write_all(body);
     let response = Response::read_from(line, socket);
     let is_json = headers.contains(&("content-type", "application/json"));
@@ -61,7 +66,8 @@ pub fn post_json(address: SocketAddr, path: &str, body: &str) -> Response {
     request(address, &format!("POST {path}"), &headers, body.as_bytes())
 }
 
-/// The answer of a server that may end at any moment; none where it is not all there.
+/// Posts JSON to a server that may exit at any time. Returns `None` unless a complete JSON response
+/// arrives.
 pub fn try_post_json(address: SocketAddr, path: &str, body: &str) -> Option<Value> {
     let mut socket = TcpStream::connect(address).ok()?;
     socket.set_read_timeout(Some(READ_TIMEOUT)).ok()?;
@@ -78,14 +84,14 @@ pub fn try_post_json(address: SocketAddr, path: &str, body: &str) -> Option<Valu
 }
 
 impl Response {
-    /// Reads the head of the answer to a request, which is a method and an address, and holds all of it
-    /// against the description.
+    /// Reads the response headers from `socket`. `request` (method and path) selects the OpenAPI
+    /// operation against which the response is validated.
     pub fn read_from(request: &str, socket: TcpStream) -> Self {
         Self::read(request, BufReader::new(socket))
     }
 
-    /// The answer to the request that was sent after this one's, on the same connection. Gives the whole body of
-    /// this one, too.
+    /// Returns this response's body and the response to the next pipelined request on the same
+    /// connection.
     pub fn read_next(mut self, request: &str) -> (Vec<u8>, Self) {
         let mut body = vec![];
         self.read_to_end(&mut body).unwrap();
@@ -104,7 +110,10 @@ impl Response {
         let mut lines = vec![];
         loop {
             let mut line = String::new();
-            assert!(reader.read_line(&mut line).unwrap() > 0, "the answer breaks off: {lines:?}");
+            assert!(
+                reader.read_line(&mut line).unwrap() > 0,
+                "connection closed within the headers: {lines:?}"
+            );
             let line = line.trim_end().to_owned();
             if line.is_empty() {
                 break;
@@ -133,7 +142,7 @@ impl Response {
         self.headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
     }
 
-    /// The whole body.
+    /// Reads the body to its end.
     pub fn bytes(mut self) -> Vec<u8> {
         let mut body = vec![];
         self.read_to_end(&mut body).unwrap();
@@ -149,12 +158,12 @@ impl Response {
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
     }
 
-    /// The lines of the body as they arrive.
+    /// Iterates over the lines of the body as they arrive.
     pub fn lines(self) -> impl Iterator<Item = String> {
-        BufReader::new(self).lines().map(|line| line.expect("the body goes on"))
+        BufReader::new(self).lines().map(|line| line.expect("cannot read the response body"))
     }
 
-    /// The frames of an NDJSON body as they arrive.
+    /// Iterates over the frames of an NDJSON body as they arrive.
     pub fn frames(self) -> impl Iterator<Item = Value> {
         self.lines().map(|line| serde_json::from_str(&line).unwrap())
     }
@@ -180,8 +189,9 @@ impl Response {
                 if *remaining == 0 {
                     let mut line = String::new();
                     self.reader.read_line(&mut line)?;
-                    *remaining = usize::from_str_radix(line.trim_end(), 16)
-                        .map_err(|_| std::io::Error::other(format!("no chunk size: `{line}`")))?;
+                    *remaining = usize::from_str_radix(line.trim_end(), 16).map_err(|_| {
+                        std::io::Error::other(format!("invalid chunk size `{line}`"))
+                    })?;
                     if *remaining == 0 {
                         self.reader.read_line(&mut line)?;
                         self.framing = Framing::Length(0);
@@ -197,7 +207,7 @@ impl Response {
         }
         let bytes_read = self.reader.read(&mut buffer[..limit])?;
         if bytes_read == 0 {
-            return Err(std::io::Error::other("the body breaks off"));
+            return Err(std::io::Error::other("the response body is truncated"));
         }
         *remaining -= bytes_read;
         if let Framing::Chunked(0) = self.framing {

@@ -1,5 +1,5 @@
-//! Holds everything that the tests read from the server against the server's own description of it:
-//! statuses, media types, documents, frames and problems. What is not described is a finding.
+//! Validates everything that the tests receive against the server's OpenAPI document: status codes,
+//! media types, JSON bodies, frames and problem types. Anything undocumented fails the test.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex};
@@ -8,7 +8,7 @@ use jsonschema::Validator;
 use serde_json::{Value, json};
 use weir::http::router::OPENAPI_DOCUMENT;
 
-/// The text of a body that is being read.
+/// Incremental schema validator for one response body.
 pub struct BodyChecker {
     context: String,
     format: BodyFormat,
@@ -16,39 +16,40 @@ pub struct BodyChecker {
 }
 
 enum BodyFormat {
-    /// One document; of a problem the kinds that may come with this status.
+    /// A single JSON document. `Problem` also lists the problem types that are documented for the
+    /// status code.
     Document(Arc<Validator>),
     Problem(Arc<Validator>, Vec<String>),
-    /// A document in each line.
+    /// NDJSON: one document per line.
     Lines(Arc<Validator>),
-    /// A document in the data of each event.
+    /// Server-sent events: one document in each `data` field.
     Events(Arc<Validator>),
 }
 
-/// Checks the head of an answer to `request`, which is a method and an address, and tells how its body is
-/// to be read.
+/// Validates the status and media type of the response to `request` (method and path). Returns a
+/// checker for the body, if the body is in a JSON-based format.
 ///
 /// # Panics
-/// When the status or the media type is not described.
+/// Panics if the OpenAPI document does not list the status or the media type.
 pub fn check_response_head(
     request: &str,
     status: u16,
     media_type: Option<&str>,
 ) -> Option<BodyChecker> {
-    let context = format!("{request}: {status} {}", media_type.unwrap_or("without a type"));
+    let context = format!("{request}: {status} {}", media_type.unwrap_or("(no media type)"));
     let media_type = media_type.map(|name| name.split(';').next().unwrap_or(name).trim());
     let Some(operation) = find_operation(request) else {
-        // Not served at all, which every address and method may say.
+        // An undocumented path or method may only produce one of these generic errors.
         let codes = ["not-found", "method-not-allowed", "origin-not-allowed", "host-not-allowed"];
-        assert!(media_type.is_none() || status >= 400, "{context} is not described");
+        assert!(media_type.is_none() || status >= 400, "{context} is not in the OpenAPI document");
         let format = BodyFormat::Problem(validator("Problem"), codes.map(str::to_owned).to_vec());
         return media_type.map(|_| BodyChecker { context, format, text: vec![] });
     };
     let response = &operation["responses"][status.to_string()];
-    assert!(response.is_object(), "{context} is not described");
+    assert!(response.is_object(), "{context} is not in the OpenAPI document");
     let media_type = media_type?;
     let content = &response["content"][media_type];
-    assert!(content.is_object(), "{context} is not described");
+    assert!(content.is_object(), "{context} is not in the OpenAPI document");
     let schema = || compile_schema(&content["schema"]);
     let format = match media_type {
         "application/problem+json" => {
@@ -63,33 +64,35 @@ pub fn check_response_head(
     Some(BodyChecker { context, format, text: vec![] })
 }
 
-/// Checks that a JSON body that was accepted is one that the description allows.
+/// Checks that a JSON request body that the server accepted conforms to the documented schema.
 pub fn check_accepted_body(request: &str, body: &[u8]) {
     let Some(operation) = find_operation(request) else { return };
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
     let Ok(body) = serde_json::from_slice::<Value>(body) else { return };
-    // An array of updates is answered each for itself, so it may hold what was refused.
+    // Each update in an array gets its own result, so an accepted array may contain invalid
+    // updates.
     if body.is_array() {
         return;
     }
     check(&compile_schema(schema), &body, &format!("the body of {request}"));
 }
 
-/// Checks a message that came over a WebSocket.
+/// Validates a WebSocket message from the server against its schema.
 pub fn check_message(text: &str) {
     let message: Value = serde_json::from_str(text).unwrap();
     let is_frame = message.get("sequence").is_some() && message.get("timestamp").is_some();
     let schema = if is_frame { "Frame" } else { "SocketResponse" };
-    check(&validator(schema), &message, "a message over a WebSocket");
+    check(&validator(schema), &message, "a WebSocket message");
 }
 
-/// Checks a frame.
+/// Validates a frame against the `Frame` schema.
 pub fn check_frame(frame: &Value) {
     check(&validator("Frame"), frame, "a frame");
 }
 
 impl BodyChecker {
-    /// Takes the next piece of the body.
+    /// Appends the next chunk of the body. In a streamed body, validates each line that is now
+    /// complete.
     pub fn feed(&mut self, chunk: &[u8]) {
         self.text.extend_from_slice(chunk);
         if matches!(self.format, BodyFormat::Document(_) | BodyFormat::Problem(..)) {
@@ -105,14 +108,16 @@ impl BodyChecker {
         let (validator, document) = match &self.format {
             BodyFormat::Lines(validator) => (validator, Some(line)),
             BodyFormat::Events(validator) => (validator, line.strip_prefix(b"data: ")),
-            BodyFormat::Document(_) | BodyFormat::Problem(..) => unreachable!("these are no lines"),
+            BodyFormat::Document(_) | BodyFormat::Problem(..) => {
+                unreachable!("only streamed bodies are checked by line")
+            }
         };
         if let Some(document) = document.filter(|document| !document.is_empty()) {
             check(validator, &serde_json::from_slice(document).unwrap(), &self.context);
         }
     }
 
-    /// The body has ended.
+    /// Validates a single-document body once it has been read completely.
     pub fn finish(self) {
         let Self { context, format, text } = self;
         if matches!(format, BodyFormat::Document(_) | BodyFormat::Problem(..)) {
@@ -127,7 +132,7 @@ impl BodyChecker {
                 let kind = problem["type"].as_str().unwrap().rsplit('/').next().unwrap();
                 assert!(
                     kinds.iter().any(|known| known == kind),
-                    "{context}: {kind} is not described"
+                    "{context}: problem type {kind} is not in the OpenAPI document"
                 );
             }
             BodyFormat::Lines(_) | BodyFormat::Events(_) => {}
@@ -135,7 +140,7 @@ impl BodyChecker {
     }
 }
 
-/// What the description says of a method and an address.
+/// Looks up the OpenAPI operation for `request` (method and path).
 fn find_operation(request: &str) -> Option<&'static Value> {
     let (method, path) = request.split_once(' ')?;
     let path = path.split('?').next()?;
@@ -156,7 +161,7 @@ fn validator(name: &str) -> Arc<Validator> {
     compile_schema(&json!({ "$ref": format!("#/components/schemas/{name}") }))
 }
 
-/// Each schema is compiled once.
+/// Compiles a schema, or returns the cached validator.
 fn compile_schema(schema: &Value) -> Arc<Validator> {
     static COMPILED: LazyLock<Mutex<BTreeMap<String, Arc<Validator>>>> =
         LazyLock::new(Mutex::default);
@@ -179,5 +184,5 @@ fn check(validator: &Validator, document: &Value, context: &str) {
         .map(|error| format!("{}: {error}", error.instance_path()).chars().take(400).collect())
         .collect();
     let document: String = document.to_string().chars().take(2_000).collect();
-    panic!("{context} is not as described:\n{}\n{document}", errors.join("\n"));
+    panic!("{context} does not match its schema:\n{}\n{document}", errors.join("\n"));
 }

@@ -1,4 +1,4 @@
-//! Changes of costs over HTTP.
+//! Tests the endpoints that update `A` and `b`, starting with request validation.
 
 mod entries;
 mod live;
@@ -14,20 +14,21 @@ use crate::http::server::TestServer;
 
 const UNKNOWN_SESSION: &str = "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11";
 
-/// Runs curl; its status and body.
+/// Runs curl and returns the HTTP status and the response body.
 fn curl(arguments: &[&str]) -> (u16, String) {
     let output = Command::new("curl")
         .args(["--silent", "--show-error", "--no-buffer", "-w", "\n%{http_code}"])
         .args(arguments)
         .output()
-        .expect("curl is installed");
+        .expect("cannot run curl; check that it is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).unwrap();
     let (body, status) = text.rsplit_once('\n').unwrap();
     (status.parse().unwrap(), body.to_owned())
 }
 
-/// Posts an update with curl; the problem that answers it.
+/// Posts `body` with curl, asserts that it is rejected with `status` and `code`, and returns the
+/// problem document.
 fn post_rejected(server: &TestServer, path: &str, body: &str, status: u16, code: &str) -> Value {
     let url = server.url(path);
     let (found, problem) = curl(&[&url, "-H", "content-type: application/json", "-d", body]);
@@ -111,7 +112,7 @@ fn invalid_query_media_type_and_method_are_rejected() {
     for (query, pointer) in [
         ("session_id=7", "?session_id"),
         ("acknowledge=none", "?acknowledge"),
-        ("colour=red", "?colour"),
+        ("color=red", "?color"),
     ] {
         let path = format!("/api/v1/swarm/costs?{query}");
         let problem = post_rejected(&server, &path, update, 400, "invalid-query");

@@ -1,4 +1,4 @@
-//! curl, as the README calls it.
+//! Tests the server with curl, invoked as in the README.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -12,13 +12,14 @@ use crate::http::systems::poisson;
 
 const GRID: &str = "scenarios/systems/ieee118";
 
+/// Runs curl in the repository root and returns its standard output. Panics if curl fails.
 pub fn curl(arguments: &[&str]) -> String {
     let output = Command::new("curl")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["--silent", "--show-error", "--no-buffer"])
         .args(arguments)
         .output()
-        .expect("curl is installed");
+        .expect("cannot run curl; check that it is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
@@ -71,7 +72,7 @@ fn invalid_multipart_forms_report_the_invalid_part() {
         (&["-F", "vector=1"], "invalid-request", "matrix"),
         (&["-F", "matrix=hello"], "malformed-body", "matrix"),
         (&["-F", "matrix=1", "-F", "matrix=2"], "invalid-request", "matrix"),
-        (&["-F", "colour=red"], "invalid-request", "colour"),
+        (&["-F", "color=red"], "invalid-request", "color"),
         (
             &["-F", "matrix=@scenarios/systems/ieee118.mtx", "-F", "options={\"tolerance\": 7}"],
             "invalid-request",
@@ -120,7 +121,7 @@ fn compressed_frames_are_flushed_immediately() {
         .args(["--silent", "--no-buffer", "--compressed", "--include", &url])
         .stdout(Stdio::piped())
         .spawn()
-        .expect("curl is installed");
+        .expect("cannot run curl; check that it is installed");
     let mut lines = BufReader::new(curl.stdout.take().unwrap()).lines().map(Result::unwrap);
     let head: Vec<String> = lines.by_ref().take_while(|line| !line.is_empty()).collect();
     assert!(head.iter().any(|line| line == "content-encoding: gzip"), "{head:?}");

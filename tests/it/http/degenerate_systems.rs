@@ -1,19 +1,20 @@
-//! Live sessions that are changed into singular, unbalanced and badly scaled systems: they say what a new session says
-//! of the same system, and come back.
+//! Tests live sessions whose system is singular, unbalanced or badly scaled. They must give the
+//! same diagnosis as a new session, and recover when the system becomes solvable again.
 
 use serde_json::{Value, json};
 
 use crate::http::client::{get, post_json};
 use crate::http::server::TestServer;
 
-/// Opens a live session; its address.
+/// Opens a session and returns its URL path.
 fn open(server: &TestServer, system: &Value) -> String {
     let response = post_json(server.address, "/api/v1/sessions", &system.to_string());
     assert_eq!(response.status, 201);
     response.header("location").unwrap().to_owned()
 }
 
-/// Sends changes, and waits until the session has done what can be done; its solution.
+/// Sends an update, waits until the session has settled or found the system unsolvable, and returns
+/// the solution response.
 fn update_and_solve(server: &TestServer, session: &str, update: &Value) -> Value {
     let response = post_json(server.address, &format!("{session}/costs"), &update.to_string());
     assert_eq!(response.status, 200);
@@ -28,7 +29,10 @@ fn solution(server: &TestServer, session: &str) -> Value {
 fn assert_near(found: &Value, expected: &[(usize, f64)], tolerance: f64) {
     for &(index, value) in expected {
         let x = found["x"][index].as_f64().unwrap();
-        assert!((x - value).abs() <= tolerance, "x[{index}] = {x}, not {value}: {found:#}");
+        assert!(
+            (x - value).abs() <= tolerance,
+            "x[{index}]: expected {value}, found {x}: {found:#}"
+        );
     }
 }
 
@@ -44,7 +48,7 @@ fn small_update_is_resolved_next_to_a_penalty_slack_bus() {
     );
     let update = json!({"delta_costs": {"indices": [3], "values": [-0.5]}});
     let found = update_and_solve(&server, &session, &update);
-    // Exact, rounded.
+    // The exact solution, rounded.
     assert_near(&found, &[(0, 0.1), (1, 0.03), (2, -0.11), (3, -0.25)], 1e-8);
     assert_eq!(found["converged"], true);
 }
@@ -70,7 +74,7 @@ fn grid_without_slack_bus_recovers_when_loads_balance_again() {
     let second = json!({"delta_costs": {"indices": [1], "values": [-0.5]}});
     let found = update_and_solve(&server, &session, &second);
     assert_eq!(found["converged"], true, "{found:#}");
-    // Least squares by SVD: `numpy.linalg.lstsq`.
+    // The minimum-norm least-squares solution, from `numpy.linalg.lstsq`.
     assert_near(&found, &[(0, 0.0316), (1, -0.0474), (2, 0.0158)], 1e-4);
 }
 
@@ -96,7 +100,7 @@ fn update_that_creates_an_island_leaves_the_rest_correct() {
     ]});
     let found = update_and_solve(&server, &session, &disconnect);
     assert_eq!(found["converged"], false);
-    // By hand: two buses with a ground of 10.
+    // Computed by hand: two buses, with a conductance of 10 to ground.
     assert_near(&found, &[(0, -0.02), (1, -0.06)], 1e-8);
     let island = &found["undetermined"][0];
     assert_eq!(island["unknowns"], json!([2, 3, 4]), "{found:#}");

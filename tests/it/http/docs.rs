@@ -1,7 +1,8 @@
-//! README and the guide hold what they say: their commands run in order, and their links lead somewhere.
+//! Runs the commands in the README and the manual in order, and checks that their links resolve.
 //!
-//! A block marked `sh` is run. A block marked `text` after it is what the commands are to print: these lines in
-//! this order, among others, with anything where it has `…`.
+//! Code blocks marked `sh` or `python` are executed; blocks marked `shell` are not. A `text` block
+//! lists the expected output of the block before it: its lines must appear in order, possibly among
+//! others, and `…` matches any text.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -13,13 +14,22 @@ use crate::http::process::Process;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const MANUAL_DIR: &str = "docs";
+const OTHER_DOCUMENTS: [&str; 7] = [
+    "README.md",
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+    "benches/README.md",
+    "deploy/README.md",
+];
 
-/// What a user has done before, in a shell that ends with the first command that fails. The binary of this test
-/// stands for the one that `cargo run --release` builds.
+/// Start of every script: stops at the first failing command, and replaces `cargo run --release --`
+/// with the binary under test.
 const SHELL_PRELUDE: &str = "set -e\n\
     cargo() { [ \"$1 $2 $3\" = 'run --release --' ] && shift 3 && weir \"$@\"; }\n";
 
-/// With SciPy, and the package as it stands here.
+/// Command that runs Python with SciPy and the `weir` package from this repository.
 const PYTHON: &str = concat!(
     "PYTHONPATH=",
     env!("CARGO_MANIFEST_DIR"),
@@ -29,11 +39,12 @@ const PYTHON: &str = concat!(
 );
 
 const CLUSTER: &str = "weir cluster --nodes 4 --validators --port 3100 &";
-/// It ends by itself where a later command fails.
+/// Replacement for [`CLUSTER`] that uses free ports. `timeout` stops the cluster if a later command
+/// fails.
 const CLUSTER_ON_FREE_PORTS: &str = ": > cluster; timeout 60 weir cluster --nodes 4 --validators --port 0 > cluster &\n\
     until grep -q Ctrl-C cluster; do kill -0 $!; done\n\
     CLUSTER=$(grep -m1 -o '127.0.0.1:[0-9]*' cluster)";
-/// Printed after each block.
+/// Separator printed after the output of each block.
 const END_OF_BLOCK: char = '\u{1e}';
 
 #[derive(Debug)]
@@ -53,7 +64,8 @@ fn blocks(document: &str) -> Vec<Block> {
     blocks
 }
 
-/// Runs the commands of a document in one shell, in an empty folder that has `scenarios/`.
+/// Runs a document's commands in one shell and checks their output. The working directory is a
+/// temporary one that contains only `scenarios/`.
 fn check_commands(path: &str, server: &Process) {
     let blocks = blocks(&fs::read_to_string(Path::new(ROOT).join(path)).unwrap());
     let dir = tempfile::tempdir().unwrap();
@@ -64,12 +76,12 @@ fn check_commands(path: &str, server: &Process) {
         let text =
             text.replace("127.0.0.1:3100", "$CLUSTER").replace(CLUSTER, CLUSTER_ON_FREE_PORTS);
         match language.as_str() {
-            // It runs already, at another port.
+            // A server is already running, on another port.
             "sh" if text == "weir serve" => {}
-            // In a shell of its own, as people have it.
+            // Readers run this in a second terminal, so run it in the background.
             "sh" if text.starts_with("weir serve ") => {
                 script += &text.replace("$HOST:3000", "$HOST:0 --store none");
-                script += " > served & trap \"kill $!\" EXIT\nuntil grep -q listens served; do :; done\n\
+                script += " > served & trap \"kill $!\" EXIT\nuntil grep -q listening served; do :; done\n\
                            PORT=$(head -1 served | grep -o '[0-9]*$')";
             }
             "sh" => script += &text.replace("$HOST:3000", "$HOST:$PORT"),
@@ -93,18 +105,26 @@ fn check_commands(path: &str, server: &Process) {
     let printed: Vec<&str> = output_text.split(END_OF_BLOCK).collect();
     let errors = String::from_utf8_lossy(&output.stderr);
     let last_block = blocks.get(printed.len() - 1);
-    assert!(output.status.success(), "{path} fails here: {last_block:#?}\n{errors}");
+    assert!(output.status.success(), "{path}: this block failed: {last_block:#?}\n{errors}");
     for (index, block) in blocks.iter().enumerate().filter(|(_, block)| block.language == "text") {
-        assert_eq!(blocks[index - 1].language, "sh", "{path}: what prints this?\n{}", block.text);
+        assert!(
+            ["sh", "python"].contains(&blocks[index - 1].language.as_str()),
+            "{path}: a `text` block must follow an `sh` or `python` block:\n{}",
+            block.text
+        );
         let mut lines = printed[index - 1].lines();
         for expected in block.text.lines() {
             let is_printed = lines.any(|line| matches(line.trim(), expected));
-            assert!(is_printed, "{path} promises\n{expected}\nof\n{}", printed[index - 1]);
+            assert!(
+                is_printed,
+                "{path}: expected the line\n{expected}\nin the output\n{}",
+                printed[index - 1]
+            );
         }
     }
 }
 
-/// Whether a line is the promised one, in which `…` stands for anything.
+/// Returns whether `line` matches `expected`, in which `…` is a wildcard.
 fn matches(line: &str, expected: &str) -> bool {
     let mut parts = expected.split('…');
     let first = parts.next().unwrap_or_default();
@@ -117,12 +137,19 @@ fn matches(line: &str, expected: &str) -> bool {
     rest.ends_with(last)
 }
 
-fn chapters() -> Vec<String> {
-    let files = fs::read_dir(Path::new(ROOT).join(MANUAL_DIR)).unwrap();
-    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-    let mut chapters: Vec<String> = names.map(|name| format!("{MANUAL_DIR}/{name}")).collect();
-    chapters.sort_unstable();
-    chapters
+/// Returns the Markdown files in `dir` and its subdirectories, sorted and relative to [`ROOT`].
+fn pages(dir: &str) -> Vec<String> {
+    let mut found = vec![];
+    for entry in fs::read_dir(Path::new(ROOT).join(dir)).unwrap().map(Result::unwrap) {
+        let path = format!("{dir}/{}", entry.file_name().display());
+        if entry.path().is_dir() {
+            found.extend(pages(&path));
+        } else if entry.path().extension().is_some_and(|it| it == "md") {
+            found.push(path);
+        }
+    }
+    found.sort_unstable();
+    found
 }
 
 #[test]
@@ -133,10 +160,10 @@ fn readme_commands_run_in_order() {
 #[test]
 fn manual_commands_run_in_order() {
     let server = Process::start(&[]);
-    chapters().iter().for_each(|chapter| check_commands(chapter, &server));
+    pages(MANUAL_DIR).iter().for_each(|page| check_commands(page, &server));
 }
 
-/// The anchors of a document, as code hosts make them of its headings.
+/// Returns the anchors that code hosting sites generate from a document's headings.
 fn anchors(document: &str) -> Vec<String> {
     let headings = document.lines().filter(|line| line.starts_with('#'));
     let anchor = |heading: &str| {
@@ -147,30 +174,45 @@ fn anchors(document: &str) -> Vec<String> {
     headings.map(anchor).collect()
 }
 
+fn relative_links(document: &str) -> impl Iterator<Item = &str> {
+    let targets = document.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    targets.filter(|target| !target.contains("://"))
+}
+
+#[test]
+fn summary_lists_every_page_of_the_manual() {
+    let summary_path = format!("{MANUAL_DIR}/SUMMARY.md");
+    let summary = fs::read_to_string(Path::new(ROOT).join(&summary_path)).unwrap();
+    let links = relative_links(&summary).map(|page| format!("{MANUAL_DIR}/{page}"));
+    let mut listed: Vec<String> = links.chain([summary_path]).collect();
+    listed.sort_unstable();
+    assert_eq!(listed, pages(MANUAL_DIR));
+}
+
 #[test]
 fn links_between_documents_resolve() {
-    let mut documents = chapters();
-    for chapter in &documents {
-        let name = Path::new(chapter).file_stem().unwrap().to_str().unwrap();
-        let text = fs::read_to_string(Path::new(ROOT).join(chapter)).unwrap();
-        assert_eq!(anchors(&text)[0], name, "a chapter is named after its title");
-    }
-    let others = ["README.md", "ARCHITECTURE.md", "benches/README.md", "deploy/README.md"];
-    documents.extend(others.map(str::to_owned));
-    for document in documents {
+    for document in pages(MANUAL_DIR).into_iter().chain(OTHER_DOCUMENTS.map(str::to_owned)) {
         let path = Path::new(ROOT).join(&document);
         let text = fs::read_to_string(&path).unwrap();
-        let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        for target in targets.filter(|target| !target.contains("://")) {
+        for target in relative_links(&text) {
             let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
             let file: PathBuf = match file {
                 "" => path.clone(),
                 _ => path.parent().unwrap().join(file),
             };
-            assert!(file.exists(), "{document} links to {target}");
+            assert!(file.exists(), "{document}: broken link to {target}");
+            // The built book contains nothing from outside its directory.
+            if document.starts_with(MANUAL_DIR) {
+                let manual = Path::new(ROOT).join(MANUAL_DIR).canonicalize().unwrap();
+                let is_inside = file.canonicalize().unwrap().starts_with(manual);
+                assert!(is_inside, "{document}: the link to {target} leaves the manual");
+            }
             if !anchor.is_empty() {
                 let found = anchors(&fs::read_to_string(&file).unwrap());
-                assert!(found.iter().any(|it| it == anchor), "{document} links to {target}");
+                assert!(
+                    found.iter().any(|it| it == anchor),
+                    "{document}: unknown anchor in {target}"
+                );
             }
         }
     }

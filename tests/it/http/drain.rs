@@ -1,4 +1,4 @@
-//! Shutting down: the built binary, a running stream, a signal.
+//! Tests graceful shutdown and startup errors of the server binary.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::{SocketAddr, TcpStream};
@@ -13,8 +13,12 @@ use crate::http::owner::is_relayed;
 use crate::http::process::Process;
 use crate::http::systems::{long_running, poisson};
 
-/// The signal of this `name` ends the process, and its streams before.
-#[allow(clippy::disallowed_methods, reason = "the time that a process takes to end is the claim")]
+/// Checks that `signal` ends all streams with reason `draining`, and that the process then exits
+/// promptly.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the test measures how long the process takes to exit"
+)]
 pub fn check_drain(mut process: Process, signal: &str) {
     let address = process.address;
     let mut streams: Vec<_> = (0..3)
@@ -30,11 +34,11 @@ pub fn check_drain(mut process: Process, signal: &str) {
         assert_eq!((&last["type"], &last["reason"]), (&"end".into(), &"draining".into()), "{last}");
     }
     let streams_done = Instant::now();
-    assert!(process.wait().unwrap().success(), "a drained server ends with code 0");
+    assert!(process.wait().unwrap().success(), "a drained server exits with code 0");
     let exit_delay = streams_done.elapsed();
     assert!(
         exit_delay < Duration::from_secs(2),
-        "gone soon after its last stream, not after {exit_delay:?}"
+        "the server exited {exit_delay:?} after its last stream ended"
     );
 }
 
@@ -57,7 +61,7 @@ fn server_drains_when_its_log_pipe_is_closed() {
 fn draining_server_reports_it_and_rejects_new_sessions() {
     let mut process = Process::start(&["--drain-timeout", "20s", "--stall-timeout", "15s"]);
     let address = process.address;
-    // A reader that takes nothing holds the drain up.
+    // A subscriber that does not read delays the drain.
     let stalled = post_json(address, "/api/v1/solve-stream", &long_running(50));
     let session = stalled.header("weir-session-id").unwrap().to_owned();
     loop {
@@ -84,11 +88,11 @@ fn draining_server_reports_it_and_rejects_new_sessions() {
 fn updates_during_shutdown_are_accepted_or_rejected_as_draining() {
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().join("store");
-    // Behind a front, the owner keeps the session.
+    // In relayed mode, the owner node persists the session.
     let store = if is_relayed() { "none" } else { store.to_str().unwrap() };
     let mut process = Process::start(&["--store", store]);
     let address = process.address;
-    // Large enough that its solve is mostly out.
+    // Large enough that the solve is on a worker most of the time.
     let system = poisson(150, "cg", json!({"live": true}));
     let opened = post_json(address, "/api/v1/sessions?wait_ms=20000", &system);
     let path = format!("{}/costs", opened.header("location").unwrap());
@@ -139,7 +143,8 @@ fn zero_duration_flags_are_rejected() {
     ];
     for flag in flags {
         let output = Command::new(env!("CARGO_BIN_EXE_weir"))
-            // An address that nobody has: if the flag were taken, the server still would not start.
+            // This address cannot be bound, so the server exits even if it wrongly accepts the
+            // flag.
             .args(["serve", "--bind", "192.0.2.1:9", flag, "0s"])
             .output()
             .unwrap();
@@ -172,10 +177,10 @@ fn invalid_log_filter_is_rejected() {
         .unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{stderr}");
-    assert!(stderr.contains("WEIR_LOG=info,weir=loud cannot be read"), "{stderr}");
+    assert!(stderr.contains("invalid log filter WEIR_LOG=info,weir=loud"), "{stderr}");
 }
 
-/// However the program ends that started it: here it is killed.
+/// The parent is killed with SIGKILL, so it has no chance to stop the server itself.
 #[test]
 fn server_exits_with_its_parent() {
     let script = "\"$0\" serve --port 0 --store none --parent $$ & wait";
@@ -187,14 +192,14 @@ fn server_exits_with_its_parent() {
     let mut stdout = BufReader::new(parent.stdout.take().unwrap());
     let mut line = String::new();
     stdout.read_line(&mut line).unwrap();
-    let address = line.trim().strip_prefix("weir listens on http://").unwrap();
+    let address = line.trim().strip_prefix("weir is listening on http://").unwrap();
     let address: SocketAddr = address.parse().unwrap();
     assert_eq!(get(address, "/api/v1/health").status, 200);
     parent.kill().unwrap();
     parent.wait().unwrap();
-    // The server alone holds the other end now.
+    // Only the server still holds the write end of the pipe, so this returns when it exits.
     stdout.read_to_string(&mut line).unwrap();
-    assert!(TcpStream::connect(address).is_err(), "nobody listens at {address} any more");
+    assert!(TcpStream::connect(address).is_err(), "the server is still listening on {address}");
 }
 
 #[test]

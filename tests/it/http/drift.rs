@@ -1,4 +1,4 @@
-//! Sessions that go astray, as a client sees them: what was done, and how the residual went.
+//! Tests how diverging solves appear to a client: correction frames and the residual history.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use crate::http::client::{get, post_json};
 use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 
-/// Jacobi with steps that are half as long again as they may be.
+/// Returns a request for Jacobi with a damping factor of 1.5, which diverges on this system.
 fn overrelaxed(auto_correction: bool) -> String {
     let options = json!({
         "damping": 1.5,
@@ -44,7 +44,7 @@ fn diverging_solve_is_corrected_and_reports_its_corrections() {
     let history = get(server.address, &format!("/api/v1/sessions/{session}/residuals")).json();
     let norms: Vec<&Value> = updates.iter().map(|update| &update["residual_norm"]).collect();
     let history_norms: Vec<&Value> = history["residual_norms"].as_array().unwrap().iter().collect();
-    // A slow reader may have been given fewer.
+    // A slow subscriber may receive fewer updates than the history contains.
     assert!(
         history_norms.len() >= norms.len() && history_norms.last() == norms.last(),
         "{history}"

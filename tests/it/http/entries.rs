@@ -1,4 +1,4 @@
-//! Single entries as a client asks for them: curl against a real server, dense elimination as the judge.
+//! Tests `POST /api/v1/entries` with curl, against dense Gaussian elimination.
 
 use serde_json::{Value, json};
 use weir::http::server::HttpConfig;
@@ -13,7 +13,8 @@ use crate::support::dense_solution;
 
 const CONTENT_TYPE: [&str; 2] = ["-H", "content-type: application/json"];
 
-/// Sends the system with `members` beside it, by curl, from a file where it is large.
+/// Posts the system and the additional `fields` with curl. The body goes through a file, because it
+/// may be large.
 fn query_entries(server: &TestServer, system: &LinearSystem, fields: Value) -> Value {
     let mut body: Value =
         serde_json::from_slice(&json_request(system, "hybrid", &Value::Null)).unwrap();
@@ -38,7 +39,8 @@ fn oracle(system: &LinearSystem) -> Vec<f64> {
     dense_solution(&dense.collect(), system.rhs()).unwrap()
 }
 
-/// Every entry is there in the order asked, within its bound and as close as asked.
+/// Checks that the entries are in the requested order, lie within their error bounds and meet the
+/// relative `tolerance`. `rounding` is the absolute error allowed in the reference `x`.
 fn check_entries(response: &Value, x: &[f64], indices: &[usize], tolerance: f64, rounding: f64) {
     let entries = response["entries"].as_array().unwrap_or_else(|| panic!("{response}"));
     assert_eq!(entries.len(), indices.len(), "{response}");
@@ -105,7 +107,10 @@ fn uploaded_grid_is_solved_with_estimated_error_bounds() {
         assert_eq!(entry["error_bound"]["kind"], "estimated", "{entry}");
         assert!(entry["error_bound"]["absolute"].as_f64().unwrap() <= 1e-6, "{entry}");
     }
-    assert!(response["setup"]["summary"].as_str().unwrap().contains("not dominant"), "{response}");
+    assert!(
+        response["setup"]["summary"].as_str().unwrap().contains("not diagonally dominant"),
+        "{response}"
+    );
     let again = curl(&["-F", &matrix, "-F", &vector, "-F", "options={}", &url]);
     let problem: Value = serde_json::from_str(&again).unwrap();
     assert_eq!(problem["errors"][0]["pointer"], "options/entries", "{problem}");
@@ -175,7 +180,7 @@ fn exhausted_budget_returns_a_partial_result() {
         (&json!("over_budget"), &json!("proven"))
     );
     assert!(response["touched_entries"].as_u64().unwrap() <= 90_000, "{response}");
-    // Nothing bounds this one before it is solved, and for that there is no time.
+    // This system has no error bound without a full solve, which does not fit in the time budget.
     let system = gallery::poisson_2d(300, 3).unwrap();
     let response =
         query_entries(&server, &system, json!({"entries": [45_150], "time_budget_ms": 1}));
@@ -187,8 +192,8 @@ fn exhausted_budget_returns_a_partial_result() {
 fn requests_over_the_concurrency_limit_get_503() {
     let server =
         TestServer::with_config(|http: &mut HttpConfig, _| http.max_concurrent_decodes = 1);
-    // Each that is let in holds its place from its first byte on; more than there are places, because a
-    // short one below may be in the way of one.
+    // An admitted request holds a slot from its first byte. Open more requests than there are
+    // slots, because a short request below may cause one of them to be rejected.
     let head = format!(
         "POST /api/v1/entries HTTP/1.1\r\nhost: {}\r\ncontent-type: application/json\r\ncontent-length: 1000\r\n\r\n",
         server.address
@@ -204,7 +209,7 @@ fn requests_over_the_concurrency_limit_get_503() {
     let small = r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "entries": [0]}"#;
     let status = || post_json(server.address, "/api/v1/entries", small).status;
     let is_rejected = (0..1_000).any(|_| status() == 503);
-    assert!(is_rejected, "sixteen requests under way are all there may be");
+    assert!(is_rejected, "requests beyond the concurrency limit are rejected");
     drop(waiting);
-    assert!((0..10_000).any(|_| status() == 200), "those who left make room");
+    assert!((0..10_000).any(|_| status() == 200), "disconnected clients release their slots");
 }

@@ -1,4 +1,4 @@
-//! Feeds at one server. `swarm/feeds.rs` has them at several.
+//! Tests feeds on a single server. See `swarm/feeds.rs` for feeds in a cluster.
 
 use std::net::SocketAddr;
 
@@ -12,12 +12,13 @@ use crate::http::websocket::client::Socket;
 
 pub const COSTS: &str = "/api/v1/swarm/costs";
 
-/// A system whose solution is `b`.
+/// Returns a request for a session that follows `feeds`. The matrix is the identity, so `x` equals
+/// `b`.
 pub fn system_with_feeds(feeds: Value) -> String {
     json!({"matrix": [[1, 0], [0, 1]], "vector": [0, 1], "options": {"feeds": feeds}}).to_string()
 }
 
-/// Adds to the first entry of `b`.
+/// Returns a feed update that adds `amount` to `b[0]`.
 pub fn increment(feed: &str, amount: i64, sequence: Option<u64>) -> Value {
     json!({
         "type": "cost_update", "feed": feed, "source_node": "test", "sequence": sequence,
@@ -25,7 +26,7 @@ pub fn increment(feed: &str, amount: i64, sequence: Option<u64>) -> Value {
     })
 }
 
-/// The problem of the first `error` frame of a session.
+/// Returns the problem document in the session's first `error` frame.
 pub fn first_error(address: SocketAddr, session: &str) -> Value {
     let mut frames = get(address, &format!("{session}/stream")).frames();
     frames.find(|frame| frame["type"] == "error").unwrap()["problem"].take()
@@ -101,7 +102,8 @@ fn feed_and_its_rejections_survive_a_kill() {
         assert_eq!(sum(server.address, &session), 1.0);
     }
     assert_eq!(problem_code(&first_error(server.address, &session)), "feed-update-rejected");
-    // From now on the refused update would fit.
+    // This makes the rejected update's `old_value` match, so replaying it after a restart would
+    // change `b`.
     let direct = r#"{"delta_costs": {"indices": [0], "values": [2]}}"#;
     assert_eq!(post_json(server.address, &format!("{session}/costs"), direct).status, 200);
     for (status, before) in [("accepted", 3.0), ("duplicate", 7.0)] {

@@ -1,4 +1,4 @@
-//! Files and arrays as they are, over HTTP: what the command line reads, a server reads, too.
+//! Tests that the server accepts the same file formats as the command line.
 
 use std::fs;
 
@@ -18,7 +18,8 @@ fn post_file(server: &TestServer, body: &[u8]) -> Response {
 fn check_solved(response: Response, expected: &[f64]) {
     let frames: Vec<Value> = response.frames().collect();
     assert_eq!(frames.last().unwrap()["reason"], "converged", "{frames:?}");
-    let x = frames.iter().rev().find_map(|frame| frame["x"].as_array()).expect("x is told");
+    let x =
+        frames.iter().rev().find_map(|frame| frame["x"].as_array()).expect("a frame contains x");
     let x: Vec<f64> = x.iter().map(|value| value.as_f64().unwrap()).collect();
     assert_eq!(x.len(), expected.len());
     assert!(
@@ -32,7 +33,8 @@ fn unsorted_csr_rows_are_accepted() {
     let server = TestServer::start();
     let unsorted = fs::read_to_string(case_path("unsorted-csr.json")).unwrap();
     check_solved(post_json(server.address, "/api/v1/solve-stream", &unsorted), &[1.0, 1.0]);
-    // `D @ E` of SciPy 1.17, whose rows come unsorted; the vector is the product with [1, 2, 3].
+    // The result of `D @ E` in SciPy 1.17, which has unsorted column indices. The vector is `A`
+    // times `[1, 2, 3]`.
     let product = r#"{"matrix": {"rows": 3, "cols": 3, "data": {"row_pointers": [0, 3, 4, 7],
         "col_indices": [2, 1, 0, 1, 2, 1, 0], "values": [1, 4, 7, 3, 4, 2, 21]}}, "vector": [18, 6, 37]}"#;
     check_solved(post_json(server.address, "/api/v1/solve-stream", product), &[1.0, 2.0, 3.0]);
@@ -45,7 +47,7 @@ fn harwell_boeing_fortran_and_gzip_files_are_read() {
     check_solved(post_file(&server, &springs), &[1.5, 2.0, 1.5]);
     let exponents = fs::read(case_path("fortran-exponent.mtx")).unwrap();
     check_solved(post_file(&server, &exponents), &[1.0, 4.0]);
-    // Sent as it is, without a word about its compression.
+    // Gzip is detected without a `Content-Encoding` header.
     check_solved(post_file(&server, &gzip(&exponents)), &[1.0, 4.0]);
 }
 
@@ -61,7 +63,7 @@ fn inconsistent_files_are_rejected_with_the_cause() {
     }
 }
 
-/// A form with these parts.
+/// Sends a multipart form with the given named parts.
 fn post_form(server: &TestServer, path: &str, parts: &[(&str, &[u8])]) -> Response {
     let mut body = vec![];
     for (name, content) in parts {
@@ -84,7 +86,8 @@ fn numpy_files_are_accepted_as_systems_and_updates() {
     check_solved(post_form(&server, SOLVE, &parts), &[1.0, 2.0, 3.0, 4.0]);
     let opened = post_form(&server, "POST /api/v1/sessions?live=true&wait_ms=10000", &parts);
     let session = format!("/api/v1/sessions/{}", opened.json()["session_id"].as_str().unwrap());
-    // Adds 1 to b[0], sets b[3] to 8 and A[2, 1] to -1. Sent again, it counts once.
+    // The file adds 1 to `b[0]`, and sets `b[3]` to 8 and `A[2, 1]` to -1. The update is keyed, so
+    // resending it has no effect.
     let costs = format!("POST {session}/costs?source_node=meter&sequence=1&wait_ms=10000");
     let headers = [("content-type", "application/x-npz")];
     for status in ["accepted", "duplicate"] {
@@ -92,7 +95,7 @@ fn numpy_files_are_accepted_as_systems_and_updates() {
         assert_eq!(response["status"], status, "{response}");
     }
     let solution = get(server.address, &format!("{session}/solution")).json();
-    // By `numpy.linalg.solve`.
+    // Computed with `numpy.linalg.solve`.
     let expected = [1.2057416267942584, 1.8229665071770333, 2.0861244019138754, 2.5215311004784686];
     let x = solution["x"].as_array().unwrap().iter().map(|value| value.as_f64().unwrap());
     assert!(x.zip(expected).all(|(found, expected)| (found - expected).abs() < 1e-7), "{solution}");
@@ -107,7 +110,7 @@ fn archive_cannot_inflate_beyond_the_body_limit() {
     let bomb = with_declared_size(fs::read(case_path("numpy").join("csr.npz")).unwrap(), 1 << 30);
     let response = post_form(&server, SOLVE, &[("matrix", &bomb)]);
     assert_eq!(response.status, 413);
-    // What claims little and holds much is stopped where its claim ends.
+    // If an archive understates its size, decompression stops at the declared size.
     let understated = with_declared_size(fs::read(case_path("numpy").join("csr.npz")).unwrap(), 10);
     assert_eq!(post_form(&server, SOLVE, &[("matrix", &understated)]).status, 400);
 }

@@ -19,7 +19,7 @@ fn fuzzing_with_an_api_key_finds_nothing() {
     let access = dir.path().join("access.yaml");
     let key = ApiKey::new("fuzzer", "grid", "solve, change, metrics");
     fs::write(&access, access_yaml(&[&key], UNLIMITED)).unwrap();
-    // It tries everything without the key, too, and with wrong ones.
+    // Schemathesis also tries each operation with a missing or invalid API key.
     fuzz(&["--access", access.to_str().unwrap()], &key.secret);
 }
 
@@ -33,7 +33,7 @@ fn fuzz(server_args: &[&str], key: &str) {
         .arg(format!("http://{}/api/v1/openapi.json", server.address))
         .env("WEIR_FUZZER_KEY", key)
         .output()
-        .expect("schemathesis is installed: `.ci/run setup` sees to it");
+        .expect("cannot run schemathesis; install it with `.ci/run setup`");
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stdout}\n{}", String::from_utf8_lossy(&output.stderr));
 }

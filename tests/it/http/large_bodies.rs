@@ -1,4 +1,5 @@
-//! Bodies of 50 MB, and bodies that grow most: decoded in bounded memory while everybody else is served.
+//! Tests that 50 MB request bodies, and those that expand most when decoded, use bounded memory and
+//! do not block other clients.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -14,7 +15,8 @@ use crate::http::server::TestServer;
 
 const ROWS: usize = 740_000;
 
-/// Writes a JSON array in HTTP chunks, so that the sender never holds it.
+/// Writes a JSON array in HTTP chunks, so that the client never holds it in memory. Returns the
+/// number of body bytes sent.
 fn send_array(socket: &mut TcpStream, entries: usize, entry: impl Fn(usize) -> String) -> usize {
     let (mut chunk, mut sent) = (String::from("["), 0);
     for position in 0..entries {
@@ -35,7 +37,7 @@ fn send(socket: &mut TcpStream, chunk: &str) -> usize {
     chunk.len()
 }
 
-/// Sends a bidiagonal system of 1.5 million entries and returns the size of its body.
+/// Sends a bidiagonal system with 1.5 million entries and returns the body size in bytes.
 fn send_large(socket: &mut TcpStream) -> usize {
     let head = "POST /api/v1/solve-stream HTTP/1.1\r\nhost: localhost\r\n\
                 content-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n";
@@ -63,10 +65,11 @@ fn send_large(socket: &mut TcpStream) -> usize {
     sent
 }
 
-/// A server whose memory is counted as it is used. Huge pages would round every part of it up to 2 MB, by an amount that
-/// changes from run to run; a system without them has nothing to turn off.
+/// Starts a server for memory measurements.
 ///
-/// It has solved once. What the first request sets up in server and client is no part of what a body costs.
+/// Transparent huge pages are disabled where the system has them, because they round memory regions
+/// up to 2 MB, by an amount that varies between runs. A warm-up solve keeps one-time allocations in
+/// the server and the client out of the measurement.
 fn measured_server() -> TestServer {
     let _ = disable_transparent_huge_pages(true);
     let server = TestServer::with_config(|http, _| http.threads = 1);
@@ -75,7 +78,7 @@ fn measured_server() -> TestServer {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "how long others wait is the claim")]
+#[allow(clippy::disallowed_methods, reason = "the test measures the latency of other requests")]
 fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
     let server = measured_server();
     let address = server.address;
@@ -108,16 +111,20 @@ fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
     assert!((50_000_000..=50 << 20).contains(&sent), "{sent}");
     assert!(
         health_checks > 20 && max_latency < Duration::from_secs(1),
-        "{health_checks} asked, {max_latency:?} longest"
+        "health checks: {health_checks}, maximum latency: {max_latency:?}"
     );
     let growth = peak_bytes(std::process::id()) - before;
     eprintln!(
-        "{sent} bytes sent, {growth} bytes at the peak, {health_checks} others, longest {max_latency:?}"
+        "sent {sent} bytes, peak memory grew by {growth} bytes, health checks: {health_checks}, \
+         maximum latency: {max_latency:?}"
     );
-    assert!(growth < 3 * sent as u64, "{growth} bytes at the peak for a body of {sent}");
+    assert!(
+        growth < 3 * sent as u64,
+        "peak memory grew by {growth} bytes for a body of {sent} bytes"
+    );
 }
 
-/// A dense matrix of ones with as few bytes of text as there can be.
+/// Returns a request with a dense matrix of ones, in the most compact JSON possible.
 fn dense_ones(rows: usize) -> String {
     let row = format!("[{}]", vec!["1"; rows].join(","));
     format!(
@@ -135,13 +142,19 @@ fn densest_json_body_stays_within_the_memory_bound() {
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], 4_000_000);
     let (growth, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
-    eprintln!("{sent} bytes sent, {growth} bytes at the peak");
-    // Two bytes of text become twelve in compressed rows while the text is there, seven times its size;
-    // the analysis of a symmetric matrix adds nothing that grows with its entries. The size of the text is left for
-    // everything else: 7.3 to 7.5 times in all were measured.
-    // A front writes a record and a message for the owner, each five times the text. The allocator may keep both.
+    eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");
+    // Each entry takes 2 bytes of text and 12 bytes in CSR form. Both are in memory at once, which
+    // is 7 times the body size. Analyzing a symmetric matrix allocates nothing proportional to its
+    // nonzeros. The bound allows one more body size for everything else; the measured total is 7.3
+    // to 7.5 times.
+    //
+    // A relay node also encodes a record and a message for the owner, each 5 times the body size,
+    // and the allocator may retain both.
     let copies = if is_relayed() { 10 * sent } else { 0 };
-    assert!(growth < 8 * sent + copies, "{growth} bytes at the peak for a body of {sent}");
+    assert!(
+        growth < 8 * sent + copies,
+        "peak memory grew by {growth} bytes for a body of {sent} bytes"
+    );
 }
 
 #[test]
@@ -164,7 +177,7 @@ fn zeros_in_dense_rows_use_no_memory() {
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], rows);
     let (growth, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
-    eprintln!("{sent} bytes sent, {growth} bytes at the peak");
-    // Entries would be seven times the text.
-    assert!(growth < 4 * sent, "{growth} bytes at the peak for a body of {sent}");
+    eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");
+    // Storing the zeros would take 7 times the body size.
+    assert!(growth < 4 * sent, "peak memory grew by {growth} bytes for a body of {sent} bytes");
 }

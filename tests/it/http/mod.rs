@@ -1,4 +1,4 @@
-//! The server as its clients meet it: a real one, in process on a free port, and real clients.
+//! End-to-end tests of the HTTP API, with a real server on a free port and real clients.
 
 mod access;
 mod browser;

@@ -1,4 +1,4 @@
-//! A real nginx before a server, set up as the guide says.
+//! Tests the server behind an nginx reverse proxy, with the configuration from the manual.
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
@@ -12,7 +12,7 @@ use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 use crate::http::websocket::client::Socket;
 
-/// Passes everything on to a server; ends with the test.
+/// An nginx process that proxies all requests to one server. Killed on drop.
 pub struct Nginx {
     pub address: SocketAddr,
     _process: Process,
@@ -22,11 +22,11 @@ pub struct Nginx {
 impl Nginx {
     pub fn start(upstream: SocketAddr) -> Self {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let manual = include_str!("../../../docs/share-a-server.md");
+        let manual = include_str!("../../../docs/operations/tls.md");
         let manual_config =
             manual.split("```nginx\n").nth(1).and_then(|rest| rest.split("```").next());
         let config = include_str!("nginx.conf")
-            .replace("GUIDE", manual_config.unwrap())
+            .replace("MANUAL_CONFIG", manual_config.unwrap())
             .replace("listen 8080", &format!("listen {address}"))
             .replace("127.0.0.1:3000", &upstream.to_string());
         let dir = tempfile::tempdir().unwrap();
@@ -35,10 +35,10 @@ impl Nginx {
             .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
             .arg(dir.path())
             .spawn()
-            .expect("nginx is installed: `.ci/run setup` sees to it");
+            .expect("cannot run nginx; install it with `.ci/run setup`");
         while TcpStream::connect(address).is_err() {
             let exit_status = child.try_wait().unwrap();
-            assert!(exit_status.is_none(), "nginx has ended: {exit_status:?}");
+            assert!(exit_status.is_none(), "nginx exited during startup: {exit_status:?}");
         }
         Self { address, _process: Process::from_child(child), _dir: dir }
     }

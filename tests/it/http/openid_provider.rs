@@ -1,4 +1,4 @@
-//! A certified OpenID provider of the test's own: `tests/oidc_provider.mjs`.
+//! Controls a local, certified OpenID Connect provider, which runs as `tests/oidc_provider.mjs`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
@@ -10,15 +10,15 @@ use serde_json::{Value, json};
 
 use crate::http::process::Process;
 
-/// A running provider; ends with the test. Clients of any name exist, with the secret `secret`.
+/// A running OpenID provider, killed on drop. It accepts any client ID with the secret `secret`.
 pub struct OpenIdProvider {
-    /// Its address, which has a path.
+    /// Issuer URL, which includes a path.
     pub issuer: String,
     commands: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
     _process: Process,
 }
 
-/// By what a token is signed.
+/// Signature algorithm of a JWT.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub enum Algorithm {
     #[serde(rename = "RS256")]
@@ -33,51 +33,53 @@ pub enum Algorithm {
     EdDsa,
 }
 
-/// What a client asks a token for.
+/// Parameters of an access token request.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct TokenRequest<'a> {
-    /// The user that the token is for: `sub` and `client_id` of a signed one, `client_id` of an opaque one.
+    /// Client ID. It becomes `sub` and `client_id` in a JWT, and `client_id` in an opaque token.
     pub client: &'a str,
-    /// None for an opaque token.
+    /// Signature algorithm, or `None` for an opaque token.
     pub algorithm: Option<Algorithm>,
     pub audience: &'a str,
-    /// Names with spaces between them.
+    /// Space-separated scopes.
     pub scope: Option<&'a str>,
     pub tenant: Option<&'a str>,
     pub lifetime_s: u32,
 }
 
-/// How a forged token is signed. Its header names a published key all the same.
+/// The way in which a forged token is signed. Its header always names a published key.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Signature {
-    /// Not at all: `alg` is `none`.
+    /// No signature: `alg` is `none`.
     Unsigned,
-    /// By a key that nobody has published.
-    Stranger,
-    /// By HMAC, with the public RSA key as the secret, in each of the forms that a verifier may hold it in.
+    /// Signed with a key that the provider has not published.
+    UnpublishedKey,
+    /// HMAC with the public RSA key as the secret (algorithm confusion). This variant and the next
+    /// two cover the encodings in which a verifier may store that key.
     PublicPemAsSecret,
     PublicDerAsSecret,
     ModulusAsSecret,
-    /// As the provider does it. Then only what the token says is wrong.
+    /// Correctly signed with the provider's key, so that only the header or the claims can be
+    /// invalid.
     #[serde(untagged)]
     Valid(Algorithm),
 }
 
-/// How the provider changes its keys.
+/// Options for rotating the provider's signing keys.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct KeyRotation {
-    /// Whether the old ones stay published.
-    pub keeps_old: bool,
-    /// Whether published keys have an `alg`. They have one until the first change.
-    pub names_algorithms: bool,
+    /// Whether the previous keys remain published.
+    pub retain_old_keys: bool,
+    /// Whether published keys have an `alg` field. Before the first rotation, they do.
+    pub include_alg: bool,
 }
 
-/// How often the provider was asked.
+/// Number of requests that each of the provider's endpoints has received.
 #[derive(Debug, PartialEq, Deserialize)]
 pub struct RequestCounts {
     pub discovery: u32,
-    /// For its key set.
+    /// Requests for the JSON Web Key Set.
     pub jwks: u32,
     pub introspection: u32,
 }
@@ -107,7 +109,7 @@ impl OpenIdProvider {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("node is installed: `.ci/run setup` sees to it");
+            .expect("cannot run node; install it with `.ci/run setup`");
         let stdin = child.stdin.take().unwrap();
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
         let process = Process::from_child(child);
@@ -115,37 +117,41 @@ impl OpenIdProvider {
         Self { issuer, commands: Mutex::new((stdin, stdout)), _process: process }
     }
 
-    /// The address for introspection.
+    /// Returns the URL of the token introspection endpoint.
     pub fn introspection_url(&self) -> String {
         format!("{}/token/introspection", self.issuer)
     }
 
-    /// A token from the token endpoint.
+    /// Obtains an access token from the token endpoint.
     pub fn token(&self, request: &TokenRequest<'_>) -> String {
         self.call("token", request)
     }
 
-    /// A token that the provider has not given out. Without more it is for `weir`, begins now and lasts ten minutes.
-    /// `header` and `claims` add to that; null takes something out. `iat`, `nbf` and `exp` are seconds from now.
+    /// Forges a JWT that the provider did not issue.
+    ///
+    /// By default the token has the audience `weir`, is issued now and expires in ten minutes.
+    /// `header` and `claims` add or override fields, and null removes one. `iat`, `nbf` and `exp`
+    /// are given in seconds from now.
     pub fn forge(&self, signature: Signature, header: &Value, claims: &Value) -> String {
         self.call("forge", json!({ "signature": signature, "header": header, "claims": claims }))
     }
 
-    /// Revokes an opaque token. Signed ones cannot be revoked.
+    /// Revokes an opaque token. JWTs cannot be revoked.
     pub fn revoke(&self, token: &str) {
         self.call("revoke", token)
     }
 
-    /// New tokens are signed by new keys from now on.
+    /// Generates new signing keys, which sign all subsequent tokens.
     pub fn rotate_keys(&self, rotation: KeyRotation) {
-        self.call("change_keys", rotation)
+        self.call("rotate_keys", rotation)
     }
 
     pub fn request_counts(&self) -> RequestCounts {
         self.call("counts", ())
     }
 
-    /// From now on requests that are counted get no answer until [`Self::release_responses`].
+    /// Delays responses from the endpoints in [`RequestCounts`] until [`Self::release_responses`]
+    /// is called.
     pub fn hold_responses(&self) {
         self.call("hold", ())
     }

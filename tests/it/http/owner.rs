@@ -1,7 +1,10 @@
-//! The second pass of these tests, in which clients ask a node that owns no session.
+//! Relayed mode: a second run of the HTTP tests, in which clients connect to a node that owns no
+//! sessions.
 //!
-//! With `RELAYED` set, a server without a store of its own becomes a front: it shares a Redis with an [`Owner`], and has
-//! no room. So the owner opens every session, and the front relays. The tests are the same.
+//! If the environment variable `RELAYED` is set, each test server without its own store becomes a
+//! relay node: it shares a Redis store with an [`Owner`] and has a session limit of zero. The owner
+//! therefore runs every session, and the relay node forwards requests to it. The tests themselves
+//! are unchanged.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -16,15 +19,16 @@ use weir::runtime::storage::redis::{NodeIdentity, RedisStorage};
 use crate::http::process::Process;
 use crate::storage::Redis;
 
-/// That of `weir serve`.
+/// Default lease duration of `weir serve`.
 const LEASE: Duration = Duration::from_secs(3);
 
-/// Whether this is the second pass.
+/// Returns whether the tests are running in relayed mode.
 pub fn is_relayed() -> bool {
     std::env::var_os("RELAYED").is_some()
 }
 
-/// An acknowledgement as a server without a store gives it. The owner has a store, so it must name a durability.
+/// Normalizes an acknowledgement to that of a server without a store. In relayed mode the owner has
+/// a store, so this asserts that `durability` is present and removes the durability fields.
 pub fn without_durability(mut ack: Value) -> Value {
     if is_relayed() {
         assert!(matches!(ack["durability"].as_str(), Some("pending" | "durable")), "{ack}");
@@ -34,14 +38,15 @@ pub fn without_durability(mut ack: Value) -> Value {
     ack
 }
 
-/// The node behind a front, and their Redis. Dropping it drains it, and checks that it ends well.
+/// The node that owns the sessions in relayed mode, and the shared Redis server. Dropping it drains
+/// the node and checks that it exits successfully.
 pub struct Owner {
     process: Process,
     redis: Redis,
 }
 
 impl Owner {
-    /// One with these arguments of `weir serve`.
+    /// Starts Redis and an owner node with additional `weir serve` arguments.
     pub fn start(arguments: &[&str]) -> Self {
         let redis = Redis::with_settings(vec!["--appendfsync".into(), "no".into()]);
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
@@ -49,13 +54,17 @@ impl Owner {
         Self { process: Process::spawn_and_await_listening(&mut command), redis }
     }
 
-    /// One with these settings.
+    /// Starts an owner node with the flags that correspond to `node`. Panics if `node` changes a
+    /// setting that is not forwarded.
     pub fn with_config(node: &NodeConfig) -> Self {
         let NodeConfig { stall_timeout, max_session_duration, max_history_bytes, .. } = *node;
         let defaults = NodeConfig::for_cores(2);
         let forwarded =
             NodeConfig { stall_timeout, max_session_duration, max_history_bytes, ..defaults };
-        assert_eq!(*node, forwarded, "each setting that a test changes needs its flag here");
+        assert_eq!(
+            *node, forwarded,
+            "a test changes a setting that is not forwarded; add its flag here"
+        );
         Self::start(&[
             &format!("--workers={}", node.workers),
             &format!("--stall-timeout={}ms", stall_timeout.as_millis()),
@@ -64,12 +73,12 @@ impl Owner {
         ])
     }
 
-    /// The `--store` of a front.
+    /// Returns the `--store` URL for a relay node.
     pub fn store_url(&self) -> String {
         self.redis.address()
     }
 
-    /// The same for a front in this process.
+    /// Opens the shared store for a relay node that runs in the test process.
     pub fn storage(
         &self,
         address: SocketAddr,
@@ -88,7 +97,7 @@ impl Drop for Owner {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             self.process.signal("-TERM");
-            assert!(self.process.wait().unwrap().success(), "the owner ends well");
+            assert!(self.process.wait().unwrap().success(), "the owner node exits successfully");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Sessions that outlast their server: killed under load, stopped and started, with records that were
-//! altered.
+//! Tests that sessions survive kills under load and graceful restarts, and that corrupt records are
+//! detected.
 
 use std::io::BufRead;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ pub const ORDER: usize = 200;
 const TOLERANCE: f64 = 1e-10;
 const SENDERS: usize = 3;
 
-/// The system as those know it who change it.
+/// The senders' own copy of the system.
 struct ReferenceSystem {
     dense: Vec<Vec<f64>>,
     rhs: Vec<f64>,
@@ -43,7 +43,7 @@ impl ReferenceSystem {
         self.dense[update.row][update.row] = update.diagonal;
     }
 
-    /// `‖b − A x‖₂ / ‖b‖₂`.
+    /// Returns `‖b − A x‖₂ / ‖b‖₂`.
     fn relative_residual(&self, x: &[f64]) -> f64 {
         let residual = self.dense.iter().zip(&self.rhs).map(|(row, b)| {
             b - row.iter().zip(x).map(|(value, unknown)| value * unknown).sum::<f64>()
@@ -55,7 +55,7 @@ impl ReferenceSystem {
     }
 }
 
-/// A change that would be seen if it were lost, or made twice.
+/// An update whose loss or duplication would show in the solution.
 #[derive(Debug, Clone)]
 struct Update {
     sequence: u64,
@@ -64,15 +64,15 @@ struct Update {
     diagonal: f64,
 }
 
-/// Who sends changes of rows of its own, one after the other.
+/// A client that sends updates one at a time, for rows that no other sender touches.
 struct Sender {
     name: String,
     rows: std::ops::Range<usize>,
     rng: ChaCha8Rng,
     sequence: u64,
-    /// Acknowledged and not yet told to the judge.
+    /// Updates that are acknowledged but not yet applied to the reference system.
     acknowledged: Vec<Update>,
-    /// Sent, and not acknowledged.
+    /// The update that was sent but not acknowledged.
     in_flight: Option<Update>,
     last: Option<Update>,
     system_version: u64,
@@ -116,7 +116,7 @@ impl Sender {
         .to_string()
     }
 
-    /// Sends until the server is gone.
+    /// Sends updates until the server goes away or `stop` is set.
     fn send(&mut self, address: SocketAddr, session: &str, stop: &AtomicBool) {
         while !stop.load(Ordering::Relaxed) {
             let update = match self.in_flight.take() {
@@ -133,16 +133,21 @@ impl Sender {
     }
 
     fn record_ack(&mut self, update: Update, response: &Value, expected: &str) {
-        assert_eq!(response["status"], expected, "{response} to {update:?}");
+        assert_eq!(response["status"], expected, "response to {update:?}: {response}");
         assert_eq!(response["durability"], "durable", "{response}");
         let version = response["system_version"].as_u64().unwrap();
-        assert!(version > self.system_version, "{version} after {}", self.system_version);
+        assert!(
+            version > self.system_version,
+            "version {version} does not exceed {}",
+            self.system_version
+        );
         self.system_version = version;
         self.acknowledged.push(update.clone());
         self.last = Some(update);
     }
 
-    /// Sends again what was not acknowledged, which counts once whether it had arrived or not, and what was.
+    /// Resends the last acknowledged update, which must be a duplicate, and the in-flight update,
+    /// which must be applied exactly once. Then applies all acknowledged updates to `reference`.
     fn resend_and_check(
         &mut self,
         address: SocketAddr,
@@ -165,13 +170,13 @@ impl Sender {
     }
 }
 
-/// The request that opens a live session with a system.
+/// Returns the request body that opens a live session for `system`.
 pub fn open_request(system: &LinearSystem) -> String {
     let options = json!({ "live": true, "tolerance": TOLERANCE });
     String::from_utf8(json_request(system, "hybrid", &options)).unwrap()
 }
 
-/// Checks what the server calls solved, by the system as its senders have made it.
+/// Waits for a converged solution and checks its residual against the reference system.
 fn check_solution(address: SocketAddr, session: &str, reference: &ReferenceSystem) {
     let x = loop {
         let state = get(address, &format!("/api/v1/sessions/{session}/solution")).json();
@@ -190,7 +195,10 @@ fn sequence_and_version(address: SocketAddr, session: &str) -> (u64, u64) {
     (status["sequence"].as_u64().unwrap(), status["system_version"].as_u64().unwrap())
 }
 
-#[allow(clippy::disallowed_methods, reason = "the moment of the kill is what is drawn")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the server is killed after a random wall-clock delay"
+)]
 fn kill_under_load(args: &[&str]) {
     let kills = sample_or_full(25, 200);
     let system = gallery::diagonally_dominant(ORDER, 1_000, 5).unwrap();
@@ -198,7 +206,7 @@ fn kill_under_load(args: &[&str]) {
     let mut server = Process::start(args);
     let opened = post_json(server.address, "/api/v1/sessions", &open_request(&system)).json();
     let session = opened["session_id"].as_str().unwrap().to_owned();
-    // Before its first change is acknowledged nobody was promised that it is kept.
+    // The session is only guaranteed to be durable once its first update is acknowledged.
     let mut senders: Vec<Sender> = (0..SENDERS).map(Sender::new).collect();
     let first = senders[0].random_update();
     senders[0].in_flight = Some(first);
@@ -222,16 +230,19 @@ fn kill_under_load(args: &[&str]) {
         acknowledged += senders.iter().map(|sender| sender.acknowledged.len()).sum::<usize>();
         server = Process::start(args);
         let (current, version) = sequence_and_version(server.address, session);
-        assert!(current > sequence, "frame {current} after {sequence}, kill {kill}");
+        assert!(
+            current > sequence,
+            "frame sequence {current} does not exceed {sequence} after kill {kill}"
+        );
         sequence = current;
         let newest = senders.iter().map(|sender| sender.system_version).max().unwrap();
-        assert!(version > newest, "version {version} after {newest}, kill {kill}");
+        assert!(version > newest, "version {version} does not exceed {newest} after kill {kill}");
         senders
             .iter_mut()
             .for_each(|it| it.resend_and_check(server.address, session, &mut reference));
         check_solution(server.address, session, &reference);
     }
-    assert!(acknowledged > kills, "the server was under load: {acknowledged} changes");
+    assert!(acknowledged > kills, "too little load; acknowledged updates: {acknowledged}");
 }
 
 fn path_str(path: &Path) -> &str {
@@ -248,7 +259,7 @@ fn acknowledged_updates_apply_once_across_kills_with_folder_store() {
 #[test]
 fn acknowledged_updates_apply_once_across_kills_with_redis() {
     let redis = Redis::start();
-    // The next one says that it is the same.
+    // A fixed advertised address identifies each restarted server as the same node.
     let store = ["--store", &redis.address(), "--advertise", "127.0.0.1:9"];
     kill_under_load(&[&store[..], &["--durability", "sync"]].concat());
 }
@@ -350,7 +361,7 @@ fn sessions_and_streams_resume_after_graceful_restart() {
     server.stderr().read_line(&mut stderr).unwrap();
     assert_eq!(
         stderr,
-        "weir: sessions that go on: 1, expired: 0, not readable and left in the store: 0\n"
+        "weir: sessions restored: 1, expired: 0, unreadable (left in the store): 0\n"
     );
     for removed in [&ended, &deleted] {
         let id = removed["session_id"].as_str().unwrap();
@@ -368,7 +379,7 @@ fn sessions_and_streams_resume_after_graceful_restart() {
     assert_eq!(find("restored")["durable_version"], 5);
     assert_eq!(find("restored")["epoch"], 1);
     assert_eq!(find("gap")["from_sequence"], seen + 1);
-    // It may have been taken before the session has solved what it begins with.
+    // The snapshot may have been taken before the restored session converged.
     let snapshot = find("snapshot");
     let x: Vec<f64> =
         snapshot["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();
@@ -414,7 +425,8 @@ fn corrupt_records_are_reported_and_never_served() {
     let ids: Vec<SessionId> = sessions.iter().map(|id| id.parse().unwrap()).collect();
     let mut stored: Vec<_> =
         ids.iter().map(|&id| storage.acquire(id, false).unwrap().acquired().unwrap()).collect();
-    // A digit of a number, an update that is not there, an update of another session; the last is left alone.
+    // Corrupt three sessions: a flipped bit, a missing update, and an update from another session.
+    // The fourth stays intact.
     let middle = stored[0].checkpoint.len() / 2;
     stored[0].checkpoint[middle] ^= 1;
     stored[1].updates.remove(1);
@@ -439,15 +451,14 @@ fn corrupt_records_are_reported_and_never_served() {
     let stderr: Vec<String> = server.stderr().lines().take(4).map(Result::unwrap).collect();
     assert!(
         stderr.contains(
-            &"weir: sessions that go on: 1, expired: 0, not readable and left in the store: 3"
-                .to_owned()
+            &"weir: sessions restored: 1, expired: 0, unreadable (left in the store): 3".to_owned()
         ),
         "{stderr:?}"
     );
     for (session, error) in sessions.iter().zip([
-        "its record: the digest does not fit",
-        "the updates after version 1 are missing, the next makes version 3",
-        "record 1 of its updates: the record is of another kind or of another session",
+        "invalid checkpoint: checksum mismatch",
+        "the update log has a gap: version 1 is followed by version 3",
+        "invalid update record 1: the record has the wrong kind or belongs to another session",
     ]) {
         let line = stderr.iter().find(|line| line.contains(session.as_str())).unwrap();
         assert!(line.contains(error), "{line}");
@@ -459,5 +470,5 @@ fn corrupt_records_are_reported_and_never_served() {
     await_live(server.address, &sessions[3]);
     server.kill();
     let mut storage = FolderStorage::open(&file).unwrap();
-    assert_eq!(storage.sessions().unwrap().len(), 4, "what cannot be read is left as it is");
+    assert_eq!(storage.sessions().unwrap().len(), 4, "unreadable sessions must stay in the store");
 }

@@ -1,4 +1,5 @@
-//! How `x` of a session may be drawn, and the systems to begin with.
+//! Tests the `picture` endpoint, which gives a layout for drawing `x`, and the bundled example
+//! systems.
 
 use serde_json::{Value, json};
 use weir_solver::gallery;
@@ -7,7 +8,7 @@ use crate::http::client::{get, post_json};
 use crate::http::server::TestServer;
 use crate::http::systems::{poisson, request_for};
 
-/// Opens a session; its address.
+/// Opens a session and returns its URL path.
 fn open(server: &TestServer, body: &str) -> String {
     let created = post_json(server.address, "/api/v1/sessions?wait_ms=10000", body);
     created.header("location").unwrap().to_owned()
@@ -19,7 +20,7 @@ fn picture(server: &TestServer, session: &str) -> Value {
     response.json()
 }
 
-/// Five nodes in a ring, each bound to the ground.
+/// A ring of five nodes, each also connected to ground.
 const RING: &str = r#"{"matrix": [[3, -1, 0, 0, -1], [-1, 3, -1, 0, 0], [0, -1, 3, -1, 0], [0, 0, -1, 3, -1],
     [-1, 0, 0, -1, 3]], "vector": [1, 0, 0, 0, 0], "options": {"live": true}}"#;
 
@@ -40,7 +41,7 @@ fn graph_picture_lists_edges_and_reflects_updates() {
         (&json!(1), &json!([-1.0, 0.0]))
     );
     assert_eq!(after["diagonal"], json!([3.0, 3.0, 2.0, 3.0, 3.0]));
-    assert_eq!(after["positions"], before["positions"], "nothing jumps");
+    assert_eq!(after["positions"], before["positions"], "an update does not move the nodes");
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! The built server as a process of its own. In the second pass, one without a store is the front of an [`Owner`].
+//! Runs the server binary as a child process. In relayed mode, a server without a store becomes the
+//! relay node of an [`Owner`].
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -10,38 +11,38 @@ use serde_json::Value;
 use crate::http::curl::curl;
 use crate::http::owner::{Owner, is_relayed};
 
-/// Reads the figures of a front that wants a key.
+/// API key for reading the health statistics of a relay node that requires authentication.
 const OPERATOR_KEY: &str = "weir_operator-of-the-front";
 
-/// A server process; killed when the test is over.
+/// A child process, usually a server. Killed on drop.
 pub struct Process {
     child: Child,
-    /// None of another program's.
+    /// Listening address; `0.0.0.0:0` for a process wrapped by [`Self::from_child`].
     pub address: SocketAddr,
-    /// Where it has said that it listens, with the scheme.
+    /// Base URL from the startup line, including the scheme.
     origin: String,
     owner: Option<Box<Owner>>,
 }
 
 impl Process {
-    /// Starts a server on a free port, with these arguments beside.
+    /// Starts a server on a free port, with additional `weir serve` arguments.
     pub fn start(arguments: &[&str]) -> Self {
         Self::start_at("127.0.0.1:0".parse().unwrap(), arguments)
     }
 
-    /// The same at an address.
+    /// Starts a server on `address`, with additional `weir serve` arguments.
     pub fn start_at(address: SocketAddr, arguments: &[&str]) -> Self {
         Self::spawn(address, arguments, None)
     }
 
-    /// One that logs everything to a reader that has gone.
+    /// Starts a server that logs at trace level, and closes the read end of its stderr pipe.
     pub fn start_with_closed_stderr(arguments: &[&str]) -> Self {
         let mut process = Self::spawn("127.0.0.1:0".parse().unwrap(), arguments, Some("trace"));
         drop(process.stderr());
         process
     }
 
-    /// One by a shell that has done this before.
+    /// Starts a server from a shell that first runs the commands in `prelude`.
     pub fn start_with_shell_prelude(prelude: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new("sh");
         let server = env!("CARGO_BIN_EXE_weir");
@@ -49,7 +50,7 @@ impl Process {
         Self::run(command, "127.0.0.1:0".parse().unwrap(), arguments, None)
     }
 
-    /// Another program of weir, which is to be ended as one.
+    /// Wraps any other child process, so that it is killed on drop.
     pub fn from_child(child: Child) -> Self {
         Self { child, address: ([0, 0, 0, 0], 0).into(), origin: String::new(), owner: None }
     }
@@ -80,7 +81,8 @@ impl Process {
         }
     }
 
-    /// Both nodes get the arguments, but only the owner records.
+    /// Starts an owner and a relay node. Both get `arguments`, except that only the owner gets
+    /// `--record`.
     fn start_relay(mut command: Command, arguments: &[&str]) -> Self {
         let owner = Owner::start(arguments);
         command.args(take_flag("--record", arguments).1);
@@ -91,7 +93,8 @@ impl Process {
         relay
     }
 
-    /// Checks that a front has opened no session. It has to be asked before it ends.
+    /// Checks that a relay node has opened no sessions itself. Must be called before the process
+    /// exits.
     fn check_relay(&self) {
         if self.owner.is_some() && !std::thread::panicking() {
             let url = format!("{}/api/v1/health", self.origin);
@@ -101,12 +104,12 @@ impl Process {
         }
     }
 
-    /// Runs a command that starts a server, and waits until that listens.
+    /// Runs a command that starts a server, and waits until the server is listening.
     pub fn spawn_and_await_listening(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let origin = line.trim().strip_prefix("weir listens on ");
+        let origin = line.trim().strip_prefix("weir is listening on ");
         let origin = origin.unwrap_or_else(|| panic!("{line:?}")).to_owned();
         let address = origin.split_once("://").unwrap().1.parse().unwrap();
         Self { child, address, origin, owner: None }
@@ -120,14 +123,14 @@ impl Process {
         assert!(status.success());
     }
 
-    /// Ends it at once, wherever it is.
+    /// Kills the process with SIGKILL and waits for it to exit.
     pub fn kill(&mut self) {
         self.check_relay();
         self.child.kill().unwrap();
         self.wait().unwrap();
     }
 
-    /// Waits for its end, and checks that nothing in it has panicked.
+    /// Waits for the process to exit, and checks its stderr for panics.
     pub fn wait(&mut self) -> std::io::Result<ExitStatus> {
         let status = self.child.wait();
         self.owner = None;
@@ -139,9 +142,9 @@ impl Process {
         status
     }
 
-    /// What it says on standard error, once.
+    /// Takes the process's stderr pipe. Can be called only once.
     pub fn stderr(&mut self) -> BufReader<ChildStderr> {
-        BufReader::new(self.child.stderr.take().expect("asked for once"))
+        BufReader::new(self.child.stderr.take().expect("stderr was already taken"))
     }
 }
 
@@ -155,7 +158,7 @@ impl Drop for Process {
     }
 }
 
-/// The value of a flag, and the arguments without the two.
+/// Returns the value of `flag`, and the arguments without the flag and its value.
 fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a str>) {
     match arguments.iter().position(|argument| *argument == flag) {
         Some(index) => {
@@ -165,7 +168,8 @@ fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a
     }
 }
 
-/// The most memory that a process has held. Each test is a process of its own.
+/// Returns the peak resident memory of a process, in bytes. Each test runs in its own process, so
+/// other tests do not affect the result.
 pub fn peak_bytes(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();

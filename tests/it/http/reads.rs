@@ -1,4 +1,5 @@
-//! Reading what follows from a change: answers that wait until the system is solved, and say so.
+//! Tests read-your-writes consistency: requests that wait for a version to settle and report
+//! whether it did.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -13,11 +14,11 @@ use crate::http::server::TestServer;
 use crate::http::streaming::SPEC_EXAMPLE;
 use crate::http::systems::{long_running, poisson};
 
-/// `2 x = 2` and `4 y = 4`, in a session that stays.
+/// A live session for `2 x = 2`, `4 y = 4`.
 const DIAGONAL_SYSTEM: &str =
     r#"{"matrix": [[2, 0], [0, 4]], "vector": [2, 4], "options": {"live": true}}"#;
 
-/// Opens a session; its address.
+/// Opens a session and returns its URL path.
 fn open(server: &TestServer, body: &str) -> String {
     let created = post_json(server.address, "/api/v1/sessions", body);
     assert_eq!(created.status, 201);
@@ -66,7 +67,7 @@ fn settled_read_of_a_large_system_includes_prior_updates() {
         (rhs[row], rhs[row + 1], diagonal[row]) = (41.0, -6.0, 4.5);
         let accepted = send_update(&server, &session, "", &update);
         assert_eq!(accepted["system_version"], version);
-        // Either way of asking is answered by the first request.
+        // With or without `at_least`, the first read must include the update.
         let at_least = format!("settled=1&at_least={version}");
         let query = if version % 2 == 0 { "settled=1" } else { &at_least };
         let state = read_solution(&server, &session, &format!("{query}&wait_ms=60000"));
@@ -83,7 +84,10 @@ fn settled_read_of_a_large_system_includes_prior_updates() {
         let norm = |squares: f64| squares.sqrt();
         let residual = norm(residual.map(|r| r * r).sum());
         let threshold = 1e-8 * norm(rhs.iter().map(|b| b * b).sum());
-        assert!(residual <= threshold * (1.0 + 1e-6), "{residual:e} for {threshold:e}");
+        assert!(
+            residual <= threshold * (1.0 + 1e-6),
+            "residual {residual:e} exceeds {threshold:e}"
+        );
     }
 }
 
@@ -99,7 +103,8 @@ fn unsolved_x_is_always_marked_unsettled() {
             "{query}: {state}"
         );
         assert!(state["settled_version"].is_null() && state["end_reason"].is_null(), "{state}");
-        // `b` is all ones, so `x = 0` has a residual of 60, and it falls.
+        // `b` is all ones, so the residual norm starts at 60 for `x = 0`, and decreases only
+        // slowly.
         assert!(state["residual_norm"].as_f64().unwrap() > 1e-3, "{state}");
     }
     let unknown = get(server.address, &format!("{session}/solution?indices=3600"));
@@ -184,7 +189,7 @@ fn waiting_read_returns_when_the_session_is_deleted() {
         write!(reader, "{line} HTTP/1.1\r\nhost: {}\r\n\r\n", server.address).unwrap();
         assert_eq!(request(server.address, &format!("DELETE {session}"), &[], b"").status, 204);
         let response = Response::read_from(&line, reader).json();
-        // The request may arrive when the session has ended without a state, or has gone.
+        // The read may arrive after the session has ended without an `x`, or has been purged.
         if response["x"].is_array() {
             break response;
         }
@@ -210,7 +215,7 @@ fn read_does_not_wait_for_an_unsolvable_version() {
     let server = TestServer::start();
     let session = open(&server, DIAGONAL_SYSTEM);
     let set = |value: u32| json!({"matrix_updates": [{"row": 1, "col": 1, "new_value": value}]});
-    // `0 y = 4`.
+    // The second equation becomes `0 y = 4`.
     let accepted = send_update(&server, &session, "wait_ms=300000", &set(0));
     assert_eq!((&accepted["status"], &accepted["settled"]), (&json!("accepted"), &json!(false)));
     let state = read_solution(&server, &session, "settled=1&wait_ms=300000");
@@ -231,7 +236,7 @@ fn invalid_query_parameters_are_reported() {
         ("settled=yes", "?settled"),
         ("at_least=-1", "?at_least"),
         ("wait_ms=300001", "?wait_ms"),
-        ("colour=red", "?colour"),
+        ("color=red", "?color"),
     ] {
         let response = get(server.address, &format!("{session}/solution?{query}"));
         assert_eq!(response.status, 400);
@@ -241,7 +246,7 @@ fn invalid_query_parameters_are_reported() {
     assert_eq!(response.json()["errors"][0]["pointer"], "?wait_ms");
 }
 
-/// Solves a system and has the answer in one document.
+/// Solves a system and returns the result as a single JSON document instead of a stream.
 fn solve(server: &TestServer, body: &str) -> Value {
     let headers = [("content-type", "application/json"), ("accept", "application/json")];
     let line = "POST /api/v1/solve-stream";
@@ -259,7 +264,8 @@ fn solve_returns_a_single_json_document_for_any_outcome() {
     assert!(solved["residual_norm"].as_f64().unwrap() <= 1e-8 * 14f64.sqrt(), "{solved}");
     assert!(solved["hint"].is_null(), "{solved}");
 
-    // x = (1, 7) / 11. The rows' gaps are 3 and 2, so a residual r leaves an error of |r| / 2 at most.
+    // `x = (1, 7) / 11`. The diagonal dominance margins are 3 and 2, so a residual `r` implies an
+    // error of at most `|r| / 2`.
     let dominant = r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "method": "gauss_seidel",
                        "options": {"tolerance": 1e-4, "live": true}}"#;
     let solved = solve(&server, dominant);
@@ -278,7 +284,8 @@ fn solve_returns_a_single_json_document_for_any_outcome() {
         assert_eq!(warnings[1], json!(null));
     }
 
-    // Positive diagonal, eigenvalues 3 and -1: only the iteration finds out.
+    // The diagonal is positive but the eigenvalues are 3 and -1, so only the iteration detects that
+    // the matrix is indefinite.
     let indefinite = r#"{"matrix": [[1, 2], [2, 1]], "vector": [1, -1], "method": "cg"}"#;
     let stopped = solve(&server, indefinite);
     let expected = (&json!(false), &json!("indefinite"));

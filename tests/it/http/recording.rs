@@ -1,4 +1,4 @@
-//! What a server writes down of itself, and the page that is made of it.
+//! Tests `weir serve --record` and the HTML report that `weir report` generates from a recording.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +15,7 @@ fn report(arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(text).unwrap())
 }
 
-/// What the page shows.
+/// Extracts the data embedded in an HTML report.
 fn report_data(page: &Path) -> Value {
     let text = std::fs::read_to_string(page).unwrap();
     let data = text.split("const report = ").nth(1).unwrap().split(";\n").next().unwrap();
@@ -61,7 +61,7 @@ fn server_recording_renders_as_a_report() {
     assert_eq!((&latency["operation"], &latency["count"]), (&json!("cost propagation"), &json!(5)));
     assert!(
         latency["percentiles"][3][1].as_f64().unwrap() > 0.0,
-        "a change takes some time: {latency}"
+        "update latency is positive: {latency}"
     );
 }
 
@@ -72,18 +72,22 @@ fn invalid_recording_is_rejected_with_its_line_number() {
     let path = file.to_str().unwrap();
     let header = r#"{"at_ns":0,"type":"recording_started","weir":"0.1.0","wall":"today"}"#;
     for (text, expected) in [
-        ("", "nothing was recorded"),
-        ("{\"a\":1}\n", ":1: no line of a recording"),
-        (&format!("{header}\nnonsense\n"), ":2: no line of a recording"),
-        ("{\"at_ns\":0,\"type\":\"recording_full\"}\n", ":1: no recording begins like this"),
+        ("", "the recording is empty"),
+        ("{\"a\":1}\n", ":1: invalid line"),
+        (&format!("{header}\nnonsense\n"), ":2: invalid line"),
+        ("{\"at_ns\":0,\"type\":\"recording_full\"}\n", ":1: the header is missing"),
     ] {
         std::fs::write(&file, text).unwrap();
         let (code, output) = report(&[path]);
         assert_eq!(code, Some(2), "{output}");
         assert!(output.contains(expected), "{output}");
     }
-    // The last line of a server that is still at it may not be whole.
+    // The last line may be incomplete if the server is still running.
     std::fs::write(&file, format!("{header}\n{{\"at_ns\":")).unwrap();
     assert_eq!(report(&[path]).0, Some(0));
-    assert_eq!(report(&[path, "-o", path]).0, Some(2), "it does not write over the recording");
+    assert_eq!(
+        report(&[path, "-o", path]).0,
+        Some(2),
+        "the report must not overwrite the recording"
+    );
 }

@@ -1,4 +1,4 @@
-//! Agents join and report costs. The systems are identities, so `x` shows `b`.
+//! Tests agents that join and report entries of `b`. The matrix is the identity, so `x` equals `b`.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::http::process::Process;
 use crate::http::server::TestServer;
 use crate::http::websocket::client::Socket;
 
-/// A session, and the server at which it is asked.
+/// A session and the address of the server through which it is accessed.
 pub struct Session {
     pub server: SocketAddr,
     id: Value,
@@ -53,7 +53,7 @@ impl Session {
     }
 }
 
-/// The secret key is 32 times this byte.
+/// Returns an agent's registration. Its secret key is the byte `secret`, repeated 32 times.
 fn agent(name: &str, secret: u8) -> Value {
     json!({"node_id": name, "public_key": SigningKey::from_secret([secret; 32]).verifying_key()})
 }
@@ -76,7 +76,7 @@ fn with_field(mut body: Value, field: &str, value: impl Into<Value>) -> Value {
     body
 }
 
-/// The status and code of a problem, and the member at fault.
+/// Formats a problem document as its status, its code and the pointer to the first invalid field.
 pub fn problem_summary(problem: &Value) -> String {
     let pointer = problem["errors"][0]["pointer"].as_str().unwrap_or_default();
     format!("{} {} {pointer}", problem["status"], problem_code(problem))
@@ -234,7 +234,8 @@ fn agent_names_and_keys_map_one_to_one() {
 
 #[test]
 fn agents_are_isolated_by_tenant() {
-    let [grid, heat] = ["grid", "heat"].map(|tenant| ApiKey::new("anna", tenant, "solve, change"));
+    let [grid, heat] =
+        ["grid", "heat"].map(|tenant| ApiKey::new("operator", tenant, "solve, change"));
     let server = AuthServer::start(&[&grid, &heat], UNLIMITED);
     let costs = format!("POST /api/v1/sessions/{}/costs", server.open(&grid));
     let post_as = |line, key: &ApiKey, body: Value| {
@@ -246,9 +247,9 @@ fn agents_are_isolated_by_tenant() {
     }
 }
 
-/// Signed by PyNaCl, with the lines of the guide.
+/// Signs a report with PyNaCl, using the code example in the manual.
 fn signed(session: &Session, report: Value, secret: u8) -> Value {
-    let manual = include_str!("../../../docs/reports-of-many-agents.md");
+    let manual = include_str!("../../../docs/how-to/agent-reports.md");
     let sign = manual.split("```").find_map(|block| block.strip_prefix("python")).unwrap();
     let script = format!(
         "{sign}import json, sys\nprint(json.dumps(sign(json.loads(sys.argv[1]), 32 * '{secret:02x}')))"
@@ -317,7 +318,7 @@ fn invalid_agent_list_fails_startup() {
         (json!([]), "at least one agent"),
         (json!([agent("a", 1), agent("b", 1)]), "/agents/1/public_key"),
         (json!([agent("a", 1), agent("a", 2)]), "/agents/1/node_id"),
-        (json!([agent("a", 1), agent("a", 1)]), "each agent once"),
+        (json!([agent("a", 1), agent("a", 1)]), "a unique agent name"),
         (json!([with_field(agent("a", 1), "public_key", "abc")]), "found 3 digits"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));

@@ -1,4 +1,4 @@
-//! Requests that cannot be served: each gets the problem document that says why.
+//! Tests that invalid or disallowed requests get the correct problem document.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -10,7 +10,8 @@ use crate::http::client::{Response, get, post_json, request};
 use crate::http::server::TestServer;
 use crate::http::streaming::SPEC_EXAMPLE;
 
-/// Checks that an answer is a problem document, and returns it.
+/// Asserts that the response is a problem document with `status` and `code`, and returns the
+/// document.
 fn expect_problem(response: Response, status: u16, code: &str) -> Value {
     let found = response.status;
     assert_eq!(response.header("content-type"), Some("application/problem+json"), "{found}");
@@ -177,7 +178,7 @@ fn disallowed_origin_cannot_write_or_read() {
     assert_eq!(read.header("access-control-allow-origin"), None);
 }
 
-/// Asks for the health of a server under these names.
+/// Requests the health endpoint with the given `Host` headers.
 fn get_health_with_hosts(address: std::net::SocketAddr, hosts: &[&str]) -> Response {
     let mut socket = std::net::TcpStream::connect(address).unwrap();
     let hosts: String = hosts.iter().map(|host| format!("host: {host}\r\n")).collect();
@@ -202,7 +203,8 @@ fn dns_rebinding_is_rejected() {
     {
         assert_eq!(get_health_with_hosts(server.address, &[&host]).status, 200, "{host}");
     }
-    // A page under that name would count as the server's own: neither its forms nor its preflights.
+    // A page on the rebound host name would look same-origin, so a matching `Origin` must not get
+    // the request accepted or earn a CORS header.
     let mut socket = std::net::TcpStream::connect(server.address).unwrap();
     let head = "DELETE /api/v1/sessions/x HTTP/1.1\r\nhost: evil.example\r\n\
                 origin: http://evil.example\r\n\r\n";
@@ -256,7 +258,8 @@ fn non_loopback_server_checks_hosts_only_when_configured() {
 #[test]
 fn stream_error_links_to_its_explanation() {
     let server = TestServer::start();
-    // Positive diagonal, eigenvalues 3 and -1: only the iteration finds out.
+    // The diagonal is positive but the eigenvalues are 3 and -1, so only the iteration detects that
+    // the matrix is indefinite.
     let body = r#"{"matrix": [[1, 2], [2, 1]], "vector": [1, -1], "method": "cg"}"#;
     let frames: Vec<Value> =
         post_json(server.address, "/api/v1/solve-stream", body).frames().collect();

@@ -1,4 +1,5 @@
-//! A server in process, on a thread and a port of its own. In the second pass it is the front of an [`Owner`].
+//! Runs a server in the test process, on its own thread and port. In relayed mode it is the relay
+//! node of an [`Owner`].
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, Once, mpsc};
@@ -12,7 +13,8 @@ use weir::runtime::links::tls::TlsLinks;
 
 use crate::http::owner::{Owner, is_relayed};
 
-/// What panicked, on whatever thread. A server goes on after most panics, and a test would not see them.
+/// Panic messages from all threads. The server survives most panics, so tests would otherwise miss
+/// them.
 static PANICS: Mutex<Vec<String>> = Mutex::new(vec![]);
 
 fn install_panic_hook() {
@@ -26,13 +28,14 @@ fn install_panic_hook() {
     });
 }
 
-/// A running server; dropping it drains and joins it, and checks that nothing has panicked.
+/// A running in-process server. Dropping it drains the server, joins its thread and checks that no
+/// thread has panicked.
 pub struct TestServer {
     pub address: SocketAddr,
-    /// For clients that take one: `http://` or `https://` and where it listens.
+    /// Base URL, including the scheme.
     origin: String,
     stop: Option<tokio::sync::oneshot::Sender<()>>,
-    /// Tells how many sessions the node has opened.
+    /// Server thread, which returns the number of sessions that the node opened.
     thread: Option<JoinHandle<u64>>,
     owner: Option<Owner>,
 }
@@ -42,8 +45,8 @@ impl TestServer {
         Self::with_config(|_, _| {})
     }
 
-    /// Starts a server whose defaults `change` has changed.
-    #[allow(clippy::disallowed_methods, reason = "a server in a test lives beside its clients")]
+    /// Starts a server after `configure` has modified the default configuration.
+    #[allow(clippy::disallowed_methods, reason = "the test server needs its own thread")]
     pub fn with_config(configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig)) -> Self {
         install_panic_hook();
         let mut http = HttpConfig::new("127.0.0.1:0".parse().unwrap(), 2);
@@ -72,17 +75,17 @@ impl TestServer {
                 node.health().await.unwrap().opened_sessions_total
             })
         });
-        started_rx.recv().expect("the server starts");
+        started_rx.recv().expect("the server failed to start");
         let origin = format!("{scheme}://{address}");
         Self { address, origin, stop: Some(stop), thread: Some(thread), owner }
     }
 
-    /// The address of `path`, for clients that take one.
+    /// Returns the full URL of `path`.
     pub fn url(&self, path: &str) -> String {
         format!("{}{path}", self.origin)
     }
 
-    /// Begins to drain, without waiting for the end.
+    /// Starts a graceful shutdown without waiting for it to finish.
     pub fn begin_drain(&mut self) {
         let _ = self.stop.take().map(|stop| stop.send(()));
     }
@@ -94,10 +97,10 @@ impl Drop for TestServer {
         if let Some(thread) = self.thread.take() {
             let result = thread.join();
             if !std::thread::panicking() {
-                let opened = result.expect("the server ended well");
+                let opened = result.expect("the server thread panicked");
                 assert!(
                     self.owner.is_none() || opened == 0,
-                    "the front has opened {opened} sessions"
+                    "the relay node must open no sessions, but opened {opened}"
                 );
                 assert_eq!(*PANICS.lock().unwrap(), Vec::<String>::new());
             }

@@ -1,4 +1,4 @@
-//! Sessions that are streamed: what arrives, in which order, in which form.
+//! Tests the content, order and encoding of streamed frames.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -11,7 +11,8 @@ use crate::http::client::{Response, get, post_json, request};
 use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 
-/// The plan's example 9.1, mended, and without a swarm: with one the session would stay.
+/// Example 9.1 of the specification, corrected, and with `swarm_enabled` turned off so that the
+/// session ends after the solve.
 pub const SPEC_EXAMPLE: &str = r#"{
     "matrix": {
         "rows": 3, "cols": 3,

@@ -1,4 +1,5 @@
-//! What a hostile network and a bad day have done to servers of this kind: each once more, against the built binary.
+//! Tests of the server against well-known failure modes: hostile clients, resource exhaustion and
+//! storage failures.
 
 mod randomized;
 
@@ -16,14 +17,14 @@ use crate::http::process::Process;
 use crate::http::server::TestServer;
 use crate::http::websocket::client::Socket;
 
-/// Bytes that a process has in memory.
+/// Returns the resident set size of a process, in bytes.
 fn resident_bytes(process: &Process) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
     1024 * line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
 }
 
-/// Opens a live session; its address.
+/// Opens a live session and returns its path.
 fn open(address: SocketAddr, system: &Value) -> String {
     let opened = post_json(address, "/api/v1/sessions?wait_ms=10000", &system.to_string());
     assert_eq!(opened.status, 201);
@@ -59,7 +60,8 @@ fn declared_but_unsent_body_uses_no_memory() {
             socket
         })
         .collect();
-    // It has read all of them when it answers the next on as many threads.
+    // By the time its threads have served these requests, the server has read all of the request
+    // heads above.
     for _ in 0..10 {
         assert_eq!(get(server.address, "/api/v1/health").status, 200);
     }
@@ -68,21 +70,21 @@ fn declared_but_unsent_body_uses_no_memory() {
     drop(connections);
 }
 
-/// Sends `first`, then `more` again and again, never idle for long, until the response contains `code`.
+/// Sends `first`, then `more` at short intervals until the response contains `code`.
 fn trickle(mut socket: TcpStream, first: &[u8], more: &[u8], code: &[u8]) {
     socket.write_all(first).unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     let (clock, mut buffer, mut received) = (Clock::system(), vec![0; 4_096], vec![]);
     let start = clock.now();
     while memchr::memmem::find(&received, code).is_none() {
-        // What comes after the answer may be refused.
+        // Writes may fail once the server has responded.
         let _ = socket.write_all(more);
         if let Ok(bytes) = socket.read(&mut buffer) {
             received.extend_from_slice(&buffer[..bytes]);
         }
         assert!(
             clock.now().since(start) < Duration::from_secs(15),
-            "no timeout: {}",
+            "the server did not time out; received: {}",
             received.escape_ascii()
         );
     }
@@ -106,7 +108,7 @@ fn trickled_input_times_out_on_every_transport() {
     first.extend([b"9c40\r\n", &padding[..], b"\r\n"].concat());
     trickle(connect(), &first, b"1\r\n \r\n", timeout);
 
-    // A text of a million bytes, masked with zeros.
+    // Header of a 1,000,000-byte text frame with a zero mask.
     let head = [0x81, 0xFF, 0, 0, 0, 0, 0, 0x0F, 0x42, 0x40, 0, 0, 0, 0];
     trickle(
         Socket::open(server.address).into_stream(),
@@ -128,7 +130,7 @@ fn temporarily_singular_session_survives_restart() {
     let sessions: Vec<String> = (0..3).map(|_| open(server.address, &system)).collect();
     let set = |value: f64| json!({"matrix_updates": [{"row": 2, "col": 2, "new_value": value}]});
     assert_eq!(post_update(server.address, &sessions[0], &set(0.0)).0, 200);
-    // All of it vanishes, and almost all.
+    // Set the whole matrix to zero in one session, and to nearly zero in another.
     let set_all = |value: f64| {
         let positions = [(0, 0), (0, 1), (1, 0), (1, 1), (2, 2)];
         let updates =
@@ -137,7 +139,8 @@ fn temporarily_singular_session_survives_restart() {
     };
     assert_eq!(post_update(server.address, &sessions[1], &set_all(0.0)).0, 200);
     assert_eq!(post_update(server.address, &sessions[2], &set_all(1e-200)).0, 200);
-    // What could not be opened is not accepted either, and nothing of it counts.
+    // A value that is invalid in a new session is also invalid in an update, which is rejected as a
+    // whole.
     let (status, problem) = post_update(
         server.address,
         &sessions[0],
@@ -180,7 +183,7 @@ fn verify_succeeds_right_after_rhs_becomes_zero() {
     }
 }
 
-/// No file of the server may be longer than so many bytes, or "unlimited".
+/// Limits the size of the files that the server writes. `bytes` is a number or `"unlimited"`.
 fn limit_file_size(server: &Process, bytes: &str) {
     let limit = format!("--fsize={bytes}:unlimited");
     let status = Command::new("prlimit").args(["--pid", &server.id().to_string(), &limit]).status();
@@ -199,7 +202,7 @@ fn durability_recovers_after_full_disk() {
     let mut update_count = 0.0;
     let durability =
         |response: &Value| response["durability"].as_str().unwrap_or_default().to_owned();
-    // One that finds no room is no harm to others.
+    // A session that is too large to persist must not affect the others.
     limit_file_size(&server, "100000");
     let large = crate::http::systems::poisson(120, "hybrid", json!({"live": true}));
     assert_eq!(post_json(server.address, "/api/v1/sessions", &large).status, 201);
@@ -224,7 +227,7 @@ fn durability_recovers_after_full_disk() {
         }
         assert!(
             clock.now().since(start) < Duration::from_secs(60),
-            "it is never kept again: {response}"
+            "durability did not recover: {response}"
         );
     }
     server.signal("-TERM");
@@ -233,7 +236,10 @@ fn durability_recovers_after_full_disk() {
     let found = solution(server.address, &session);
     // x = [2 1; 1 2] b / 3
     let expected = (2.0 * (1.0 + update_count) + 1.0) / 3.0;
-    assert!((found["x"][0].as_f64().unwrap() - expected).abs() < 1e-6, "{expected}: {found}");
+    assert!(
+        (found["x"][0].as_f64().unwrap() - expected).abs() < 1e-6,
+        "expected {expected}, found {found}"
+    );
 }
 
 #[test]
@@ -253,11 +259,11 @@ fn removed_store_files_are_reported_and_rewritten() {
     let await_durable = || {
         let start = clock.now();
         while durability() != "durable" {
-            assert!(clock.now().since(start) < limit, "it is never kept again");
+            assert!(clock.now().since(start) < limit, "durability did not recover");
         }
     };
     std::fs::write(&file, older).unwrap();
-    assert_eq!(durability(), "not_durable", "after the file of before");
+    assert_eq!(durability(), "not_durable", "after the file was replaced by an older copy");
     await_durable();
     std::fs::remove_file(&file).unwrap();
     assert_eq!(durability(), "not_durable");
@@ -296,7 +302,11 @@ fn idle_connections_leave_file_descriptors_for_the_store() {
         let mut response = vec![0; 4_096];
         let read = sender.read(&mut response).unwrap();
         let response = String::from_utf8_lossy(&response[..read]);
-        assert!(response.contains(r#""durability":"durable""#), "{response} beside {}", idle.len());
+        assert!(
+            response.contains(r#""durability":"durable""#),
+            "{response} (idle connections: {})",
+            idle.len()
+        );
     }
 }
 
@@ -304,7 +314,7 @@ fn idle_connections_leave_file_descriptors_for_the_store() {
 fn subscriber_reconnecting_after_restart_receives_gap() {
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().join("store");
-    // The history is too short for all frames since the restart.
+    // The history is too small to hold all frames since the restart.
     let args = ["--store", store.to_str().unwrap(), "--history-size", "1KiB"];
     let mut server = Process::start(&args);
     let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
@@ -325,7 +335,7 @@ fn subscriber_reconnecting_after_restart_receives_gap() {
     let request_line = format!("GET {session}/stream");
     let mut frames =
         request(server.address, &request_line, &[("last-event-id", &id)], b"").frames();
-    // Each number is that of a frame, or in a gap.
+    // Every sequence number belongs either to a frame or to a gap.
     let (mut seen, mut snapshot) = (vec![], Value::Null);
     let gap = loop {
         let frame = frames.next().unwrap();
@@ -345,7 +355,8 @@ fn subscriber_reconnecting_after_restart_receives_gap() {
 #[test]
 fn unneeded_body_is_not_read_to_the_end() {
     let server = TestServer::with_config(|http, _| http.max_body_bytes = 1 << 20);
-    // Too large, of no known type, for nobody, with a question that needs none.
+    // The cases: body too large, unsupported media type, unknown endpoint, and an endpoint that
+    // takes no body.
     for (request_line, kind) in [
         ("POST /api/v1/solve-stream", "json"),
         ("POST /api/v1/solve-stream", "pdf"),
@@ -360,9 +371,9 @@ fn unneeded_body_is_not_read_to_the_end() {
         );
         socket.write_all(head.as_bytes()).unwrap();
         let chunk = format!("100000\r\n{}\r\n", " ".repeat(1 << 20));
-        // What buffers take on the way, and what goes through within a second, is far less.
+        // Socket buffers plus one second of transfer amount to far less than 100 GB.
         let sent = (0..100_000).take_while(|_| socket.write_all(chunk.as_bytes()).is_ok()).count();
-        assert!(sent < 100_000, "100 GB are read for {request_line}");
+        assert!(sent < 100_000, "the server read 100 GB for {request_line}");
     }
 }
 
@@ -378,7 +389,8 @@ fn incomplete_messages_do_not_exhaust_body_budget() {
         socket.write_all(upgrade.as_bytes()).unwrap();
         let mut response = [0; 1_024];
         assert!(socket.read(&mut response).unwrap() > 0);
-        // A text of 1,000,000 bytes, of which one comes, and a ping that is not answered before it.
+        // Send a ping and the first byte of a 1,000,000-byte text frame together. The pong shows
+        // that the server has received both.
         socket.write_all(b"\x89\x80\0\0\0\0\x81\xff\0\0\0\0\0\x0f\x42\x40\0\0\0\0 ").unwrap();
         assert!(socket.read(&mut response).unwrap() > 0);
         socket
@@ -386,7 +398,7 @@ fn incomplete_messages_do_not_exhaust_body_budget() {
     let _sockets: Vec<_> = sockets.collect();
     let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2]}).to_string();
     assert_eq!(post_json(server.address, "/api/v1/sessions", &system).status, 201);
-    // Nor do bodies that come but for their end keep small ones out.
+    // HTTP bodies that lack only their last byte must not block small requests either.
     let bodies = (0..5).map(|_| {
         let mut socket = TcpStream::connect(server.address).unwrap();
         let head = "POST /api/v1/sessions HTTP/1.1\r\nhost: localhost\r\n\
@@ -420,7 +432,7 @@ fn http_1_0_response_is_not_chunked() {
 #[test]
 fn large_solutions_do_not_block_other_requests() {
     const SUBSCRIBERS: usize = 40;
-    /// Less than two solutions of 40,000 unknowns.
+    /// Bytes that each subscriber reads: less than two solutions of 40,000 unknowns.
     const BYTES: usize = 1_200_000;
     let server = Process::start(&["--store", "none"]);
     let options = json!({"live": true, "max_x_partial_entries": "all"});
@@ -440,7 +452,7 @@ fn large_solutions_do_not_block_other_requests() {
             bytes += socket.read(&mut chunk).unwrap();
         }
     };
-    // However slow the machine is, checks and solutions take turns.
+    // Health checks must interleave with the solutions, however slow the machine is.
     let mut health_checks = 0;
     std::thread::scope(|scope| {
         let subscribers: Vec<_> = (0..SUBSCRIBERS).map(|_| scope.spawn(subscribe)).collect();
@@ -450,5 +462,8 @@ fn large_solutions_do_not_block_other_requests() {
             health_checks += 1;
         }
     });
-    assert!(health_checks >= 8, "{health_checks} checks while {SUBSCRIBERS} joined");
+    assert!(
+        health_checks >= 8,
+        "too few health checks ({health_checks}) while {SUBSCRIBERS} subscribers were served"
+    );
 }

@@ -1,4 +1,4 @@
-//! Those who listen badly: who leave, who read slowly, who stop reading.
+//! Tests subscribers that disconnect, read slowly, stall or resume.
 
 use std::io::Read;
 use std::time::{Duration, Instant};
@@ -10,8 +10,12 @@ use crate::http::server::TestServer;
 use crate::http::streaming::SPEC_EXAMPLE;
 use crate::http::systems::long_running;
 
-/// Asks for a session's status until `enough`, and returns it.
-#[allow(clippy::disallowed_methods, reason = "the deadline of a test against a real server")]
+/// Polls a session's status until `predicate` holds, and returns that status. Panics after
+/// `timeout`.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "a test against a real server needs a wall-clock deadline"
+)]
 pub fn await_status(
     server: &TestServer,
     session: &str,
@@ -24,7 +28,7 @@ pub fn await_status(
         if predicate(&status) {
             return status;
         }
-        assert!(start.elapsed() < timeout, "after {timeout:?}: {status}");
+        assert!(start.elapsed() < timeout, "timed out after {timeout:?}: {status}");
     }
 }
 
@@ -80,7 +84,7 @@ fn lingering_session_ends_unless_its_subscriber_reconnects() {
 
 #[test]
 fn paused_subscriber_blocks_no_one_and_gets_conflated_updates() {
-    // It pauses for as long as the session needs here.
+    // The stall timeout must exceed the pause, whose length depends on the speed of the machine.
     let timeout = Duration::from_secs(100);
     let server = TestServer::with_config(|_, node| node.stall_timeout = 2 * timeout);
     let response = post_json(server.address, "/api/v1/solve-stream", &long_running(50));
@@ -88,7 +92,8 @@ fn paused_subscriber_blocks_no_one_and_gets_conflated_updates() {
     let mut frames = response.frames();
     assert_eq!(frames.next().unwrap()["type"], "session_opened");
 
-    // 2,500 unknowns are about 60 kB an update: 1,000 of them fill every buffer on the way.
+    // With 2,500 unknowns an iteration update is about 60 kB, so 1,000 of them fill all buffers
+    // between the session and the client.
     await_status(&server, &session, timeout, |status| status["iteration"].as_u64() >= Some(1_000));
     let before = resident_bytes();
     let other: Vec<Value> =
@@ -96,9 +101,10 @@ fn paused_subscriber_blocks_no_one_and_gets_conflated_updates() {
     assert_eq!(other.last().unwrap()["reason"], "converged");
     await_status(&server, &session, timeout, |status| status["iteration"].as_u64() >= Some(11_000));
     let growth = resident_bytes().saturating_sub(before);
-    // 10,000 updates are 500 MB as numbers and 600 MB as text. The queue may hold 3 MB of numbers, two
-    // quanta 15 MB, and the allocator keeps some of what one thread took and another gave back.
-    assert!(growth < 192 << 20, "10,000 updates grew the process by {growth} bytes");
+    // 10,000 updates take 500 MB in binary and 600 MB as text. The queue may hold 3 MB and two
+    // quanta 15 MB, and the allocator retains some memory that one thread allocated and another
+    // freed.
+    assert!(growth < 192 << 20, "memory grew by {growth} bytes over 10,000 updates");
 
     let deleted = request(server.address, &format!("DELETE /api/v1/sessions/{session}"), &[], b"");
     assert_eq!(deleted.status, 204);
@@ -110,7 +116,7 @@ fn paused_subscriber_blocks_no_one_and_gets_conflated_updates() {
         skipped += frame["skipped"].as_u64().unwrap_or(0);
         kinds.push(frame["type"].as_str().unwrap().to_owned());
     }
-    assert!(skipped > 500, "the updates that were merged are counted: {skipped}");
+    assert!(skipped > 500, "conflated updates are counted: {skipped}");
     assert_eq!(kinds.last().unwrap(), "end");
 }
 
@@ -123,10 +129,10 @@ fn stalled_subscriber_is_disconnected_and_its_session_ends() {
         status["state"] == "ended"
     });
     assert_eq!(ended["end_reason"], "subscriber_disconnected");
-    // The connection is over, whatever is still on the way: it ends without an orderly last chunk.
+    // The server aborted the connection, so any buffered data ends without a terminating chunk.
     let mut rest = vec![];
     let mut response = response;
-    assert!(response.read_to_end(&mut rest).is_err(), "the stream was cut in the middle");
+    assert!(response.read_to_end(&mut rest).is_err(), "the stream is truncated");
 }
 
 #[test]
@@ -150,7 +156,8 @@ fn resumed_stream_sends_only_missed_frames() {
     let created = post_json(server.address, "/api/v1/sessions", SPEC_EXAMPLE);
     let session = created.json()["session_id"].as_str().unwrap().to_owned();
     let path = format!("/api/v1/sessions/{session}/stream");
-    // The first sees updates as they come; whoever comes after the end gets the facts alone.
+    // The first subscriber may see iteration updates. Those that subscribe after the end get only
+    // the retained frames.
     assert_eq!(get(server.address, &path).frames().last().unwrap()["type"], "end");
     let all: Vec<Value> = get(server.address, &path).frames().collect();
     let end = all.last().unwrap();
@@ -165,7 +172,7 @@ fn resumed_stream_sends_only_missed_frames() {
     assert_eq!(resume(&format!("{session}:{}", last + 1)).status, 204);
     let missed: Vec<Value> = resume(&format!("{session}:{}", last - 1)).frames().collect();
     assert_eq!(missed, std::slice::from_ref(end));
-    // What this session never said counts for nothing.
+    // An event ID that this session did not issue is ignored.
     let other_session = "01234567-89ab-4def-8123-456789abcdef";
     for id in [format!("{other_session}:{last}"), last.to_string(), format!("{session}:x")] {
         let response = resume(&id);
@@ -212,7 +219,7 @@ fn resumed_stream_replays_history_or_reports_a_gap() {
                 let mut frame = by_event_id.next().unwrap();
                 let mut other_frame = by_sequence.next().unwrap();
                 if ["snapshot", "gap"].iter().any(|name| frame["type"] == *name) {
-                    // Made for each of them.
+                    // These frames are generated per subscriber, so their timestamps differ.
                     frame["timestamp"] = Value::Null;
                     other_frame["timestamp"] = Value::Null;
                 }
@@ -223,7 +230,7 @@ fn resumed_stream_replays_history_or_reports_a_gap() {
         let sequences: Vec<u64> =
             received.iter().map(|frame| frame["sequence"].as_u64().unwrap()).collect();
         if is_retained {
-            assert!(sequences.into_iter().eq(last_received + 1..=last), "nothing is missing");
+            assert!(sequences.into_iter().eq(last_received + 1..=last), "no frame is missing");
             continue;
         }
         assert!(sequences.is_sorted() && sequences[0] > last_received);

@@ -1,4 +1,5 @@
-//! Servers that share a Redis, as real processes. This file tests what they do when the Redis fails or is set up badly.
+//! Cluster tests with real server processes that share a Redis store. This file covers Redis
+//! outages and misconfiguration.
 
 pub mod certificates;
 mod clients;
@@ -26,7 +27,7 @@ use crate::http::swarm::node::{IDENTITY, Node, idempotency_key};
 use crate::storage::Redis;
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "a Redis stands still for a given time")]
+#[allow(clippy::disallowed_methods, reason = "Redis is frozen for a fixed wall-clock time")]
 fn update_is_not_reported_pending_while_redis_is_frozen() {
     let redis = Redis::start();
     let node = Node::start(&redis, "");
@@ -39,7 +40,8 @@ fn update_is_not_reported_pending_while_redis_is_frozen() {
             std::thread::sleep(Duration::from_secs(1));
             redis.signal("-CONT");
         });
-        // Within the interval nobody can know. Then it is waited for.
+        // The server cannot detect the freeze within one durability interval. After that, responses
+        // wait for the write.
         let durability = std::iter::repeat_with(send).find(|durability| durability != "pending");
         assert_eq!(durability.unwrap(), "durable");
     });
@@ -62,11 +64,11 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
     let problem = get(node.address, &format!("{session}/solution")).json();
     assert_eq!(problem["type"], "/problems/lease-expired", "{problem}");
     assert_eq!([&node, &other].map(|it| get(it.address, "/readyz").status), [503; 2]);
-    // No other node can take over a session that is not persisted.
+    // An unpersisted session is still served, because no other node can take it over.
     let unpersisted = node.open(&IDENTITY.replace("true", "false"));
     assert_eq!(get(node.address, &format!("{unpersisted}/solution")).status, 200);
     redis.restart();
-    // It has counted, and is kept by now.
+    // The update with the unknown outcome was applied, and is durable by now.
     let response = node.retry_on_503(|| node.add(&session, idempotency_key(1))).json();
     assert_eq!(
         (&response["status"], &response["durability"]),
@@ -75,10 +77,10 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
     assert_eq!([&node, &other].map(|it| it.get("/readyz").status), [200; 2]);
 }
 
-/// What a server says when it starts with these flags, and its exit code if it ends.
+/// Runs a server with `flags` until it exits, and returns its exit code and stderr.
 fn run_server(redis: &Redis, flags: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-    // It has another parent, so it ends as soon as it listens.
+    // PID 0 is not the server's parent, so the server exits as soon as it is listening.
     command.args(["serve", "--port", "0", "--parent", "0", "--store", &redis.address()]);
     let output = command.args(flags).output().unwrap();
     (output.status.code(), String::from_utf8(output.stderr).unwrap())
@@ -90,11 +92,11 @@ fn startup_warns_of_unsafe_config_and_rejects_duplicate_address() {
     let first = Process::start(&["--store", &redis.address()]);
     let (code, stderr) = run_server(&redis, &["--advertise", &first.address.to_string()]);
     assert_eq!(code, Some(2), "{stderr}");
-    assert!(stderr.contains(&format!("answers at {}", first.address)), "{stderr}");
+    assert!(stderr.contains(&format!("is already running at {}", first.address)), "{stderr}");
 
     let remote = Process::start(&["--store", &redis.address(), "--advertise", "10.0.0.9:3000"]);
     let (_, stderr) = run_server(&redis, &[]);
-    assert!(stderr.contains("the server at 10.0.0.9:3000 cannot reach this one"), "{stderr}");
+    assert!(stderr.contains("the node at 10.0.0.9:3000 cannot reach this node"), "{stderr}");
     drop(remote);
 
     redis.command(&["CONFIG", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru"]);

@@ -1,15 +1,15 @@
-//! Requests for systems of a known kind.
+//! Builds JSON request bodies for standard test systems.
 
 use serde_json::{Value, json};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
-/// The request to solve `-Δu = 1` on a square grid, `side` by `side`.
+/// Returns a request to solve `-Δu = 1` on a `side` × `side` grid.
 pub fn poisson(side: usize, method: &str, options: Value) -> String {
     request_for(&gallery::poisson_2d(side, 0).unwrap(), method, options)
 }
 
-/// The request to solve `A x = 1`.
+/// Returns a request to solve `A x = 1` for the matrix of `system`.
 pub fn request_for(system: &LinearSystem, method: &str, options: Value) -> String {
     let n = system.order();
     let (rows, cols, values) = triplets(system.matrix());
@@ -23,7 +23,7 @@ pub fn request_for(system: &LinearSystem, method: &str, options: Value) -> Strin
     .to_string()
 }
 
-/// A solve that takes minutes, announced at each iteration.
+/// Returns a request for a solve that takes minutes and publishes all of `x` at every iteration.
 pub fn long_running(side: usize) -> String {
     let options = json!({
         "tolerance": 1e-12, "max_iterations": 100_000_000u64, "update_every": 1,

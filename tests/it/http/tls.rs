@@ -1,4 +1,4 @@
-//! HTTPS, as its clients meet it.
+//! Tests of HTTPS with real clients.
 
 use std::fs;
 use std::io::{BufRead, Read, Write};
@@ -35,7 +35,7 @@ use crate::storage::Redis;
 
 const JSON: &str = "content-type: application/json";
 
-/// A certificate for this machine that vouches for itself, and its key.
+/// A self-signed TLS certificate for 127.0.0.1, and its private key.
 struct Certificate {
     dir: TempDir,
     path: PathBuf,
@@ -51,7 +51,7 @@ impl Certificate {
         certificate
     }
 
-    /// Writes another one in its place. For a moment the two files do not fit together.
+    /// Replaces the certificate and key with a new pair. The two files briefly do not match.
     fn renew(&self) {
         let output = Command::new("openssl")
             .args([
@@ -68,22 +68,23 @@ impl Certificate {
             .args(["-keyout".as_ref(), self.key.as_os_str()])
             .args(["-out".as_ref(), self.path.as_os_str()])
             .output()
-            .expect("openssl is there");
+            .expect("openssl should be installed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// The arguments of a server that shows it.
+    /// Returns the server flags for serving this certificate.
     fn args(&self) -> [&str; 4] {
         ["--tls-cert", self.path.to_str().unwrap(), "--tls-key", self.key.to_str().unwrap()]
     }
 
-    /// Runs curl, which trusts this certificate and no other.
+    /// Runs curl, trusting only this certificate.
     fn curl(&self, args: &[&str]) -> String {
         curl(&[&["--cacert", self.path.to_str().unwrap()], args].concat())
     }
 }
 
-/// A server that shows this certificate. Clients of the tests speak no TLS: they reach it through a tunnel.
+/// Starts an HTTPS server with `certificate`. The test clients do not support TLS, so the server's
+/// `address` is replaced with a tunnel.
 fn start(
     certificate: &Certificate,
     configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig),
@@ -98,8 +99,9 @@ fn start(
     server
 }
 
-/// Passes connections on over TLS, if the server shows the certificate that its file holds then.
-#[allow(clippy::disallowed_methods, reason = "it ends with the test")]
+/// Starts a tunnel that forwards plain connections to `server` over TLS, and returns its address.
+/// Each connection trusts only the certificate that is in the file at that time.
+#[allow(clippy::disallowed_methods, reason = "the tunnel thread ends with the test")]
 fn tunnel(server: SocketAddr, certificate: &Certificate) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -161,7 +163,8 @@ fn curl_reuses_connection_with_every_http_and_tls_version() {
     }
 }
 
-/// HTTP/2 resets the stream of a request whose body nobody reads, and curl then loses the answer.
+/// HTTP/2 resets the stream of a request whose body is not read, which would make curl lose the
+/// response.
 #[test]
 fn error_response_arrives_during_upload() {
     let certificate = Certificate::generate();
@@ -178,7 +181,7 @@ fn error_response_arrives_during_upload() {
     }
 }
 
-/// The authority of HTTP/2 stands in another place than the `Host` of HTTP/1.1.
+/// HTTP/2 sends the host name in `:authority`, whereas HTTP/1.1 uses the `Host` header.
 #[test]
 fn same_origin_requests_are_allowed_under_any_host_name() {
     let certificate = Certificate::generate();
@@ -191,7 +194,7 @@ fn same_origin_requests_are_allowed_under_any_host_name() {
             [(format!("weir.test:{port}"), true), ("weir.test".into(), false)]
         {
             let origin = format!("origin: https://{site}");
-            // The certificate names an address.
+            // `-k` is needed because the certificate is for an IP address, not for this host name.
             let args = ["-k", "--resolve", &resolved, version, "-H", &origin, "-H", JSON];
             let response = certificate.curl(&[&args[..], &["-d", SPEC_EXAMPLE, &url]].concat());
             assert_eq!(
@@ -239,14 +242,14 @@ fn streams_survive_repeated_certificate_rotation() {
     let streams: Vec<_> = (0..100).map(|_| get(server.address, &stream).frames()).collect();
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        // Whoever trusts every certificate is served at any moment.
+        // A client that skips certificate verification is served throughout the rotations.
         let others = scope.spawn(|| {
             let responses = std::iter::repeat_with(|| curl(&["-k", &server.url("/api/v1/health")]));
             responses.take_while(|_| !stop.load(Ordering::Relaxed)).count()
         });
         for version in 1..=100 {
             certificate.renew();
-            // Over a new connection, by a client that trusts the new certificate alone.
+            // This request uses a new connection that trusts only the new certificate.
             let update = json!({"rhs_updates": [{"index": 7, "new_value": version}]}).to_string();
             let response = post_json(server.address, &format!("{path}/costs"), &update).json();
             assert_eq!(response["system_version"], version, "{response}");
@@ -258,7 +261,7 @@ fn streams_survive_repeated_certificate_rotation() {
         let mut sequence = last_sequence;
         let mut is_last = |frame: &Value| {
             sequence += 1 + frame["skipped"].as_u64().unwrap_or(0);
-            assert_eq!(frame["sequence"], sequence, "nothing is missing: {frame}");
+            assert_eq!(frame["sequence"], sequence, "gap in the sequence numbers before {frame}");
             frame["settled_version"] == 100
         };
         assert!(frames.any(|frame| is_last(&frame)));
@@ -292,9 +295,7 @@ fn failed_reload_keeps_old_certificate_and_warns_once() {
     assert_eq!(warnings.len(), 3, "{stderr:?}");
     let name = certificate.path.to_str().unwrap();
     assert!(warnings.iter().all(|line| line.contains(name)), "{stderr:?}");
-    for (line, reason) in
-        warnings.iter().zip(["does not fit", "No such file", "there is none in it"])
-    {
+    for (line, reason) in warnings.iter().zip(["does not match", "No such file", "none found"]) {
         assert!(line.contains(reason), "{line}");
     }
 }
@@ -308,13 +309,13 @@ fn invalid_certificate_prevents_startup() {
     for (path, key, blamed_path, reason) in [
         (&missing, key, &missing, "No such file"),
         (path, &missing, &missing, "No such file"),
-        (key, path, key, "expected a certificate in PEM"),
-        (path, path, path, "expected a private key in PEM"),
-        (path, &dir, &dir, "no regular file"),
-        (path, foreign, foreign, "does not fit"),
+        (key, path, key, "expected a PEM certificate"),
+        (path, path, path, "expected an unencrypted PEM private key"),
+        (path, &dir, &dir, "not a regular file"),
+        (path, foreign, foreign, "does not match"),
     ] {
         let output = Command::new(env!("CARGO_BIN_EXE_weir"))
-            // An address that nobody has: if they were taken, the server still would not start.
+            // The address is unassigned, so the server exits even if it wrongly accepts the files.
             .args(["serve", "--bind", "192.0.2.1:9", "--tls-cert"])
             .args([path.as_os_str(), "--tls-key".as_ref(), key.as_os_str()])
             .output()
@@ -333,7 +334,7 @@ fn plain_http_gets_https_required() {
     let certificate = Certificate::generate();
     let server = start(&certificate, |_, _| {});
     let url = server.url("/api/v1/solve-stream").replace("https", "http");
-    // It goes on after the answer, which has to reach it all the same.
+    // The client is still uploading when the server responds, and must receive the response anyway.
     let upload = "matrix=@scenarios/systems/case9241pegase.mtx";
     for request in [&["-d", SPEC_EXAMPLE][..], &["-F", upload], &[]] {
         let response = curl(&[request, &["-w", "%{http_code}", &url]].concat());
@@ -361,7 +362,11 @@ fn stalled_handshakes_time_out_without_blocking_others() {
         .collect();
     certificate.curl(&[&server.url("/api/v1/health")]);
     for mut socket in silent {
-        assert_eq!(socket.read(&mut [0]).unwrap(), 0, "it is closed without a word");
+        assert_eq!(
+            socket.read(&mut [0]).unwrap(),
+            0,
+            "the server should close the connection without sending data"
+        );
     }
 }
 
@@ -374,7 +379,7 @@ fn stalled_reader_is_disconnected_and_its_session_ends() {
     let has_ended = |status: &Value| status["state"] == "ended";
     let ended = await_status(&server, &session, Duration::from_secs(60), has_ended);
     assert_eq!(ended["end_reason"], "subscriber_disconnected");
-    assert!(response.read_to_end(&mut vec![]).is_err(), "the stream was cut in the middle");
+    assert!(response.read_to_end(&mut vec![]).is_err(), "the stream should end abruptly");
 }
 
 #[test]
@@ -427,7 +432,7 @@ fn websocat_streams_a_solve() {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("websocat is installed: `.ci/run setup` sees to it");
+        .expect("websocat should be installed; run `.ci/run setup`");
     let mut request: Value = serde_json::from_str(&poisson(8, "cg", json!({}))).unwrap();
     request["type"] = json!("solve_request");
     writeln!(child.stdin.as_mut().unwrap(), "{request}").unwrap();

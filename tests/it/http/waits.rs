@@ -13,7 +13,7 @@ use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node, eventually};
 use crate::http::websocket::client::Socket;
 use crate::storage::Redis;
 
-/// The number of reads that may wait for one session.
+/// Maximum number of reads that can wait on one session.
 const SLOTS: usize = 256;
 
 fn open(address: SocketAddr) -> String {
@@ -27,7 +27,7 @@ fn send_get(address: SocketAddr, path: &str) -> TcpStream {
     socket
 }
 
-/// Polls the status, which does not count as use of the session.
+/// Waits until the session ends by idle timeout. Polling the status does not count as activity.
 fn await_idle_timeout(address: SocketAddr, session: &str) {
     let has_ended = || get(address, session).json()["end_reason"] == "idle";
     eventually("the idle session ends", || has_ended().then_some(()));
@@ -59,7 +59,8 @@ fn disconnected_reader_releases_its_slot() {
     let reader = || send_get(server.address, &format!("{path}&wait_ms=300000"));
     let mut readers: Vec<_> = (0..SLOTS).map(|_| reader()).collect();
     eventually("all slots are taken", || {
-        // The previous probe may have held the last slot while a reader arrived, so that reader is replaced.
+        // The previous probe may have held the last slot while a reader arrived, so that reader is
+        // replaced.
         readers.push(reader());
         probe(503)
     });
@@ -93,7 +94,7 @@ fn cancelled_certificate_waits_do_not_prevent_the_idle_timeout() {
     socket.send_json(
         &json!({"type": "verify", "session_id": id, "certificate": true, "wait_ms": 300_000}),
     );
-    // A younger session times out while the two waits keep theirs alive.
+    // A newer session times out while the two waits keep their sessions alive.
     await_idle_timeout(node.address, &node.open(IDENTITY));
     for session in [&by_http, &by_socket] {
         assert_eq!(node.get(session).json()["state"], "live");

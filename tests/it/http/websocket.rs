@@ -1,4 +1,4 @@
-//! WebSockets: requests and frames over one socket, as clients and the RFC see them.
+//! Tests of the WebSocket API: requests and frames over one socket, and conformance to RFC 6455.
 
 pub mod client;
 mod limits;
@@ -16,7 +16,7 @@ use client::{CONTINUE, PING, PONG, Socket, TEXT, masked};
 
 const UNKNOWN_SESSION: &str = "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11";
 
-/// Opens a live session that nobody listens to, of 36 unknowns; its id.
+/// Opens a live session with 36 unknowns and no subscribers, and returns its ID.
 fn live_session(server: &TestServer) -> String {
     let options = json!({"live": true, "tolerance": 1e-9});
     let body = poisson(6, "hybrid", options);
@@ -25,7 +25,7 @@ fn live_session(server: &TestServer) -> String {
     opened.json()["session_id"].as_str().unwrap().to_owned()
 }
 
-/// A solve as a message.
+/// Converts an HTTP solve request body into a `solve_request` message.
 fn solve_request(body: &str, request_id: Value) -> Value {
     let mut message: Value = serde_json::from_str(body).unwrap();
     message["type"] = json!("solve_request");
@@ -58,7 +58,7 @@ fn solve_is_requested_and_streamed_over_one_socket() {
         let opened = socket.json();
         assert_eq!(opened["type"], "session_opened");
         assert_eq!(opened["session_id"], subscribed["session_id"]);
-        assert_eq!(opened["warnings"], json!([]), "the envelope is no surprise");
+        assert_eq!(opened["warnings"], json!([]), "envelope fields must not cause warnings");
         let solution = socket.next_of_type("solution");
         assert_eq!(solution["x"].as_array().unwrap().len(), 36);
         assert_eq!(socket.json()["reason"], "converged");
@@ -84,7 +84,7 @@ fn frames_match_the_http_stream() {
         messages.push(text);
     }
     assert_eq!(messages, lines);
-    assert!(longest > 10, "a long frame comes in fragments, here {longest}");
+    assert!(longest > 10, "a long message should be fragmented; most fragments seen: {longest}");
 
     let mut socket = Socket::open(server.address);
     let from = json!({
@@ -93,11 +93,11 @@ fn frames_match_the_http_stream() {
     socket.request(&from);
     let missed = format!("{path}?from_sequence=3&include_solution=false");
     let expected: Vec<Value> = get(server.address, &missed).frames().collect();
-    assert!(expected.len() > lines.len(), "updates are kept, too");
+    assert!(expected.len() > lines.len(), "the history should also contain iteration updates");
     let found: Vec<Value> = expected.iter().map(|_| socket.json()).collect();
     assert_eq!(found, expected);
 
-    // Who has had all of them is told that nothing follows.
+    // A subscriber that has already received every frame gets `end` again.
     let end = expected.last().unwrap();
     let mut socket = Socket::open(server.address);
     let next = end["sequence"].as_u64().unwrap() + 1;
@@ -118,7 +118,7 @@ fn one_socket_subscribes_to_and_updates_many_sessions() {
         update["request_id"] = json!(index);
         socket.send_json(&update);
     }
-    // Acknowledgements and states come in whatever order, each of its own session.
+    // Acknowledgements and states of different sessions may arrive in any order.
     let (mut acknowledged, mut versions) = (vec![], std::collections::BTreeMap::new());
     while acknowledged.len() < 3 || versions.get(&one) < Some(&2) || versions.get(&other) < Some(&1)
     {
@@ -147,11 +147,15 @@ fn one_socket_subscribes_to_and_updates_many_sessions() {
     let (mut is_acknowledged, mut is_solved) = (false, false);
     while !(is_acknowledged && is_solved) {
         let message = socket.json();
-        assert_ne!(message["session_id"], one.as_str(), "it is not followed any more: {message}");
+        assert_ne!(
+            message["session_id"],
+            one.as_str(),
+            "received a message after unsubscribing: {message}"
+        );
         is_acknowledged |= message["in_reply_to"] == "cost_update";
         is_solved |= message["type"] == "convergence_signal" && message["system_version"] == 2;
     }
-    // It may be followed again, and tells what it came to meanwhile.
+    // Resubscribing delivers the state that the session has reached in the meantime.
     assert_eq!(socket.request(&session_message("subscribe", &one))["type"], "subscribed");
     loop {
         let message = socket.next_of_type("iteration_update");
@@ -263,7 +267,7 @@ fn cancel_notifies_subscribers() {
         get(server.address, &format!("/api/v1/sessions/{session}/stream")).frames();
     assert_eq!(subscriber.next().unwrap()["type"], "session_opened");
     socket.send_json(&session_message("cancel", &session));
-    // The answer and the end of the stream come in either order.
+    // The response and the end of the stream may arrive in either order.
     let (mut is_cancelled, mut has_ended) = (false, false);
     while !(is_cancelled && has_ended) {
         let message = socket.json();
@@ -316,7 +320,7 @@ fn fragmented_message_may_be_interleaved_with_pings() {
     let server = TestServer::start();
     let mut socket = Socket::open(server.address);
     let text = r#"{"type": "ping", "request_id": "grüße"}"#.as_bytes();
-    // The cut goes through a letter of two bytes.
+    // Split inside a two-byte UTF-8 character.
     let split = 1 + text.iter().position(|&byte| byte >= 0x80).unwrap();
     let mut bytes = masked(TEXT, &text[..split]);
     bytes.extend(masked(0x80 | PING, b"between"));
@@ -338,14 +342,14 @@ fn json_split_across_messages_is_reassembled() {
         socket.send(line);
     }
     assert_eq!(socket.json()["type"], "pong");
-    // One that is never ended is named when the next message comes, which counts.
+    // An unfinished message is rejected when the next message arrives, which is processed normally.
     socket.send(r#"{"type": "subscribe","#);
     socket.send(r#"{"type": "ping", "request_id": 2}"#);
     let rejected = socket.json();
     assert_eq!(rejected["problem"]["type"], "/problems/malformed-body", "{rejected}");
     assert_eq!(rejected["in_reply_to"], "subscribe");
     assert_eq!(socket.json()["request_id"], 2);
-    // Or after a while.
+    // If no message follows, it is rejected after a timeout.
     socket.send(r#"{"request_id": 3,"#);
     assert_eq!(socket.json()["request_id"], 3);
 }

@@ -1,4 +1,4 @@
-//! A real witness, as a lying owner meets it.
+//! Tests of a real validator against a Byzantine session owner.
 
 use std::fs;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::{Fixture, PeerConnection};
 use crate::http::client::get;
 use crate::http::swarm::certificates::ValidatorDir;
 
-/// `2 x = b`.
+/// Returns the 1 × 1 system `2 x = b`.
 fn system(b: f64) -> LinearSystem {
     LinearSystem::assemble(1, 1, MatrixArrays::Dense { values: vec![2.0] }, vec![b]).unwrap()
 }
@@ -39,7 +39,7 @@ fn add(after: u64, value: f64) -> ValidatorRequest {
     })])
 }
 
-/// `v1` claims that `x` solves the system.
+/// Builds a proposal, signed by validator `v1`, that claims that `x` solves `2 x = b`.
 fn propose(keys: &ValidatorDir, version: u64, b: f64, x: f64) -> ValidatorRequest {
     let read = |name| fs::read_to_string(keys.0.path().join(name)).unwrap();
     let statement = Statement {

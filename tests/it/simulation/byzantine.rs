@@ -1,4 +1,4 @@
-//! Worlds whose nodes are validators, some of which lie.
+//! Simulations of validator clusters in which some nodes are Byzantine.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,9 @@ use weir::simulation::trace::TraceEntry;
 
 use super::{BYZANTINE, run};
 
-/// The shipped world with so many nodes, these lies of nodes from start to end, and these other faults.
+/// Returns the `BYZANTINE` scenario with `nodes` nodes and explicit faults instead of random ones.
+/// Each `(node, kind)` in `byzantine_faults` lasts for the whole run, and `faults` is the YAML of
+/// further faults.
 fn scenario_with(nodes: u16, byzantine_faults: &[(u16, &str)], faults: &str) -> String {
     let format_fault = |(node, kind): &(u16, &str)| {
         format!("{{ node: {node}, kind: {kind}, at: 0 s, duration: 60 s }}, ")
@@ -26,7 +28,8 @@ fn scenario_with(nodes: u16, byzantine_faults: &[(u16, &str)], faults: &str) -> 
     )
 }
 
-/// Who is named by others than the first two nodes, which may lie.
+/// Returns the validators accused of contradicting themselves. Accusations by nodes 0 and 1, which
+/// may be Byzantine, are ignored.
 fn exposed_validators(outcome: &RunOutcome) -> Vec<&str> {
     let names = outcome.trace.entries().iter().filter_map(|entry| match entry {
         TraceEntry::Event(Record {
@@ -55,7 +58,7 @@ fn invariants_hold_with_byzantine_minority() {
         let outcome = runner::run(&scenario, seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         let byzantine_nodes =
-            (0..7).filter(|node| outcome.trace.contains(&format!("liar/node-{node}")));
+            (0..7).filter(|node| outcome.trace.contains(&format!("byzantine/node-{node}")));
         sizes.insert((scenario.instantiate(seed).nodes, byzantine_nodes.count()));
         injected.extend(outcome.faults.into_keys().filter(|kind| kind.is_byzantine()));
         checked.extend(outcome.findings.check_counts.into_keys());
@@ -80,7 +83,7 @@ fn byzantine_node_is_outvoted_and_exposed_by_its_signatures() {
         let outcome = run(&scenario_with(4, &[(0, fault)], ""), 1);
         assert_eq!(outcome.findings.violations, [], "{fault}");
         assert!(outcome.faults.keys().any(|kind| kind.as_str() == fault), "{fault}");
-        assert_eq!(outcome.trace.matches("is certified at rest").count(), 4, "{fault}");
+        assert_eq!(outcome.trace.matches("idle session certified").count(), 4, "{fault}");
         assert_eq!(exposed_validators(&outcome), expected, "{fault}");
     }
 }
@@ -90,7 +93,7 @@ fn false_solution_gets_no_quorum_despite_collusion() {
     let owner = "{ kind: false_solution, at: 0 s, duration: 500 ms }";
     let outcome = run(&scenario_with(7, &[(1, "false_verdict")], owner), 1);
     assert_eq!(outcome.findings.violations, []);
-    assert!(outcome.trace.contains("false_verdict in place of Refuted"), "{}", outcome.trace);
+    assert!(outcome.trace.contains("false_verdict instead of Refuted"), "{}", outcome.trace);
     assert_eq!(exposed_validators(&outcome), ["node-0", "node-1"]);
 }
 
@@ -99,8 +102,8 @@ fn ledger_rejects_second_system_and_stale_epoch_after_crash() {
     let second = "{ node: 2, kind: crash, at: 150 ms }, { kind: double_proposal, at: 200 ms, duration: 200 ms }";
     let earlier = "{ node: 2, kind: crash, at: 100 ms }, { node: 3, kind: crash, at: 500 ms }";
     for (text, detail) in [
-        (scenario_with(4, &[], second), "two systems"),
-        (scenario_with(4, &[(0, "stale_epoch")], earlier), "an earlier life"),
+        (scenario_with(4, &[], second), "two different systems"),
+        (scenario_with(4, &[(0, "stale_epoch")], earlier), "a stale epoch"),
     ] {
         let scenario = Scenario::from_yaml(&text).unwrap();
         assert_eq!(runner::run(&scenario, 1).unwrap().findings.violations, []);
@@ -115,7 +118,7 @@ fn ledger_rejects_second_system_and_stale_epoch_after_crash() {
 fn checker_reports_violations_with_two_byzantine_nodes_of_four() {
     assert_violation(
         &run(&scenario_with(4, &[(0, "equivocation"), (1, "stale_epoch")], ""), 1),
-        "two systems are certified",
+        "two different systems were certified",
     );
     assert_violation(
         &run(&scenario_with(4, &[(0, "withheld_votes"), (1, "withheld_votes")], ""), 1),
@@ -123,13 +126,14 @@ fn checker_reports_violations_with_two_byzantine_nodes_of_four() {
     );
 }
 
-/// Witnesses have refused a version, and both sessions get their two certificates at rest all the same.
+/// Asserts that validators declined a version as superseded, and that each of the two sessions
+/// still got two certificates while idle.
 #[track_caller]
 fn assert_certified_in_new_epoch(outcome: &RunOutcome) {
     let RunOutcome { findings, trace, .. } = outcome;
     assert_eq!(findings.violations, []);
     assert!(trace.contains("Superseded, Superseded"), "{trace}");
-    assert_eq!(trace.matches("is certified at rest").count(), 4, "{trace}");
+    assert_eq!(trace.matches("idle session certified").count(), 4, "{trace}");
 }
 
 #[test]
@@ -151,7 +155,8 @@ fn session_is_certified_in_new_epoch_after_store_loses_takeover() {
     ));
 }
 
-/// The update waits for a checkpoint. The worker fails while it announces votes, and then the checkpoint turns out lost.
+/// The update waits for a checkpoint. The worker panics while the session is publishing votes, and
+/// the checkpoint then turns out to be lost.
 #[test]
 fn update_gets_reply_when_store_fails_after_session_ends() {
     let losses = [377, 613, 804, 904]
@@ -165,9 +170,9 @@ fn update_gets_reply_when_store_fails_after_session_ends() {
 #[test]
 fn scenario_with_uncheckable_certificates_is_rejected() {
     for (from, to, expected) in [
-        ("validators: true", "", "lies take `validators: true`"),
+        ("validators: true", "", "Byzantine faults require `validators: true`"),
         ("nodes: 4", "nodes: 3", "at least 4 nodes"),
-        ("  store:", "  # store:", "`validators` takes"),
+        ("  store:", "  # store:", "`validators` requires"),
         ("burst: 2", "unkeyed_every: 2", "session `dominant`: with `validators`"),
         ("max_count: 12", "max_count: 0", "random_byzantine_faults.max_count"),
     ] {

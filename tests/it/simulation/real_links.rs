@@ -1,4 +1,5 @@
-//! Simulated links stand for real ones: one conversation gives the same frames over both.
+//! Checks the fidelity of simulated links: the same workload must produce the same frames over
+//! simulated and real links.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ use crate::storage::Redis;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// Opens sessions at the first node, and does all else at the second.
+/// Opens sessions on the first node, subscribes and sends updates through the second, and returns
+/// the received frames.
 async fn run_workload(nodes: Vec<Node>) -> Vec<Value> {
     let (owner, relay) = (&nodes[0], &nodes[1]);
     [stream_solve(owner, relay).await, update_costs(owner, relay).await].concat()
@@ -32,7 +34,7 @@ async fn run_workload(nodes: Vec<Node>) -> Vec<Value> {
 
 fn new_session(method: MethodName) -> NewSession {
     let mut request = live_session(gallery::resistor_grid(4, 1).unwrap(), method);
-    // How often states are checked depends on how long that takes.
+    // The frequency of verification depends on measured time.
     request.stream.verification_enabled = false;
     request
 }
@@ -41,7 +43,8 @@ async fn subscribe(node: &Node, session: SessionId) -> FrameReceiver {
     node.subscribe(session, true, Some(FrameSequence(1)), &ClientSocket::default()).await.unwrap()
 }
 
-/// Every frame of a solve. It is over before, so that none is conflated.
+/// Returns every frame of a one-shot solve. Subscribes only after the solve has ended, so that no
+/// frame is conflated.
 async fn stream_solve(owner: &Node, relay: &Node) -> Vec<Value> {
     let mut request = new_session("cg".parse().unwrap());
     (request.stream.live, request.stream.update_every) =
@@ -53,7 +56,8 @@ async fn stream_solve(owner: &Node, relay: &Node) -> Vec<Value> {
     received
 }
 
-/// What a live session says of each change. Its engines are chosen by measured times, so their frames are left out.
+/// Returns the frames with which a live session reports five updates. Strategy selection depends on
+/// measured time, so frames that depend on the strategy are omitted.
 async fn update_costs(owner: &Node, relay: &Node) -> Vec<Value> {
     let OpenedSession { session, frames: first } =
         owner.open(new_session(MethodName::Direct)).await.unwrap();
@@ -75,11 +79,12 @@ async fn update_costs(owner: &Node, relay: &Node) -> Vec<Value> {
     received.iter().map(|frame| fields.map(|name| frame[name].clone()).into()).collect()
 }
 
-/// The frames up to one of this type, without what depends on chance or on a clock.
+/// Reads frames until one of type `last` arrives. Returns them as JSON, without the fields that
+/// depend on randomness or time.
 async fn read_until(frames: &mut FrameReceiver, last: &str) -> Vec<Value> {
     let mut received: Vec<Value> = vec![];
     while received.iter().all(|frame| frame["type"] != last) {
-        for frame in frames.next().await.expect("the stream goes on").frames() {
+        for frame in frames.next().await.expect("the stream is still open").frames() {
             let mut text = vec![];
             write_frame(&mut text, frame);
             let mut fields: serde_json::Map<_, _> = serde_json::from_slice(&text).unwrap();

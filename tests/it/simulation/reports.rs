@@ -1,4 +1,4 @@
-//! Worlds in which some agents send false reports.
+//! Simulations in which some agents send false reports.
 
 use weir::policy::invariants::Invariant::FalseReportsAreMasked;
 use weir::protocol::frame::FrameBody;
@@ -20,7 +20,7 @@ fn minority_of_false_reports_is_masked_across_takeovers() {
             .filter(|(_, it)| matches!(it.body, FrameBody::Restored(_)))
             .count();
     }
-    assert!(checks > 400 && takeovers > 4, "{checks} looks, {takeovers} takeovers");
+    assert!(checks > 400 && takeovers > 4, "{checks} checks, {takeovers} takeovers");
 }
 
 #[test]

@@ -13,7 +13,8 @@ const SLOW_READERS: &str = include_str!("../../../scenarios/slow_readers.yaml");
 const NO_FAULTS: &str = include_str!("../../../scenarios/no_faults.yaml");
 const LOST_LEASE: &str = include_str!("../../../scenarios/lost_lease.yaml");
 
-/// Defines one test per seeded bug, from the invariant that it violates, a scenario and a known seed.
+/// Defines one test per seeded bug, from the invariant that it violates, a scenario and a known
+/// seed.
 macro_rules! seeded_bugs {
     ($($test:ident: $bug:ident breaks $invariant:ident in $scenario:ident at $seed:literal;)+) => {
         $(

@@ -1,4 +1,4 @@
-//! Worlds of several nodes that share a store and relay to each other.
+//! Simulations of clusters whose nodes share a store and relay requests to each other.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,7 @@ fn check_sweep(text: &str, seeds: u64) {
         injected.extend(outcome.faults.into_keys());
         checked.extend(outcome.findings.check_counts.into_keys());
     }
-    assert_eq!(injected, scenario.fault_kinds(), "what never strikes is not judged");
+    assert_eq!(injected, scenario.fault_kinds(), "every fault kind must be injected at least once");
     for invariant in [
         Invariant::SessionsHaveOneOwner,
         Invariant::ClockSkewIsSafe,
@@ -66,26 +66,27 @@ fn seed_determines_node_count() {
     assert_eq!(counts, (3..=7).collect());
 }
 
-/// The smallest worlds in which something did not hold once, with their seeds.
+/// Runs the minimized scenarios of past failures, each with its seed.
 #[test]
 fn regression_scenarios_pass() {
     for (seed, text) in [
-        (757, include_str!("../cases/simulations/store-away-twice-757.yaml")),
-        (825, include_str!("../cases/simulations/back-after-all-was-lost-825.yaml")),
-        (1367, include_str!("../cases/simulations/death-while-writing-again-1367.yaml")),
-        (1038, include_str!("../cases/simulations/latest-life-is-forgotten-1038.yaml")),
-        (817, include_str!("../cases/simulations/back-at-a-former-owner-817.yaml")),
-        (5303, include_str!("../cases/simulations/back-at-a-draining-owner-5303.yaml")),
-        (3020, include_str!("../cases/simulations/drain-after-a-loss-3020.yaml")),
-        (3754, include_str!("../cases/simulations/owner-is-back-before-the-denial-3754.yaml")),
-        (714, include_str!("../cases/simulations/retry-holds-up-commits-714.yaml")),
+        (757, include_str!("../cases/simulations/two-store-outages-757.yaml")),
+        (825, include_str!("../cases/simulations/reconnect-after-total-store-loss-825.yaml")),
+        (1367, include_str!("../cases/simulations/crash-during-rewrite-1367.yaml")),
+        (1038, include_str!("../cases/simulations/store-loses-latest-epoch-1038.yaml")),
+        (817, include_str!("../cases/simulations/reconnect-to-former-owner-817.yaml")),
+        (5303, include_str!("../cases/simulations/reconnect-to-draining-owner-5303.yaml")),
+        (3020, include_str!("../cases/simulations/drain-after-store-loss-3020.yaml")),
+        (3754, include_str!("../cases/simulations/owner-recovers-before-not-found-3754.yaml")),
+        (714, include_str!("../cases/simulations/retry-delays-commits-714.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
     }
 }
 
-/// Three nodes, and one of them stays dead until the client is done.
+/// Returns a three-node scenario in which the session's owner fails at `at_ms` and stays down until
+/// the client has finished.
 fn node_failure_scenario(kind: &str, at_ms: u64) -> String {
     let sessions = "sessions:
   - name: grid
@@ -94,13 +95,14 @@ fn node_failure_scenario(kind: &str, at_ms: u64) -> String {
     client: { reconnects_after: 1 ms }
 ";
     format!(
-        "name: a node dies\ntime_limit: 100 s\nnodes: 3\n\
+        "name: a node fails\ntime_limit: 100 s\nnodes: 3\n\
          node: {{ store: {{ durability: sync, latency: 500us, lease: 300 ms }} }}\n{sessions}\
          faults: [{{ at: {at_ms} ms, kind: {kind}, duration: 5 s }}]\n"
     )
 }
 
-/// The client has its next frame within `limit`, whenever its node dies.
+/// Asserts, for each failure time, that the client receives a `restored` frame within `limit` of
+/// its node failing.
 fn check_failover(kind: &str, times_ms: impl Iterator<Item = u64>, limit: Duration) {
     for at_ms in times_ms {
         let outcome = run(&node_failure_scenario(kind, at_ms), at_ms);
@@ -108,7 +110,7 @@ fn check_failover(kind: &str, times_ms: impl Iterator<Item = u64>, limit: Durati
         let failed_at = Moment::default().after(Duration::from_millis(at_ms));
         let frames = outcome.trace.frames_of("grid");
         let mut restored = frames.filter(|(_, frame)| matches!(frame.body, FrameBody::Restored(_)));
-        let waited = restored.next().expect("the client comes back").0.since(failed_at);
+        let waited = restored.next().expect("the client reconnects").0.since(failed_at);
         assert!(waited < limit, "at {at_ms} ms: {waited:?}");
     }
 }
@@ -119,13 +121,15 @@ fn session_fails_over_when_lease_expires() {
     check_failover("power_loss", times_ms, Duration::from_millis(400));
 }
 
-/// During its own first lease no node takes anything over.
+/// The crashes start after 300 ms, because a node takes over no sessions during its first lease
+/// period.
 #[test]
 fn session_fails_over_early_on_connection_refused() {
     check_failover("crash", (310..=510).step_by(10), Duration::from_millis(50));
 }
 
-/// Otherwise they would refuse each other's links if the store failed soon after a start.
+/// Without early discovery, nodes would reject each other's links if the store failed soon after
+/// startup.
 #[test]
 fn peers_are_discovered_before_first_lease_renewal() {
     let outcome = run(&node_failure_scenario("crash", 500), 1);
@@ -138,7 +142,7 @@ fn peers_are_discovered_before_first_lease_renewal() {
 }
 
 const RELAYED_UPDATES: &str = "
-name: updates at the wrong node
+name: relayed updates
 time_limit: 10 s
 nodes: 3
 node: { store: { durability: interval } }
@@ -150,7 +154,7 @@ sessions:
     client: { reconnects_after: 50 ms, subscriber_node: 1, sender_node: 2 }
 ";
 
-/// Plan 7.1.
+/// The 2 ms limit is from section 7.1 of the specification.
 #[test]
 fn relayed_update_p99_latency_is_within_2_ms() {
     let outcome = run(RELAYED_UPDATES, 1);
@@ -158,20 +162,17 @@ fn relayed_update_p99_latency_is_within_2_ms() {
     let (mut sent_at, mut latencies) =
         (Moment::default().after(Duration::from_millis(100)), vec![]);
     for entry in outcome.trace.entries() {
-        if matches!(entry, TraceEntry::Note { message, .. } if message.contains("counts from")) {
+        if matches!(entry, TraceEntry::Note { message, .. } if message.contains("applied at")) {
             latencies.push(entry.at().since(sent_at));
             sent_at = entry.at().after(Duration::from_millis(1));
         }
     }
     latencies.sort();
     assert_eq!(latencies.len(), 300);
-    println!(
-        "median {:?}, 99 % {:?}, longest {:?}",
-        latencies[150], latencies[296], latencies[299]
-    );
+    println!("median {:?}, p99 {:?}, max {:?}", latencies[150], latencies[296], latencies[299]);
     assert!(
         latencies[0] >= Duration::from_micros(400),
-        "each crosses the link twice: {latencies:?}"
+        "each update needs a round trip between nodes: {latencies:?}"
     );
     assert!(latencies[296] <= Duration::from_millis(2), "{latencies:?}");
 }

@@ -1,4 +1,4 @@
-//! What every feed log promises, each by the real one.
+//! Contract tests of every `FeedLog` backend.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ pub fn check_contract(storage: &dyn Storage) {
     let outcomes = log.append(&prices, entries).unwrap().outcomes;
     drop(log);
 
-    // Entries and names outlast the process.
+    // Entries and idempotency keys survive a restart.
     let mut log = open();
     let [first, second]: [Entry; 2] = read_all_after(&mut *log, &prices, start).try_into().unwrap();
     let (one, two) = (first.position, second.position);
@@ -50,7 +50,8 @@ pub fn check_contract(storage: &dyn Storage) {
     assert_eq!(outcomes, [Accepted(one), Accepted(two), Duplicate(one), Conflict(two)]);
     assert_eq!(log.append(&prices, vec![entry(2, 5)]).unwrap().outcomes, [Duplicate(two)]);
 
-    // Three entries of 5 MiB fit, and the reader sees that others came before.
+    // Only three entries of 5 MiB are retained, and the reader can detect that earlier ones were
+    // dropped.
     for key in 3..=7 {
         log.append(&prices, vec![entry(key, 5 << 20)]).unwrap();
     }
@@ -58,7 +59,8 @@ pub fn check_contract(storage: &dyn Storage) {
     assert_eq!(retained.iter().map(|it| it.record[0]).collect::<Vec<_>>(), [5, 6, 7]);
     assert!(retained[0].previous > two);
 
-    // A reader is ahead of a log that has lost its end. No position is given twice then.
+    // If a reader is ahead of the head, the log has lost entries. The head then moves past the
+    // reader, so that no position is reused.
     let beyond_head = FeedPosition(retained[2].position.0 + 1_000_000_000);
     let head = log.read(&prices, beyond_head).unwrap().head;
     log.append(&prices, vec![entry(1, 5)]).unwrap();
@@ -77,7 +79,7 @@ fn check_limits(open: impl Fn(Duration) -> Box<dyn FeedLog>) {
     log.append(&feed("b", "prices"), vec![]).unwrap();
     assert_eq!(read_all_after(&mut *log, &feed("b", "prices"), FeedPosition(0)), []);
 
-    // Feeds whose time is over make room.
+    // Expired feeds do not count toward the limit.
     let mut log = open(Duration::ZERO);
     for number in 0..=MAX_FEEDS {
         log.append(&feed("c", &number.to_string()), vec![]).unwrap();

@@ -1,4 +1,4 @@
-//! Every kind of frame, as a line.
+//! Tests of the encoding of every frame type.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -212,7 +212,7 @@ fn bodies() -> Vec<FrameBody> {
             problem: StreamError {
                 kind: ProblemKind::Internal,
                 detail: "a worker failed".into(),
-                hint: Some("send it again".into()),
+                hint: Some("retry the request".into()),
             },
         },
         FrameBody::End(End {
@@ -230,7 +230,8 @@ fn bodies() -> Vec<FrameBody> {
     ]
 }
 
-/// Frames with the optional fields that [`bodies`] leaves out or sets, and with norms that overflow.
+/// Frames with the optional fields that [`bodies`] leaves out or sets, and with norms that
+/// overflow.
 fn unusual_bodies() -> Vec<FrameBody> {
     let FrameBody::IterationUpdate(update) = update(1) else { unreachable!() };
     let undetermined = Undetermined {
@@ -243,7 +244,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
     };
     let accuracy = Accuracy {
         error_bound: ErrorBound { kind: BoundKind::Estimated, absolute: 0.5, relative: None },
-        accuracy_warning: Some("no digit of x is certain".into()),
+        accuracy_warning: Some("x may have no correct digits".into()),
         rounding_limited: true,
         undetermined: vec![undetermined],
         undetermined_omitted: 3,
@@ -360,13 +361,15 @@ fn every_frame_is_one_line_of_json() {
     insta::assert_snapshot!(lines);
 }
 
-/// The line with its analysis left out, which has tests of its own: here it counts that it is the
-/// analysis of the system, whole, and the last member.
+/// Redacts the analysis in `line`, because it has its own tests. First asserts that it is the
+/// complete analysis of the example system and the last field.
 fn without_analysis(line: &str, value: &serde_json::Value) -> String {
     let Some((before, analysis)) = line.split_once("\"analysis\":") else {
         return line.to_owned();
     };
-    let FrameBody::SessionOpened(opened) = opened() else { unreachable!("as built above") };
+    let FrameBody::SessionOpened(opened) = opened() else {
+        unreachable!("`opened` returns a `SessionOpened` frame")
+    };
     let expected = serde_json::to_string(opened.analysis.as_ref()).unwrap();
     assert_eq!(analysis, format!("{expected}}}\n"));
     assert_eq!(
@@ -381,7 +384,7 @@ fn hand_written_updates_equal_the_derived_form() {
     let mut compared = 0;
     for body in all_bodies() {
         let FrameBody::IterationUpdate(mut update) = body.clone() else { continue };
-        // Only other nodes get this field.
+        // This field is only sent between nodes.
         update.x_partial.previous.clear();
         let derived = serde_json::to_string(&update).unwrap();
         let line = String::from_utf8(line(&frame(1, body))).unwrap();
@@ -409,7 +412,7 @@ fn floats_round_trip_exactly() {
     assert_eq!(values, expected);
 }
 
-/// The text of a frame in pieces of about `piece` bytes.
+/// Encodes a frame in chunks of about `chunk_bytes` bytes.
 fn encode_chunks(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> Vec<Vec<u8>> {
     let mut encoder = FrameEncoder::new(Arc::new(frame(7, body)), format);
     let mut chunks = Vec::new();
@@ -423,11 +426,14 @@ fn encode_chunks(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> V
     }
 }
 
-/// The text of a frame, taken in such pieces.
+/// Encodes a frame in chunks, checks their sizes, and returns their concatenation.
 fn encode(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> Vec<u8> {
     let chunks = encode_chunks(body, format, chunk_bytes);
     for out in &chunks {
-        assert!(out.len() < chunk_bytes + 64 || out.len() < 2_000, "a piece stays near its size");
+        assert!(
+            out.len() < chunk_bytes + 64 || out.len() < 2_000,
+            "a chunk is much larger than requested"
+        );
     }
     chunks.concat()
 }
@@ -470,9 +476,13 @@ fn chunked_update_equals_the_whole_line() {
         let whole = line(&frame(7, update(entries)));
         for chunk_bytes in [1, 100, 16_384, 10_000_000] {
             let chunks = encode_chunks(update(entries), StreamFormat::Ndjson, chunk_bytes);
-            assert!(chunks.concat() == whole, "{entries} entries by {chunk_bytes} bytes");
+            assert!(chunks.concat() == whole, "{entries} entries in chunks of {chunk_bytes} bytes");
             let is_split = entries > 2_048 && chunk_bytes < whole.len();
-            assert_eq!(chunks.len() > 1, is_split, "{entries} entries by {chunk_bytes} bytes");
+            assert_eq!(
+                chunks.len() > 1,
+                is_split,
+                "{entries} entries in chunks of {chunk_bytes} bytes"
+            );
         }
     }
 }
@@ -490,7 +500,7 @@ fn chunked_sse_event_has_one_header_and_terminator() {
 fn million_entry_update_respects_chunk_size() {
     let chunks = encode_chunks(update(1_000_000), StreamFormat::Ndjson, 16_384);
     let longest = chunks.iter().map(Vec::len).max().unwrap();
-    assert!(longest < 16_384 + 512, "{longest} bytes in one piece");
+    assert!(longest < 16_384 + 512, "the largest chunk has {longest} bytes");
     let value: serde_json::Value = serde_json::from_slice(&chunks.concat()).unwrap();
     assert_eq!(value["x_partial"]["indices"].as_array().unwrap().len(), 1_000_000);
     assert_eq!(value["x_partial"]["values"][999_999], 1.0 / 1_000_002.0);

@@ -42,7 +42,8 @@ fn schemas() {
     insta::assert_snapshot!(lines.join("\n"));
 }
 
-/// Lists the problem codes of an error response, and everything of any other.
+/// Summarizes a response: the problem codes of an error response, or the full description of any
+/// other response.
 fn response_outline(response: &Value) -> String {
     let problems = fields(&response["content"]["application/problem+json"]["examples"]);
     let mut parts: Vec<String> = problems.map(|(code, _)| code.clone()).collect();
@@ -56,7 +57,7 @@ fn response_outline(response: &Value) -> String {
     parts.join(" ")
 }
 
-/// Prints JSON without quotes, and a reference as the name of its target.
+/// Formats JSON without quotes, replacing each `$ref` with the name of its target.
 fn compact(value: &Value) -> String {
     let field = |(name, value): (&String, &Value)| match name.as_str() {
         "$ref" => compact(value).replace("#/components/schemas/", ""),
@@ -75,7 +76,7 @@ fn compact(value: &Value) -> String {
     }
 }
 
-fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub(super) fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 

@@ -1,4 +1,5 @@
-//! Requests to solve, as bodies: what they are read as, or the problem that answers them.
+//! Tests of solve request parsing: the resulting system and options, or the problem that is
+//! returned.
 
 use proptest::prelude::*;
 use weir::protocol::problem::{Problem, ProblemKind};
@@ -7,7 +8,7 @@ use weir::session::prepared::PreparedSession;
 use weir_solver::advanced::MatrixArrays;
 use weir_solver::{MethodName, PreconditionerName, Solver};
 
-/// The plan's example 9.1, word for word.
+/// Example 9.1 of the specification, verbatim. Its arrays do not form a valid system.
 const INVALID_EXAMPLE: &str = r#"{
 "matrix": {
 "rows": 1000,
@@ -27,7 +28,7 @@ const INVALID_EXAMPLE: &str = r#"{
 }
 }"#;
 
-/// Example 9.1 made a system; with every member of the plan's 2.1.
+/// Example 9.1 corrected to a valid system, with every field from section 2.1 of the specification.
 const FULL_EXAMPLE: &str = r#"{
 "type": "solve_request",
 "session_id": "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11",
@@ -62,7 +63,7 @@ fn prepare(body: &str) -> Result<PreparedSession, Problem> {
 
 fn problem(body: &str) -> Problem {
     match prepare(body) {
-        Ok(_) => panic!("accepted: {body}"),
+        Ok(_) => panic!("unexpectedly accepted: {body}"),
         Err(problem) => problem,
     }
 }
@@ -103,7 +104,7 @@ fn pretty(problem: &Problem) -> String {
     serde_json::to_string_pretty(&value).unwrap()
 }
 
-/// A request around `matrix` with a vector of two.
+/// Returns a request body with the given `matrix` JSON and a right-hand side of length 2.
 fn request_with_matrix(matrix: &str) -> String {
     format!(r#"{{"matrix": {matrix}, "vector": [1, 2]}}"#)
 }
@@ -134,7 +135,8 @@ fn every_matrix_format_yields_the_same_system() {
     }
 }
 
-/// The pointers of the faults of `body`.
+/// Asserts that `body` is rejected with `kind`, and that its field errors have exactly these JSON
+/// `pointers`.
 fn assert_problem(body: &str, kind: ProblemKind, pointers: &[&str]) {
     let problem = problem(body);
     let found: Vec<_> = problem.errors.iter().map(|entry| entry.pointer.as_str()).collect();
@@ -227,7 +229,7 @@ fn misspelled_option_is_ignored_with_a_hint() {
     let details: Vec<_> = session.warnings.iter().map(|w| w.detail.as_str()).collect();
     assert_eq!(
         details,
-        ["unknown member, ignored; did you mean `tolerance`?", "unknown member, ignored"]
+        ["unknown field, ignored; did you mean `tolerance`?", "unknown field, ignored"]
     );
 }
 
@@ -285,7 +287,7 @@ fn malformed_json_errors_report_their_location() {
     assert!(not_finite.detail.contains("must be finite"), "{}", not_finite.detail);
     assert_eq!(problem("").kind, ProblemKind::MalformedBody);
     let not_utf8 = SolveRequest::from_json(b"{\"a\": \"\xff\"}").unwrap_err();
-    assert_eq!(not_utf8.detail, "the body is not UTF-8 from byte 7 on");
+    assert_eq!(not_utf8.detail, "invalid UTF-8 at byte 7; encode the body as UTF-8");
 }
 
 fn request_json(arrays: &MatrixArrays, order: usize) -> String {
@@ -330,11 +332,7 @@ fn other_topologies_fall_back_to_mesh_with_a_warning() {
         );
         let found = SolveRequest::from_json(body.as_bytes()).unwrap().warnings;
         assert_eq!(found.len(), warnings);
-        assert!(
-            found
-                .iter()
-                .all(|it| it.pointer == "/flow_nexus/swarm_topology"
-                    && it.detail.contains("one hop"))
-        );
+        assert!(found.iter().all(|it| it.pointer == "/flow_nexus/swarm_topology"
+            && it.detail.contains("forwarded directly")));
     }
 }

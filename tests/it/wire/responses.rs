@@ -1,4 +1,4 @@
-//! The text of responses other than frames.
+//! Snapshots of the JSON encoding of responses other than frames.
 
 use std::time::Duration;
 

@@ -1,19 +1,20 @@
-"""Large sparse systems ``A x = b``: solved, told how well, and kept solved while ``A`` and ``b`` change.
+"""Solve large sparse linear systems ``A x = b``, with error bounds and incremental updates of ``A`` and ``b``.
 
-===============  =============================================================================================
-``solve``        solves once, and tells residual, error bound, method and why
-``live``         keeps a system solved while its numbers change
-``spsolve``      stands in for that of ``scipy.sparse.linalg``
-``factorized``   the same
-``connect``      uses a server that runs, in place of one of this process alone; its ``attach`` joins a live system
-``weir.aio``     ``solve`` and ``live`` for ``asyncio``
-===============  =============================================================================================
+===============  ==================================================================================
+``solve``        Solve a system once, and report the residual, the error bound and the method used.
+``live``         Open a live system, whose solution is updated incrementally.
+``spsolve``      Drop-in replacement for ``scipy.sparse.linalg.spsolve``.
+``factorized``   Drop-in replacement for ``scipy.sparse.linalg.factorized``.
+``connect``      Use a shared server. ``Server.attach`` gives access to its existing live systems.
+``weir.aio``     ``solve`` and ``live`` for ``asyncio``.
+===============  ==================================================================================
 
-The work is done by a server, ``weir``, which comes with this package. It starts with the first system and ends with the
-process. Environment variables say otherwise:
+The computation runs in the ``weir`` server, which is installed with this package. By default, a private server starts
+on first use and exits with the Python process. These environment variables change that:
 
-- ``WEIR_URL`` and ``WEIR_KEY`` name a server that runs, and the key or token that it wants.
-- ``WEIR_BINARY`` names another program to start. Its own variables, such as ``WEIR_MAX_MEMORY``, reach it.
+- ``WEIR_URL`` selects a running server, and ``WEIR_KEY`` is its API key or token.
+- ``WEIR_BINARY`` is the path of the executable to start. The private server inherits the environment, so settings such
+  as ``WEIR_MAX_MEMORY`` apply to it.
 """
 
 from weir._api import live, solve

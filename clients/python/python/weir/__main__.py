@@ -1,4 +1,4 @@
-"""``python -m weir`` is ``weir``, also where that is not on the path."""
+"""``python -m weir`` runs the ``weir`` executable, even if it is not on ``PATH``."""
 
 import os
 import sys

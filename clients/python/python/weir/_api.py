@@ -32,38 +32,54 @@ def solve(
     max_memory: int | None = None,
     **unknown_options: NoReturn,
 ) -> Solution:
-    """Solve ``A x = b`` and tell how good the solution is.
+    """Solve the linear system ``A x = b`` and report the accuracy of the solution.
 
     Parameters
     ----------
-    A : sparse or dense, shape (n, n)
-        Real numbers of any type; stored once or several times, in any order.
+    A : sparse array or array_like, shape (n, n)
+        Real square matrix of any dtype. Entries may be unsorted, and duplicates are summed.
     b : array_like, shape (n,) or (n, 1)
-    method : str, optional
-        ``"hybrid"`` looks at `A`, chooses among the others, and changes its mind when progress stalls. ``"cg"`` needs a
-        symmetric positive definite matrix.
-    preconditioner : str, optional
-        What suits, if it is not given.
+        Right-hand side.
+    method : {"hybrid", "direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"}, optional
+        Solution method. The default, ``"hybrid"``, analyzes `A`, selects one of the other methods, and switches if
+        progress stalls. ``"cg"`` requires a symmetric positive definite matrix.
+    preconditioner : {"none", "jacobi", "ilu", "amg"}, optional
+        Preconditioner of an iterative method. By default it is selected automatically.
     tolerance : float, optional
-        ``‖b − A x‖`` is at most so many times ``‖b‖``, and no row is far off by its own scale. If rounding errors make
-        that impossible, the solution has the best attainable accuracy, and its ``rounding_limited`` is true.
+        Relative tolerance. The solve converges when ``norm(b - A @ x) <= tolerance * norm(b)`` and the residual of each
+        row is small relative to the scale of that row. If rounding errors make that impossible, the solution has the
+        best attainable accuracy and its ``rounding_limited`` is True. Default is 1e-8.
     max_iterations : int, optional
-        10,000 if it is not given.
+        Maximum number of iterations. Default is 10,000.
     time_budget : float, optional
-        Seconds; looked at between steps.
-    restart, damping : optional
-        Of ``"gmres"``, and of ``"jacobi"`` and ``"gauss_seidel"``.
+        Time limit in seconds, checked between steps.
+    restart : int, optional
+        Number of iterations between restarts of ``"gmres"``.
+    damping : float, optional
+        Relaxation factor of ``"jacobi"`` and ``"gauss_seidel"``.
     max_memory : int, optional
-        Bytes that the method may need; 4 GiB if it is not given.
+        Memory limit of the method, in bytes. Default is 4 GiB.
+
+    Returns
+    -------
+    Solution
+        The solution vector with its residual, its error bound and the method used.
 
     Raises
     ------
     SolveError
-        No solution exists, or none was found; `x` of the exception is the best there was.
-    InvalidSystem, InvalidOption
-        There is nothing to be solved like this.
+        If no solution exists or none was found. The exception's ``x`` is the best approximation found.
+    InvalidSystem
+        If `A` and `b` do not form a square system of finite real numbers.
+    InvalidOption
+        If an option has an invalid value.
     ServerError
-        The server cannot be reached.
+        If the server is unreachable.
+
+    See Also
+    --------
+    live : Update the solution incrementally as `A` and `b` change.
+    spsolve : Drop-in replacement for SciPy's direct solver.
 
     Examples
     --------
@@ -96,33 +112,45 @@ def live(
     max_memory: int | None = None,
     **unknown_options: NoReturn,
 ) -> Live:
-    """Open a system that stays solved while its numbers change.
-
-    Takes the arguments of :func:`weir.solve` except `time_budget`, and raises the same errors for invalid input.
-
-    Where a part of the system has no solution, such as an island of a grid whose loads are not in balance, reading `x`
-    raises a :class:`SolveError`. That has an `x` of its own, with the parts that are solved.
+    """Open a live system, whose solution is updated incrementally as `A` and `b` change.
 
     Parameters
     ----------
+    A : sparse array or array_like, shape (n, n)
+        Initial matrix.
+    b : array_like, shape (n,) or (n, 1)
+        Initial right-hand side.
+    method, preconditioner, tolerance, max_iterations, restart, damping, max_memory : optional
+        See :func:`weir.solve`.
     update_tolerance : float, optional
-        After an update, the residual of each row is at most this fraction of the update's mean absolute change, or at
-        the rounding floor. This keeps time stepping from losing small increments. In [0, 1). 0 disables the criterion:
-        updates are then cheaper, and those below ``tolerance * norm(b)`` do not move `x`.
+        Tolerance relative to the size of an update, in [0, 1). After an update, the residual of each row is at most
+        this fraction of the update's mean absolute change, or at the rounding floor. This prevents time stepping from
+        losing small increments. 0 disables the criterion: updates are then cheaper, and those below
+        ``tolerance * norm(b)`` do not change ``x``. Default is 1e-6.
 
     Returns
     -------
     Live
-        To be closed at the end, best by ``with``.
+        The live system. Use it as a context manager, or call its ``close`` method.
+
+    Raises
+    ------
+    InvalidSystem, InvalidOption, ServerError
+        See :func:`weir.solve`.
+
+    Notes
+    -----
+    If part of the system has no solution, such as an island of a power grid with unbalanced loads, reading ``x`` raises
+    :class:`SolveError`. The exception's ``x`` contains the solution of the other parts.
 
     Examples
     --------
     >>> import weir
     >>> with weir.live([[4, 1], [1, 3]], [1, 2]) as system:
     ...     before = system.x
-    ...     system.add(0, +0.5)                  # b[0] changes
-    ...     after = system.x                     # waits until that change is solved
-    ...     system.update(b=[1, 2])              # sends only what differs
+    ...     system.add(0, +0.5)                  # b[0] += 0.5
+    ...     after = system.x                     # waits for the updated solution
+    ...     system.update(b=[1, 2])              # sends only the changed entries
     1
     >>> (after - before).round(3)
     array([ 0.136, -0.045])

@@ -1,4 +1,4 @@
-"""What SciPy takes as a system, as the arrays that are sent, and what differs between two of them."""
+"""Validation and conversion of user-supplied arrays, and a mutable sparse matrix that computes differences."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ Array = np.ndarray[Any, Any]
 Vector = np.ndarray[Any, np.dtype[np.float64]]
 
 COMPLEX_HINT = (
-    "solve for the real and the imaginary part of x together: "
+    "solve the equivalent real system for the real and imaginary parts of x: "
     "scipy.sparse.block_array([[A.real, -A.imag], [A.imag, A.real]]) and numpy.concatenate([b.real, b.imag])"
 )
 
 
 def as_compressed(A: Any) -> Any:
-    """`A` as a SciPy array of compressed rows or columns with 64-bit floats; without a copy where it is one already.
+    """Convert `A` to a float64 CSR or CSC matrix, without a copy if it already is one.
 
     Raises
     ------
     InvalidSystem
-        `A` is not square, not real, or not finite.
+        If `A` is not square, real and finite.
     """
     array = _compressed(A)
     if not np.isfinite(array.data).all():
@@ -33,14 +33,14 @@ def as_compressed(A: Any) -> Any:
 
 
 def _compressed(A: Any) -> Any:
-    """The same, of any numbers."""
+    """Like `as_compressed`, but without checking a sparse matrix for non-finite entries."""
     if not sparse.issparse(A):
         A = sparse.csr_array(as_floats(A, "A", 2))
     if A.ndim != 2 or A.shape[0] != A.shape[1]:
-        raise InvalidSystem(f"expected a square matrix, found one of shape {A.shape}", "invalid_system")
+        raise InvalidSystem(f"expected a square matrix, found shape {A.shape}", "invalid_system")
     if A.dtype.kind == "c":
-        raise InvalidSystem("weir solves real systems, and A is complex", "invalid_system", COMPLEX_HINT)
-    # Conversions between formats know the byte order of this machine alone.
+        raise InvalidSystem("A is complex; weir solves only real systems", "invalid_system", COMPLEX_HINT)
+    # SciPy's format conversions support only the native byte order.
     A = A.astype(np.float64, copy=False)
     return A if A.format in ("csr", "csc") else A.tocsr()
 
@@ -49,30 +49,30 @@ def _check_finite(rows: Array, cols: Array, values: Vector) -> None:
     invalid = np.flatnonzero(~np.isfinite(values))
     if len(invalid):
         entry = f"A[{rows[invalid[0]]}, {cols[invalid[0]]}]"
-        raise InvalidSystem(f"expected finite numbers, and {entry} is {values[invalid[0]]}", "invalid_system")
+        raise InvalidSystem(f"expected finite numbers, but {entry} is {values[invalid[0]]}", "invalid_system")
 
 
 def as_vector(b: Any, rows: int) -> Vector:
-    """`b` as a vector of 64-bit floats. A column counts as one, sparse or not.
+    """Convert `b`, a vector or a sparse or dense column, to a float64 vector.
 
     Raises
     ------
     InvalidSystem
-        `b` has another length, is not real, or not finite.
+        If `b` has the wrong length, or is not real and finite.
     """
     vector = as_floats(b.toarray() if sparse.issparse(b) else b, "b")
     if vector.shape not in ((rows,), (rows, 1)):
-        detail = f"expected b of shape ({rows},), as A has {rows} rows, found {vector.shape}"
+        detail = f"A has {rows:,} rows, so b must have shape ({rows},); found {vector.shape}"
         raise InvalidSystem(detail, "invalid_system")
     return vector.reshape(rows)
 
 
 def as_floats(values: Any, name: str, dimensions: int | None = None) -> Vector:
-    """Finite 64-bit floats in the shape that `values` have; without a copy where they are that already."""
+    """Convert `values` to a finite float64 array of the same shape, without a copy if it already is one."""
     try:
         array = np.asarray(values)
         if array.dtype.kind == "c":
-            raise InvalidSystem(f"weir solves real systems, and {name} is complex", "invalid_system", COMPLEX_HINT)
+            raise InvalidSystem(f"{name} is complex; weir solves only real systems", "invalid_system", COMPLEX_HINT)
         floats: Vector = array.astype(np.float64, copy=False)
     except (TypeError, ValueError) as error:
         if isinstance(error, InvalidSystem):
@@ -83,19 +83,19 @@ def as_floats(values: Any, name: str, dimensions: int | None = None) -> Vector:
     if not np.isfinite(floats).all():
         position = np.argwhere(~np.isfinite(floats))[0]
         where = f"{name}[{', '.join(map(str, position))}]" if floats.ndim else name
-        raise InvalidSystem(f"expected finite numbers, and {where} is {array[tuple(position)]}", "invalid_system")
+        raise InvalidSystem(f"expected finite numbers, but {where} is {array[tuple(position)]}", "invalid_system")
     return floats
 
 
 def as_indices(indices: Any, size: int) -> Array:
-    """Indices as numbers from 0, in the shape that they have. Slices, masks and negative ones are as in NumPy.
+    """Convert a NumPy-style index (integers, possibly negative, a slice or a mask) to an array of non-negative indices.
 
     Raises
     ------
     IndexError
-        There is no such entry.
+        If an index is out of range, or a mask has the wrong shape.
     TypeError
-        They are no indices.
+        If `indices` is not a valid index type.
     """
     if isinstance(indices, int) and -size <= indices < size:
         return np.array([indices % size])
@@ -109,18 +109,18 @@ def as_indices(indices: Any, size: int) -> Array:
     if array.size == 0:
         return np.empty(0, np.int64)
     if array.dtype.kind not in "iu":
-        raise TypeError(f"expected an index, which is a whole number from 0, found {array.flat[0]}")
+        raise TypeError(f"expected an integer index, found {array.flat[0]}")
     invalid = (array >= size) | (array < -size)
     if invalid.any():
-        raise IndexError(f"index {array[invalid][0]} is out of range for {size} unknowns")
+        raise IndexError(f"index {array[invalid][0]} is out of range for {size:,} unknowns")
     array = array.astype(np.int64)
     return np.where(array < 0, array + size, array)
 
 
 class Matrix:
-    """A copy of `A` that can be changed: compressed rows or columns, sorted, each entry once.
+    """A mutable copy of `A` in canonical CSR or CSC format: sorted indices and no duplicates.
 
-    Entries that become 0 stay stored, as they do in SciPy. Ctrl-C leaves it as it was, or changed, and nothing between.
+    As in SciPy, entries that become 0 remain stored. Modifications are atomic with respect to Ctrl-C.
     """
 
     def __init__(self, A: Any) -> None:
@@ -130,17 +130,17 @@ class Matrix:
 
     @property
     def array(self) -> Any:
-        """The matrix itself, not to be changed."""
+        """The underlying SciPy matrix. Callers must not modify it."""
         return self._array
 
     def __getitem__(self, coords: tuple[Array, Array]) -> Vector:
-        """The values at `rows` and `cols`; 0 where nothing is stored."""
+        """Return the values at ``(rows, cols)``, with 0 for entries that are not stored."""
         return _values_at(self._array, *coords)
 
     def set(self, rows: Array, cols: Array, values: Vector) -> Vector:
-        """Sets entries, each of them once, and answers with what they were.
+        """Set distinct entries and return their previous values.
 
-        O(k log r) for k entries in rows of r; O(nnz) where one was not stored.
+        Takes O(k log r) for k entries in rows of length r, or O(nnz) if an entry has to be inserted.
         """
         positions, is_stored = _find(self._array, rows, cols)
         old = np.zeros(len(positions))
@@ -152,16 +152,16 @@ class Matrix:
         return old
 
     def replace_with(self, A: Any) -> tuple[Array, Array, Vector, Vector]:
-        """Becomes equal to `A`. Answers with the entries that this changes: rows, columns, values before and after.
+        """Replace the matrix with `A`. Return the rows, columns, old values and new values of the changed entries.
 
-        O(nnz). Fastest where `A` has the format and the pattern of the matrix before.
+        Takes O(nnz), and is fastest if `A` has the same format and sparsity pattern as before.
         """
         new = _compressed(A)
         if new.shape != (self.size, self.size):
             raise InvalidSystem(
-                f"expected a matrix of shape {(self.size, self.size)}, as before, found {new.shape}",
+                f"an update cannot resize the matrix: expected shape {(self.size, self.size)}, found {new.shape}",
                 "invalid_system",
-                "open a system of another size with weir.live",
+                "to change the size, open a new system with weir.live",
             )
         current = self._array
         new = new.asformat(current.format)
@@ -174,7 +174,7 @@ class Matrix:
             minor = current.indices[positions].astype(np.int64)
             old, values = current.data[positions], new.data[positions]
             rows, cols = (major, minor) if current.format == "csr" else (minor, major)
-            # What is as it was is finite.
+            # Unchanged entries are already known to be finite.
             _check_finite(rows, cols, values)
             current.data[positions] = values
         else:
@@ -186,7 +186,7 @@ class Matrix:
         return rows, cols, old, values
 
     def _insert(self, rows: Array, cols: Array, positions: Array) -> None:
-        """Stores zeros where nothing was stored."""
+        """Insert explicit zeros for entries that are not stored yet."""
         current = self._array
         major, minor = (rows, cols) if current.format == "csr" else (cols, rows)
         order = np.lexsort((minor, major))
@@ -199,7 +199,7 @@ class Matrix:
 
 
 def _values_at(array: Any, rows: Array, cols: Array) -> Vector:
-    """The values of a matrix there; 0 where nothing is stored."""
+    """Return the values of `array` at ``(rows, cols)``, with 0 for entries that are not stored."""
     positions, is_stored = _find(array, rows, cols)
     values = np.zeros(len(positions))
     values[is_stored] = array.data[positions[is_stored]]
@@ -207,9 +207,9 @@ def _values_at(array: Any, rows: Array, cols: Array) -> Vector:
 
 
 def _find(array: Any, rows: Array, cols: Array) -> tuple[Array, Array]:
-    """Where entries are in its arrays, or would have to be inserted, and which of them are stored.
+    """Return the position (or insertion point) of each entry in ``array.data``, and a mask of the stored entries.
 
-    Bisects all rows at once: O(k log r) for k entries in rows of r.
+    This is a vectorized binary search: O(k log r) for k entries in rows of length r.
     """
     major, minor = (rows, cols) if array.format == "csr" else (cols, rows)
     low, end = array.indptr[major].astype(np.int64), array.indptr[major + 1].astype(np.int64)

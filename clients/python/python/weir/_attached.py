@@ -1,4 +1,4 @@
-"""Live systems that somebody else has opened."""
+"""Access to live systems that another client has opened."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from weir._session import Session
 from weir._updates import NO_INDICES, NO_VALUES, Update, increment_updates, set_updates
 
 UNKNOWN_SIZE = 1 << 31
-"""Stands for the number of unknowns where the key does not allow to read it."""
+"""Placeholder for the number of unknowns if the API key lacks the ``read`` permission."""
 
 
 class NoLocalCopy:
-    """Stands where the copy of a system is, when there is none."""
+    """Substitute for `LocalCopy` in an attached system, whose `A` and `b` this client does not have."""
 
     def __init__(self, size: int) -> None:
         self.size = size
 
     def to_request(self) -> NoReturn:
-        hint = "who opened it can open it again"
+        hint = "the client that created the system must open it again"
         raise AttachedSessionEnded(
-            "the session is gone, or has lost changes that were made here", "unknown_session", hint
+            "the session no longer exists, or has lost updates from this client", "unknown_session", hint
         )
 
     def add(self, coords: Coords, values: Vector) -> list[Update]:
         if len(coords) == 2:
-            raise _no_local_copy_error("set the entry to its new value: system.set((i, j), value)")
+            raise _no_local_copy_error("set the entry instead of adding to it: system.set((i, j), value)")
         return increment_updates(coords[0], values, values)
 
     def set(self, coords: Coords, values: Vector) -> list[Update]:
@@ -39,33 +39,34 @@ class NoLocalCopy:
         return set_updates((NO_INDICES, NO_INDICES, NO_VALUES, NO_VALUES), (coords[0], values, values))
 
     def replace_with(self, A: Any, b: Any) -> NoReturn:
-        raise _no_local_copy_error("name what changes with add and set, or open a system of your own with weir.live")
+        raise _no_local_copy_error("update individual entries with add or set, or open a new system with weir.live")
 
     def undo(self, update: Update) -> None:
         pass
 
 
 def _no_local_copy_error(hint: str) -> WeirError:
-    return WeirError("the numbers of a system that somebody else has opened are not known here", "not_known", hint)
+    return WeirError("this operation needs a local copy of A and b, which an attached system lacks", "no_local_copy", hint)
 
 
 class Attached(Live):
-    """A live system of somebody else. :meth:`Server.attach` gives one.
+    """A live system that another client has opened, as returned by :meth:`Server.attach`.
 
-    It is used as a :class:`Live`, with what follows from others changing it, too:
+    It has the interface of :class:`Live`, with these differences:
 
-    - `x` is asked for each time. The other properties are those of the `x` that was read last.
-    - What it holds is not known here. So there is no :meth:`update`, and entries of A can be set, not added to.
-    - Closing it leaves the system as it is.
+    - Every access to `x` queries the server. The other properties describe the `x` that was read last.
+    - The client has no copy of ``A`` and ``b``. Therefore :meth:`update` is unavailable, and entries of ``A`` can be
+      set but not incremented.
+    - :meth:`close` leaves the system running on the server.
 
-    A key that does not allow to read, such as that of a meter, can still change single entries.
+    A client without the ``read`` permission, such as a meter, can still update individual entries.
     """
 
     @property
     def x(self) -> Vector:
-        """The solution of the system as it is now, whoever has changed it; read-only.
+        """The current solution, including the updates of all clients, as a read-only array.
 
-        It has every change that was made here. Each read asks the server anew.
+        Every access queries the server. The result always reflects the updates made through this object.
         """
         self._latest = None
         return super().x
@@ -73,18 +74,20 @@ class Attached(Live):
     def _resolve_entries(self, index: Any, value: Any) -> tuple[tuple[Array, ...], Vector]:
         parts = index if isinstance(index, tuple) else (index,)
         if len(self) == UNKNOWN_SIZE and any(isinstance(part, slice) for part in parts):
-            raise PermissionDenied("this key does not allow to read how many entries that are", hint="name each entry")
+            raise PermissionDenied(
+                "a slice needs the size of the system, which requires the read permission", hint="pass explicit indices"
+            )
         return super()._resolve_entries(index, value)
 
 
 def attach(server: Client, session: str) -> Attached:
-    """See :meth:`Server.attach`."""
+    """Implement :meth:`Server.attach`."""
 
     def fetch_status() -> dict[str, Any]:
         can_update = True
         try:
             try:
-                # No change at all, which tells whether it takes any.
+                # An empty batch checks that the session accepts updates, without changing it.
                 server.request("POST", f"sessions/{session}/costs", [b""], "application/x-ndjson").read()
             except PermissionDenied:
                 can_update = False
@@ -97,7 +100,7 @@ def attach(server: Client, session: str) -> Attached:
         except ServerError as error:
             if error.reason not in ("unknown_session", "session_ended", "not_live"):
                 raise
-            raise InvalidOption(f"there is no live session {session}: {error.args[0]}", error.reason) from None
+            raise InvalidOption(f"cannot attach to live session {session}: {error.args[0]}", error.reason) from None
 
     status = server.retry(fetch_status)
     system = NoLocalCopy(status["unknowns"])

@@ -1,4 +1,4 @@
-"""Finds the program ``weir`` that this package was installed with."""
+"""Discovery of the ``weir`` executable."""
 
 from __future__ import annotations
 
@@ -13,30 +13,30 @@ from weir._errors import ServerError
 
 
 def find_binary() -> str:
-    """The path of the program: ``WEIR_BINARY``, what came with this package, or what is on the path.
+    """Return the path of the executable: ``WEIR_BINARY``, else the one installed with this package, else from ``PATH``.
 
     Raises
     ------
     ServerError
-        There is none.
+        If no executable is found.
     """
     configured = os.environ.get("WEIR_BINARY")
     if configured:
         if os.access(configured, os.X_OK):
             return configured
-        raise ServerError(f"WEIR_BINARY names {configured}, which is no program")
+        raise ServerError(f"WEIR_BINARY is set to {configured}, which is not an executable")
     for path in _install_locations():
         if os.access(path, os.X_OK):
             return str(path)
     found = shutil.which("weir")
     if found:
         return found
-    hint = "install the package again, name the program in WEIR_BINARY, or a server that runs in WEIR_URL"
-    raise ServerError("the program weir, which solves, is not installed", hint=hint)
+    hint = "reinstall the package, set WEIR_BINARY to the executable, or set WEIR_URL to a running server"
+    raise ServerError("the weir executable was not found", hint=hint)
 
 
 def _install_locations() -> Iterator[Path]:
-    """Where installers put programs: as they wrote it down, in this environment, and beside a ``--target`` folder."""
+    """Yield candidate paths from the package metadata, the scripts directory and a ``--target`` install."""
     try:
         for file in metadata.files("weir") or ():
             if file.name == "weir" and file.parent.name in ("bin", "Scripts"):

@@ -9,7 +9,7 @@ import threading
 import time
 import weakref
 
-# Ctrl-C can leave the locks of `threading.Thread` and of futures in disorder. This has none.
+# Ctrl-C can corrupt the internal locks of `threading.Thread` and of futures. `start_new_thread` uses none.
 from _thread import start_new_thread
 from collections.abc import Callable, Sequence
 from queue import Empty, SimpleQueue
@@ -33,17 +33,17 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Key = str | Callable[[], str]
-"""A key or token, or what tells the present one."""
+"""An API key or token, or a function that returns the current one."""
 
 DEFAULT_RETRY_TIMEOUT = 60.0
-"""Seconds for which a server that cannot be reached, or has no room, is tried again."""
+"""Seconds to keep retrying while the server is unreachable or overloaded."""
 
 CLEANUP_TIMEOUT = 5.0
-"""Seconds for which a process that ends waits for a named server to take its leave."""
+"""Seconds that an exiting process waits for a shared server to delete its sessions."""
 
 
 class Client:
-    """The connections of this process to one server, one per thread."""
+    """HTTP client for one server, with one connection per thread."""
 
     _is_disconnected = False
     _warned_of_rate_limit = False
@@ -63,10 +63,10 @@ class Client:
         _servers.add(self)
 
     def reset(self) -> None:
-        """Begins without connections. So does a forked process: those that it sees are its parent's."""
+        """Initialize the connection state. Also called after a fork, because inherited sockets belong to the parent."""
         self._connections: dict[int, Connection] = {}
         self._interrupted: set[int] = set()
-        # Of all queues this one alone may be used while Python collects garbage.
+        # `SimpleQueue` is the only queue that is safe to use during garbage collection.
         self._abandoned: SimpleQueue[str | None] = SimpleQueue()
         self._has_cleaner = False
         self._cleaner_done: SimpleQueue[None] = SimpleQueue()
@@ -76,19 +76,19 @@ class Client:
 
     @property
     def url(self) -> str:
-        """Its address. In a browser it shows what the server does."""
+        """The base URL of the server. Open it in a browser to see the server's activity."""
         return self.address().url
 
     def address(self) -> Address:
-        """Where it listens."""
+        """Return the address and credentials of the server."""
         return self._address
 
     def is_running(self) -> bool:
-        """Whether there can be sessions of this process."""
+        """Return whether the server may hold sessions of this process."""
         return True
 
     def connect(self) -> Connection:
-        """A connection of its own, for what takes long."""
+        """Open a dedicated connection for a long-running request."""
         return Connection(self.address())
 
     def request(
@@ -100,17 +100,17 @@ class Client:
         accept: str = "*/*",
         via: Connection | None = None,
     ) -> Response:
-        """Asks over the connection of this thread. The body of the answer has to be read before the next request.
+        """Send a request over `via`, or over this thread's connection. Read the response body before the next request.
 
-        A request that is refused with an old key, or comes too early for the limits of the server, is sent again. So
-        others need not be repeated that were made for the same purpose.
+        A request that is rejected because of an expired token or a rate limit is retried here, so that the caller does
+        not have to repeat the earlier requests of the same operation.
 
         Raises
         ------
         ConnectionLost
-            The connection broke; what became of the request is unknown.
+            If the connection failed. The outcome of the request is unknown.
         WeirError
-            The answer is a problem.
+            If the server returned an error.
         """
         deadline = 0.0
         while True:
@@ -129,11 +129,13 @@ class Client:
         response_type = response.headers.get("content-type", "nothing")
         if response.status != 204 and accept not in ("*/*", response_type.partition(";")[0]):
             self.close_connection()
-            raise ServerError(f"{self.url} answered {response_type} in place of {accept}: is it a weir?", "no_weir")
+            raise ServerError(
+                f"{self.url} returned {response_type} instead of {accept}; is it a weir server?", "unexpected_response"
+            )
         return response
 
     def _connection(self) -> Connection:
-        """That of this thread."""
+        """Return this thread's connection, reconnecting if necessary."""
         thread = threading.get_ident()
         connection = self._connections.get(thread)
         if connection is None or connection.address is not self._address or not connection.is_usable():
@@ -141,29 +143,29 @@ class Client:
         return connection
 
     def _wait_for_quota(self, error: QuotaExceeded, deadline: float) -> None:
-        """Waits until the server may be asked again, or raises the error if that is too late."""
+        """Sleep until the rate limit allows a retry, or raise `error` if that would be after `deadline`."""
         if time.monotonic() + error.retry_after > deadline:
             raise error
         if not self._warned_of_rate_limit:
             self._warned_of_rate_limit = True
-            warn(f"{self.url} makes this program wait: {error}; whoever runs it can set others")
+            warn(f"rate limited by {self.url}, waiting to retry (its operator can raise the limits): {error}")
         time.sleep(error.retry_after)
         if threading.get_ident() in self._interrupted:
-            raise ConnectionLost("interrupted while it waited")
+            raise ConnectionLost("interrupted while waiting for the rate limit")
 
     def _raise_for_status(self, response: Response) -> None:
-        """Raises what an answer says that is no success.
+        """Raise the exception for an unsuccessful response.
 
         Raises
         ------
-        AskAgain
-            There is another key, which is used from now on.
+        KeyRefreshed
+            If authentication failed and a new key is available for a retry.
         WeirError
-            The answer is another problem.
+            For any other error.
         """
         body = response.read()
         if response.status < 400:
-            # Following it could send the key to another host, or without TLS.
+            # Following a redirect could send the key to another host, or without TLS.
             hint = "pass the final URL to weir.connect"
             raise ServerError(
                 f"{self.url} returned a redirect ({response.status}), which is not followed", "redirect", hint
@@ -174,13 +176,13 @@ class Client:
         raise error
 
     def _refresh_key(self, rejected: Address) -> bool:
-        """Whether there is another key, which is used from now on. None is asked for in place of one that never was good."""
+        """Refresh a rejected key and return whether it changed. A key that was never accepted is not refreshed."""
         if self._key_provider is not None and self._address.key == rejected.key and rejected.was_key_accepted:
             self._address = Address(self._address.url, self._key_provider(), self._address.context)
         return self._address.key != rejected.key
 
     def open_session(self, body: Sequence[Buffer], content_type: str) -> str:
-        """Opens a session that lasts, and answers with its id. If this is interrupted, the session is ended."""
+        """Open a session and return its ID. If the call is interrupted, the session is deleted."""
         if not self._has_cleaner:
             start_new_thread(self._run_cleaner, ())
             self._has_cleaner = True
@@ -199,7 +201,7 @@ class Client:
             if is_cancelled.is_set():
                 self._abandon_opened(results)
 
-        # On a thread, because Ctrl-C does not reach that. Here it could come between the answer and its first use.
+        # Ctrl-C only interrupts the main thread, where it could arrive with the response and leak the session.
         try:
             start_new_thread(send, ())
             done.get()
@@ -212,40 +214,40 @@ class Client:
             raise
 
     def request_json(self, method: str, target: str, document: Any = None) -> Any:
-        """Sends a JSON document, if there is one, and reads one."""
+        """Send a request with an optional JSON body, and return the parsed JSON response."""
         body = [] if document is None else [json.dumps(document).encode()]
         content = self.request(method, target, body, "application/json", "application/json").read()
         return json.loads(content) if content else None
 
     def close_connection(self) -> None:
-        """Closes the connection of this thread, also within an answer."""
+        """Close this thread's connection, even in the middle of a response."""
         connection = self._connections.get(threading.get_ident())
         if connection is not None:
             connection.close()
 
     def interrupt(self, thread: int) -> None:
-        """Has another thread give up what it waits for; there :class:`ConnectionLost` is raised."""
+        """Abort the request or wait of another thread, which then raises :class:`ConnectionLost`."""
         self._interrupted.add(thread)
         connection = self._connections.get(thread)
         if connection is not None:
             connection.interrupt()
 
     def clear_interrupt(self, thread: int) -> None:
-        """Takes an interruption back that came too late."""
+        """Discard an interrupt that arrived after the thread had finished its operation."""
         self._interrupted.discard(thread)
 
     def retry(self, action: Callable[[], T]) -> T:
-        """Does what may be done twice, again and again while the server is away or has no room.
+        """Call the idempotent `action`, retrying with exponential backoff while the server is unreachable or busy.
 
         Raises
         ------
         ServerError
-            It was away for longer than its patience, or this process has left it.
+            If the retry timeout expires, or the client has disconnected.
         """
         thread, deadline, pause = threading.get_ident(), None, 0.0
         while True:
             if self._is_disconnected:
-                raise ServerError("the server was left, as this program ends", "server_left")
+                raise ServerError("the client has disconnected because Python is shutting down", "disconnected")
             try:
                 return action()
             except (ConnectionLost, ServerBusy, SessionGone, UpdateLost) as error:
@@ -255,7 +257,7 @@ class Client:
                 if now + wait > deadline:
                     if isinstance(error, WeirError):
                         raise
-                    detail = f"{error} (tried again for {self._retry_timeout:g} s)"
+                    detail = f"{error} (retried for {self._retry_timeout:g} s)"
                     raise ServerError(detail, "unreachable") from error
                 time.sleep(wait)
                 pause = min(2 * pause + 0.01, 1.0)
@@ -263,17 +265,17 @@ class Client:
                     raise
 
     def abandon(self, session: str) -> None:
-        """Has a session ended soon. Waits for nothing, so that Python may call it as it collects garbage."""
+        """Queue a session for deletion. This never blocks, so it is safe to call during garbage collection."""
         self._abandoned.put(session)
 
     def _abandon_opened(self, results: list[str | BaseException]) -> None:
-        """Ends the session of a cancelled `open`, if one was opened."""
+        """Queue the session of a cancelled `open_session` for deletion, if one was created."""
         for session in results:
             if isinstance(session, str):
                 self.abandon(session)
 
     def delete_abandoned(self) -> None:
-        """Ends the sessions that were abandoned, which gives others their memory."""
+        """Delete all abandoned sessions now, to free their memory on the server."""
         try:
             while True:
                 self._delete_session(self._abandoned.get_nowait())
@@ -281,13 +283,13 @@ class Client:
             pass
 
     def disconnect(self) -> None:
-        """Ends what this process has open there, as far as the server can be reached."""
+        """Finish deleting abandoned sessions, if the server is reachable, and stop accepting operations."""
         if self._has_cleaner:
             self._abandoned.put(None)
             try:
                 self._cleaner_done.get(timeout=CLEANUP_TIMEOUT)
             except Empty:
-                pass  # The server ends idle sessions.
+                pass  # The server expires idle sessions.
         self._is_disconnected = True
 
     def _run_cleaner(self) -> None:
@@ -300,7 +302,7 @@ class Client:
             if self.is_running():
                 self.request("DELETE", f"sessions/{session}").read()
         except (ConnectionLost, WeirError):
-            pass  # It has ended already, or the server ends it once it is idle.
+            pass  # The session has already ended, or will expire when it is idle.
 
 
 class _ProcessLocal(Protocol):
@@ -314,14 +316,14 @@ _servers: weakref.WeakSet[Client] = weakref.WeakSet()
 
 
 def reset_after_fork(state: _ProcessLocal) -> None:
-    """Registers `thing` to be reset in forked processes."""
+    """Register `state` to be reset in forked processes."""
     _process_locals.add(state)
 
 
 def _disconnect_all() -> None:
     for server in list(_servers):
         server.disconnect()
-    # Also those that are first used now: Python starts no more threads.
+    # This also covers clients that are created later: Python cannot start threads during shutdown.
     Client._is_disconnected = True
 
 

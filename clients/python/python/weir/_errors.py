@@ -1,4 +1,4 @@
-"""What can go wrong, as exceptions, and how they are made of the problem documents (RFC 9457) of a server."""
+"""Exception classes, and their construction from the server's problem documents (RFC 9457)."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ import numpy as np
 
 
 class WeirError(Exception):
-    """Every error of weir.
+    """Base class of weir's exceptions.
 
     Attributes
     ----------
     reason : str
-        What kind of problem it is, in one word for programs, such as ``"singular"``. ``/problems/singular`` on a server
-        explains it.
+        Machine-readable error code, such as ``"singular"``. The server documents its codes at URLs such as
+        ``/problems/singular``.
     hint : str or None
-        What would work instead, where there is something.
+        A suggested fix, if one is known.
     """
 
     def __init__(self, message: str, reason: str = "", hint: str | None = None) -> None:
@@ -30,77 +30,77 @@ class WeirError(Exception):
 
     def __str__(self) -> str:
         message = str(self.args[0])
-        return f"{message}\nWay out: {self.hint}" if self.hint else message
+        return f"{message}\nHint: {self.hint}" if self.hint else message
 
 
 class InvalidSystem(WeirError, ValueError):
-    """The arrays are no system of linear equations that weir can take."""
+    """`A`, `b` or an update is invalid, for example because of a wrong shape or a non-finite entry."""
 
 
 class InvalidOption(WeirError, ValueError):
-    """An option has a value that it cannot have."""
+    """An option has an invalid value."""
 
 
 class SolveError(WeirError, np.linalg.LinAlgError):
-    """The system was not solved.
+    """The system has no solution, or the solver failed to find one.
 
     Attributes
     ----------
-    x : numpy.ndarray or None
-        The best that was found, where there is something. It does not solve the system.
+    x : ndarray or None
+        The best approximation found, if any. It does not solve the system.
     """
 
     x: np.ndarray[Any, np.dtype[np.float64]] | None = None
 
 
 class ServerError(WeirError, ConnectionError):
-    """The server cannot be reached, cannot be started, or refuses to work."""
+    """The server is unreachable, failed to start, or rejected the request."""
 
 
 class Closed(WeirError, ValueError):
-    """The live system was closed."""
+    """The live system has been closed."""
 
 
 class UpdateConflict(WeirError):
-    """Somebody else has changed the live system, so its numbers are not known here."""
+    """Another client has updated the live system, so the local copy of `A` and `b` is out of date."""
 
 
 class ServerBusy(ServerError):
-    """The server has no room at the moment."""
+    """The server is temporarily overloaded or unavailable."""
 
     retry_after: float = 0.1
 
 
 class QuotaExceeded(ServerError):
-    """The key or the address has asked the server as often as it may, and no more patience is left to wait.
+    """The rate limit of the API key or IP address was exceeded, and does not reset within the retry timeout.
 
     Attributes
     ----------
     retry_after : float
-        Seconds until it may ask again.
+        Seconds until the request can be retried.
     """
 
     retry_after: float = 1.0
 
 
 class AuthenticationError(ServerError):
-    """The server wants a key or token, and was shown none or one that is not valid."""
+    """The server requires authentication, and the API key or token is missing or invalid."""
 
 
 class PermissionDenied(ServerError):
-    """The key or token does not allow this.
+    """The API key or token lacks a permission that the operation requires.
 
     Attributes
     ----------
-    needs : str or None
-        What it would have to allow: ``"read"``, ``"change"``, ``"solve"``, ``"metrics"`` or ``"admin"``.
+    required_permission : str or None
+        The missing permission: ``"read"``, ``"change"``, ``"solve"``, ``"metrics"`` or ``"admin"``.
     """
 
     required_permission: str | None = None
 
 
 class SessionGone(ServerError):
-    """The server does not know the session any more, or has ended it."""
+    """The session has ended, or is unknown to the server."""
 
 
 class UpdateLost(ServerError):
@@ -108,11 +108,11 @@ class UpdateLost(ServerError):
 
 
 class AttachedSessionEnded(ServerError):
-    """The system of somebody else has ended."""
+    """The session of an attached system has ended, and this client cannot reopen it."""
 
 
 class WeirWarning(UserWarning):
-    """Something about a system or its solution that one should know."""
+    """Warning about a system or its solution, such as low accuracy or a solution that is not unique."""
 
 
 SYSTEM_REASONS = {"invalid_system", "invalid_costs", "malformed_body", "body_too_large"}
@@ -131,7 +131,7 @@ SOLVE_REASONS = {
     "unsuitable_preconditioner",
     "memory_budget",
 }
-"""Why a solve can end without a solution."""
+"""Error codes of a solve that ends without a solution."""
 
 
 ERRORS_BY_STATUS = {
@@ -142,22 +142,22 @@ ERRORS_BY_STATUS = {
     503: ServerBusy,
     504: ServerBusy,
 }
-"""What a status means where somebody before the server has answered."""
+"""Exception classes for responses without a problem document, such as those of a proxy."""
 
 
 def error_from_response(status: int, body: bytes | bytearray) -> WeirError:
-    """The exception for an answer that is no success."""
+    """Return the exception for an unsuccessful response."""
     try:
         problem = json.loads(body)
         detail = str(problem["detail"])
     except (ValueError, TypeError, KeyError):
         text = body[:200].decode("utf-8", "replace").strip()
-        return ERRORS_BY_STATUS.get(status, ServerError)(f"the server answered with status {status}: {text}")
+        return ERRORS_BY_STATUS.get(status, ServerError)(f"the server returned status {status}: {text}")
     return error_from_problem(problem, detail)
 
 
 def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
-    """The exception for a problem document."""
+    """Return the exception for a problem document."""
     reason = str(problem.get("type", "")).rpartition("/")[2].replace("-", "_")
     classes: list[tuple[set[str], type[WeirError]]] = [
         (SYSTEM_REASONS, InvalidSystem),
@@ -186,7 +186,7 @@ def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
 
 
 def warn(message: str) -> None:
-    """Warns at the line outside of this package that led here."""
+    """Issue a :class:`WeirWarning` that is attributed to the first caller outside this package."""
     package, level = str(Path(__file__).parent), 1
     frame = sys._getframe()
     while frame.f_back and frame.f_code.co_filename.startswith(package):

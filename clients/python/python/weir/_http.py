@@ -1,8 +1,7 @@
-"""One HTTP/1.1 connection that stays open.
+"""A minimal HTTP/1.1 client with persistent connections.
 
-``http.client`` takes 0.5 ms of processor time to change a number and read a small solution, most of it to parse headers
-as if they were mail. This takes a quarter of that. It does what weir needs and no more: no proxies, no redirects, no
-compression.
+``http.client`` needs 0.5 ms of CPU time to send one update and read a small solution, mostly to parse headers with the
+``email`` package. This client needs a quarter of that. It does not support proxies, redirects or compression.
 """
 
 from __future__ import annotations
@@ -25,39 +24,38 @@ Buffer = bytes | memoryview
 T = TypeVar("T")
 
 CONNECT_TIMEOUT = 10.0
-"""Seconds until a host that does not answer counts as unreachable."""
+"""Seconds until a connection attempt times out."""
 DEAD_PEER_TIMEOUT = 30
-"""Seconds until a host that has vanished is noticed. A server that works for longer than that is waited for."""
+"""Seconds until TCP keepalive detects a dead host. This does not limit how long a live server may take to respond."""
 MAX_UNCHECKED_IDLE = 1.0
-"""A connection that was idle for longer (seconds) is looked at before it is used: the server may have closed it."""
+"""Seconds of idleness after which a connection is checked before reuse, because the server may have closed it."""
 RECEIVE_SIZE = 1 << 16
-"""Bytes taken from the socket at a time."""
+"""Maximum number of bytes per ``recv`` call."""
 MAX_HEADER_BYTES = 1 << 20
-"""Most bytes of a head."""
 MAX_SINGLE_WRITE_BYTES = 1 << 18
-"""Up to so many bytes a request is sent as one."""
+"""A request with a body up to this size is sent in one write."""
 
 
 class ConnectionLost(ConnectionError):
-    """The connection broke. Whether the server has acted on the request is unknown."""
+    """The connection failed. The server may or may not have processed the request."""
 
 
 class KeyRefreshed(ConnectionLost):
-    """The request did nothing. It is retried with another key."""
+    """The request failed authentication and had no effect. It can be retried with the refreshed key."""
 
 
 class Address:
-    """Where a server is, and the headers that every request to it has."""
+    """The location of a server, and the headers to send with every request."""
 
     def __init__(self, url: str, key: str | None = None, context: ssl.SSLContext | None = None) -> None:
         parts = urlsplit(url if "://" in url else f"http://{url}")
         if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ValueError(f"expected the address of a server, such as http://127.0.0.1:3000, found {url!r}")
+            raise ValueError(f"expected a server URL such as http://127.0.0.1:3000, found {url!r}")
         if key and not (key.isascii() and key.isprintable()):
-            raise ValueError("a key consists of printable ASCII characters")
+            raise ValueError("an API key or token must contain only printable ASCII characters")
         self.key = key
         self.was_key_accepted = False
-        """Whether the key was good once."""
+        """Whether any request with this key has succeeded."""
         self.context = context
         self.uses_tls = parts.scheme == "https"
         self.host = parts.hostname
@@ -68,27 +66,27 @@ class Address:
         self.headers = f"host: {netloc}\r\n" + (f"authorization: Bearer {key}\r\n" if key else "")
 
     def wrap_tls(self, sock: socket.socket) -> socket.socket:
-        """A connection through which nobody else can read, if the certificate of the server is trusted."""
-        import ssl  # Takes 10 ms to load, and most servers are on this machine.
+        """Perform the TLS handshake and verify the server's certificate."""
+        import ssl  # Imported lazily: it takes 10 ms to load, and most servers are local.
 
         if self.context is None:
-            # Kept, because it reads all certificates that this machine trusts.
+            # Cached, because creating a context loads all of the system's CA certificates.
             self.context = ssl.create_default_context()
         try:
             return self.context.wrap_socket(sock, server_hostname=self.host)
         except ssl.SSLCertVerificationError as error:
-            # It stays so, and is not worth waiting for.
+            # This failure is permanent, so it is not reported as a retryable `ConnectionLost`.
             raise ServerError(
-                f"the certificate of {self.url} is not trusted: {error.verify_message}",
+                f"the TLS certificate of {self.url} is not trusted: {error.verify_message}",
                 "untrusted_certificate",
-                "name a file with it, or with who vouches for it, in the environment variable SSL_CERT_FILE",
+                "set SSL_CERT_FILE to a PEM file that contains this certificate or its CA certificate",
             ) from None
 
 
 class Connection:
-    """A connection to a server, for one thread at a time.
+    """A connection to a server, for use by one thread at a time.
 
-    Every failure closes it, an interruption too: what would come next belongs to the request before.
+    Any failure or interruption closes it, because the next bytes to arrive would belong to the previous response.
     """
 
     def __init__(self, address: Address) -> None:
@@ -96,12 +94,12 @@ class Connection:
         self._is_open = True
         self._server_will_close = False
         self.is_response_consumed = True
-        """Nothing of an answer is left to be read."""
+        """Whether the last response has been read completely."""
         try:
             self._socket = _connect(address)
         except OSError as error:
-            raise ConnectionLost(f"{address.url} cannot be reached: {error}") from error
-        # It is kept for the next request, so nobody knows which one was the last.
+            raise ConnectionLost(f"cannot connect to {address.url}: {error}") from error
+        # The connection stays open for reuse, so no caller knows when to close it.
         weakref.finalize(self, self._socket.close).atexit = False
         self._received = b""
         self._last_used = time.monotonic()
@@ -109,7 +107,7 @@ class Connection:
     def request(
         self, method: str, target: str, body: Sequence[Buffer] = (), content_type: str = "", accept: str = "*/*"
     ) -> Response:
-        """Sends a request and reads the head of its answer. Buffers in `body` hold bytes."""
+        """Send a request and read the response headers. The buffers in `body` must have an item size of one byte."""
         address, size = self.address, sum(map(len, body))
         self.is_response_consumed = False
         body_headers = f"content-type: {content_type}\r\n" if body else ""
@@ -120,11 +118,11 @@ class Connection:
         return self.closing_on_error(self._exchange, [head, *body], size)
 
     def is_usable(self) -> bool:
-        """Whether it is still open, as far as one can know without asking."""
+        """Return whether the connection can be reused, as far as is known without sending a request."""
         if self._server_will_close or not self.is_response_consumed:
             self.close()
         if self._is_open and time.monotonic() - self._last_used > MAX_UNCHECKED_IDLE:
-            # Nothing is due, so what there is to read is the end.
+            # No response is pending, so a readable socket means that the server has closed it.
             poll = select.poll()
             poll.register(self._socket, select.POLLIN)
             if poll.poll(0):
@@ -132,34 +130,34 @@ class Connection:
         return self._is_open
 
     def close(self) -> None:
-        """Closes it. The server ends the solve that was streamed over it."""
+        """Close the connection. The server cancels a solve that was streaming over it."""
         self._is_open = False
         self._socket.close()
 
     def interrupt(self) -> None:
-        """Ends what another thread is waiting for here. That thread gets :class:`ConnectionLost`."""
+        """Abort another thread's blocking call on this connection, which then raises :class:`ConnectionLost`."""
         try:
             self._socket.shutdown(socket.SHUT_RDWR)
         except OSError:
-            pass  # It was closed already.
+            pass  # Already closed.
 
     def set_timeout(self, seconds: float) -> None:
-        """From now on, silence for so long breaks the connection. The cause is then a :class:`TimeoutError`."""
+        """Set the socket timeout. Its expiry raises :class:`ConnectionLost`, caused by a :class:`TimeoutError`."""
         self._socket.settimeout(seconds)
 
     def closing_on_error(self, action: Callable[..., T], *args: Any) -> T:
-        """Does something with the connection, and closes it if that fails."""
+        """Call `action`. If it fails, close the connection and convert I/O errors to :class:`ConnectionLost`."""
         try:
             return action(*args)
         except BaseException as error:
             self.close()
-            # A file that another thread has closed raises a `ValueError`.
+            # Using a file that another thread has closed raises `ValueError`.
             if isinstance(error, (OSError, ValueError)) and not isinstance(error, ConnectionLost):
-                raise ConnectionLost(f"the connection to {self.address.url} broke: {error}") from error
+                raise ConnectionLost(f"the connection to {self.address.url} failed: {error}") from error
             raise
 
     def read(self, size: int) -> bytes | bytearray:
-        """Exactly so many bytes; with -1 all until the server closes the connection."""
+        """Read exactly `size` bytes, or until the server closes the connection if `size` is -1."""
         if size < 0:
             rest = self._received + b"".join(iter(lambda: self._socket.recv(RECEIVE_SIZE), b""))
             self.close()
@@ -169,18 +167,18 @@ class Connection:
         return data
 
     def read_into(self, buffer: memoryview) -> None:
-        """Fills a buffer of bytes."""
+        """Fill `buffer` completely."""
         count = min(len(buffer), len(self._received))
         buffer[:count] = self._received[:count]
         self._received = self._received[count:]
         while count < len(buffer):
             received = self._socket.recv_into(buffer[count:])
             if not received:
-                raise ConnectionLost(f"{self.address.url} closed the connection within an answer")
+                raise ConnectionLost(f"{self.address.url} closed the connection in the middle of a response")
             count += received
 
     def read_until(self, end: bytes) -> str:
-        """A part of a head, without its `end`."""
+        """Read text up to the delimiter `end`, which is consumed but not returned."""
         while (position := self._received.find(end)) < 0:
             received = self._socket.recv(RECEIVE_SIZE)
             if not received or len(self._received) > MAX_HEADER_BYTES:
@@ -198,13 +196,13 @@ class Connection:
                 for piece in request:
                     self._socket.sendall(piece)
         except ConnectionError:
-            pass  # A server that refuses a body answers before it has all of it. Else the answer will be missing.
+            pass  # A server can reject a body before it has received all of it. Otherwise, the read below fails.
         return self._read_head()
 
     def _read_head(self) -> Response:
         status = 100
         while status < 200:
-            # None of the values that count has capital letters.
+            # Lowercasing everything is safe: no header value that this client uses is case-sensitive.
             first, *lines = self.read_until(b"\r\n\r\n").lower().split("\r\n")
             status = int(first.split(" ", 2)[1])
         headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
@@ -215,7 +213,7 @@ class Connection:
 
 
 class Response:
-    """What a server answers. Its body has to be read before the connection is used again."""
+    """An HTTP response. Its body must be read before the connection is reused."""
 
     def __init__(self, connection: Connection, status: int, headers: dict[str, str]) -> None:
         self.status = status
@@ -226,7 +224,7 @@ class Response:
         self._size = 0 if status in (204, 304) else int(headers.get("content-length", -1))
 
     def read(self) -> bytes | bytearray:
-        """The whole body."""
+        """Read the whole body."""
         if self._is_chunked:
             return b"".join(self._chunks())
         body = self._connection.closing_on_error(self._connection.read, self._size)
@@ -234,7 +232,7 @@ class Response:
         return body
 
     def read_floats(self) -> np.ndarray[Any, np.dtype[np.float64]]:
-        """The body as an array: 64-bit floats, little-endian."""
+        """Read the body as an array of little-endian float64 values."""
         if self._is_chunked or self._size < 0:
             return np.frombuffer(self.read(), "<f8").astype(np.float64)
         values = np.empty(self._size // 8, "<f8")
@@ -243,7 +241,7 @@ class Response:
         return values.astype(np.float64, copy=False)
 
     def lines(self) -> Iterator[bytes]:
-        """The lines of a stream as they come, without their ends."""
+        """Yield the lines of a streamed body as they arrive, without line terminators."""
         rest = b""
         for chunk in self._chunks() if self._is_chunked else iter([self.read()]):
             *complete, rest = (rest + chunk).split(b"\n")
@@ -260,7 +258,7 @@ class Response:
         connection = self._connection
         size = int(connection.read_until(b"\r\n").partition(";")[0], 16)
         chunk = connection.read(size)
-        # After the last chunk there may be more headers.
+        # Trailer fields may follow the last chunk.
         while connection.read_until(b"\r\n") and not size:
             pass
         return chunk
@@ -271,7 +269,7 @@ def _connect(address: Address) -> socket.socket:
     try:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        # Not every system has them.
+        # These options are not available on every platform.
         for option, value in (("TCP_KEEPIDLE", DEAD_PEER_TIMEOUT // 2), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):
             if hasattr(socket, option):
                 sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)

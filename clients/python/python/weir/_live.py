@@ -1,4 +1,4 @@
-"""Systems that stay solved while their numbers change."""
+"""Live systems: the public interface for incremental updates and reads."""
 
 from __future__ import annotations
 
@@ -23,24 +23,28 @@ from weir._states import State, Subscription, latest_problem
 from weir._updates import Update
 
 WAIT_MS = 25_000
-"""So long an answer is waited for at a time. Proxies close connections on which nothing moves for a minute."""
+"""Duration of one long poll. Proxies close connections that have been idle for a minute."""
 MAX_ENTRIES_PER_REQUEST = 1_000
-"""Of one request for single entries."""
 
 
 @dataclass(frozen=True, eq=False)
 class Entries:
-    """Some entries of a solution. Wherever NumPy takes an array, it stands for its `values`.
+    """Selected entries of a solution, as returned by :meth:`Live.entries`.
+
+    NumPy functions accept this object in place of its `values`.
 
     Attributes
     ----------
-    indices, values : numpy.ndarray
-    error_bounds : numpy.ndarray
-        So far each value may be off; infinite where nothing is known.
+    indices : ndarray
+        Indices of the entries.
+    values : ndarray
+        Values of the entries.
+    error_bounds : ndarray
+        Upper bound on the absolute error of each value, or ``inf`` if no bound is known.
     error_bound_kinds : tuple of str
-        ``"proven"``, ``"probabilistic"``, ``"estimated"`` or ``"none"``, for each.
+        Kind of each bound: ``"proven"``, ``"probabilistic"``, ``"estimated"`` or ``"none"``.
     methods : tuple of str
-        What found each.
+        Method that computed each value.
     """
 
     indices: Array
@@ -58,16 +62,20 @@ class Entries:
 
 @dataclass(frozen=True)
 class Verification:
-    """What came of a look at rows of a solution. True if it is what it claims to be.
+    """The result of :meth:`Live.verify`. Its truth value is `verified`.
 
     Attributes
     ----------
     verified : bool
-        It is said to solve the system, and no row speaks against it.
+        Whether the solution is reported as converged and all checked rows passed.
     score : float
-        The part of the rows that are as they should be.
-    rows_checked, faulty_rows : int
+        Fraction of the checked rows that passed.
+    rows_checked : int
+        Number of rows that were checked.
+    faulty_rows : int
+        Number of rows that failed.
     first_faulty_row : int or None
+        Index of the first row that failed, if any.
     """
 
     verified: bool
@@ -81,7 +89,7 @@ class Verification:
 
 
 class System(Protocol):
-    """Our copy of the system. What changes it answers with updates that do the same to the server's."""
+    """The client-side copy of a system. Each modification returns the updates that apply it on the server."""
 
     @property
     def size(self) -> int: ...
@@ -95,7 +103,7 @@ class System(Protocol):
 
 @dataclass(frozen=True)
 class _Snapshot:
-    """The solution of the system after so many changes."""
+    """A cached solution, valid until the session's `update_count` changes."""
 
     update_count: int
     x: Vector
@@ -116,9 +124,11 @@ class ServerInterface(Protocol):
 
 
 class Live:
-    """A system that stays solved while its numbers change. :func:`live` opens one.
+    """A linear system whose solution is updated incrementally, as returned by :func:`live`.
 
-    All threads may use it. A forked process gets a system of its own, equal to this one as it was then.
+    Notes
+    -----
+    Instances are thread-safe. A forked process gets an independent system with the values at the time of the fork.
     """
 
     def __init__(self, system: System, session: Session) -> None:
@@ -139,72 +149,89 @@ class Live:
 
     def __repr__(self) -> str:
         closed = ", closed" if self._session.is_closed else ""
-        return f"<weir.Live of {len(self):,} unknowns, {self._session.update_count():,} changes{closed}>"
+        return f"<weir.Live of {len(self):,} unknowns, {self._session.update_count():,} updates{closed}>"
 
     @property
     def server(self) -> ServerInterface:
-        """Where it is solved."""
+        """The server that hosts this system."""
         return cast(ServerInterface, self._session.server)
 
     @property
     def session_id(self) -> str:
-        """By this id others find it on its server, such as with :meth:`Server.attach`."""
+        """The ID of the session on the server. Other clients can pass it to :meth:`Server.attach`."""
         return self._session.execute(lambda session, _: session)
 
     def add(self, index: Any, value: Any) -> None:
-        """Add to entries of b, or of A.
+        """Add values to entries of ``b`` or ``A``.
 
         Parameters
         ----------
-        index : int, array_like of int, slice, mask, or tuple (i, j) of these
-            One of b; a pair is one of A, as in ``A[i, j]``. To an entry that is named twice both values are added.
+        index : int, array_like of int, slice, boolean mask, or tuple (i, j) of these
+            A single index selects entries of ``b``. A pair selects entries of ``A``, as in ``A[i, j]``. If an entry is
+            selected more than once, all of its values are added.
         value : float or array_like
-            One for all entries, one for each, or what NumPy would spread over them.
+            Values to add: one per selected entry, or an array that broadcasts to the selection.
 
         Raises
         ------
-        IndexError, InvalidSystem
-            There is no such entry, or the value is no finite number. Nothing was sent.
+        IndexError
+            If an index is out of range. Nothing is sent.
+        InvalidSystem
+            If `value` is not finite and real, or has the wrong shape. Nothing is sent.
         UpdateConflict
-            Somebody else has changed one of these entries of A. Nothing was added.
+            If another client has changed one of the selected entries of ``A``. Nothing is added.
         """
         coords, values = self._resolve_entries(index, value)
         coords, values = _merge_duplicates(coords, values, len(self), _sum_per_group)
         self._session.apply(lambda: self._system.add(coords, values))
 
     def set(self, index: Any, value: Any) -> None:
-        """Set entries of b, or of A.
+        """Set entries of ``b`` or ``A``.
 
-        Takes and raises what :meth:`add` does. Of an entry that is named twice the last value counts. An entry of A
-        need not have been stored.
+        Parameters
+        ----------
+        index : int, array_like of int, slice, boolean mask, or tuple (i, j) of these
+            Entries to set, as in :meth:`add`. Entries of ``A`` may lie outside its sparsity pattern. If an entry is
+            selected more than once, its last value is used.
+        value : float or array_like
+            New values: one per selected entry, or an array that broadcasts to the selection.
+
+        Raises
+        ------
+        IndexError, InvalidSystem
+            See :meth:`add`.
         """
         coords, values = self._resolve_entries(index, value)
         coords, values = _merge_duplicates(coords, values, len(self), _last_per_group)
         self._session.apply(lambda: self._system.set(coords, values))
 
     def update(self, A: Any = None, b: Any = None) -> int:
-        """Make the system equal to ``A x = b``. Only what differs is sent.
+        """Replace ``A``, ``b`` or both, sending only the entries that have changed.
 
         Parameters
         ----------
-        A : sparse or dense, shape (n, n), optional
-            Stays as it is, if it is not given. Other entries may be stored than before.
+        A : sparse array or array_like, shape (n, n), optional
+            New matrix, which may have a different sparsity pattern. By default the matrix is unchanged.
         b : array_like, shape (n,) or (n, 1), optional
-            The same.
+            New right-hand side. By default it is unchanged.
 
         Returns
         -------
         int
-            How many entries of `A` and `b` differed. They count together, up to 1,048,576 of them; more are sent in
-            parts, and the system is solved in between.
+            Number of changed entries in `A` and `b`.
 
         Raises
         ------
         InvalidSystem
-            The arrays do not fit, or are not finite. Nothing was sent.
+            If an array has the wrong shape or is not finite. Nothing is sent.
         UpdateConflict
-            Somebody else has changed the system, so what differs is not known. If he did it just now, what differed
-            before was sent.
+            If another client has updated the system, so that the difference cannot be computed. If the conflict is
+            first detected during this call, the difference from the local copy has already been sent.
+
+        Notes
+        -----
+        Up to 1,048,576 changed entries are applied atomically. A larger update is split, and the server solves the
+        intermediate systems.
         """
         self._session.check_copy()
         count = self._session.apply(lambda: self._system.replace_with(A, b))
@@ -214,7 +241,7 @@ class Live:
         return count
 
     def _resolve_entries(self, index: Any, value: Any) -> tuple[tuple[Array, ...], Vector]:
-        """The entries that are meant, and a value for each."""
+        """Convert a NumPy-style index to flat coordinates, and broadcast `value` to one value per entry."""
         if isinstance(index, tuple):
             if len(index) != 2:
                 raise IndexError(f"expected an index of b, or a pair (row, column) of A, found {len(index)} indices")
@@ -229,60 +256,73 @@ class Live:
             try:
                 values = np.broadcast_to(values, shape)
             except ValueError:
-                detail = f"expected one value, or one for each of {coords[0].size} entries, found {values.size}"
+                detail = f"expected one value, or one for each of {coords[0].size:,} entries, found {values.size:,}"
                 raise InvalidSystem(detail, "invalid_system") from None
-        # A copy, because it may have to be sent again.
+        # `flatten` copies, so the caller cannot modify values that may have to be resent.
         return tuple(part.ravel() for part in coords), values.flatten()
 
     @property
     def x(self) -> Vector:
-        """The solution of the system with every change that was made here; read-only.
+        """The solution after all updates made through this object, as a read-only array.
 
-        Waits until it is solved, and is kept until the next change that is made here. It has what others had changed
-        when it was read.
+        The first access after an update waits for the solver. The result is cached until the next update through this
+        object, and includes the updates that other clients had made when it was fetched.
 
         Raises
         ------
         SolveError
-            Nothing solves the system as it is. The next change may mend that.
+            If the current system cannot be solved. The system stays open, and a later update can make it solvable.
         """
         return self._read().x
 
     @property
     def residual_norm(self) -> float:
-        """``‖b − A x‖`` of :attr:`x`, measured."""
+        """The measured residual norm ``norm(b - A @ x)``."""
         return self._read().residual_norm
 
     @property
     def error_bound(self) -> float:
-        """So far every entry of :attr:`x` may be off; infinite where nothing is known."""
+        """Upper bound on the absolute error of each entry of :attr:`x`, or ``inf`` if no bound is known."""
         return self._read().error_bound
 
     @property
     def error_bound_kind(self) -> str:
-        """``"proven"`` with all rounding counted, ``"estimated"``, or ``"none"``."""
+        """The kind of :attr:`error_bound`: ``"proven"`` (including rounding errors), ``"estimated"`` or ``"none"``."""
         return self._read().error_bound_kind
 
     @property
     def rounding_limited(self) -> bool:
-        """Whether rounding errors keep the residual above the tolerance; :attr:`x` has the best attainable accuracy."""
+        """Whether rounding errors keep the residual above the tolerance, so `x` has the best attainable accuracy."""
         return self._read().rounding_limited
 
     @property
     def undetermined(self) -> tuple[Undetermined, ...]:
-        """What a singular matrix leaves open, such as the level of an island: :attr:`x` is then one of many."""
+        """Groups of unknowns that a singular matrix leaves undetermined. If there are any, :attr:`x` is not unique."""
         return self._read().undetermined
 
     def states(self) -> Generator[State]:
-        """The present state, then each that follows, as they happen. Ends when the system is closed.
+        """Iterate over the solver's progress until the system is closed.
 
-        Where they come faster than they are taken, some are left out. The last of the first solve comes twice, the
-        second time as converged.
+        Yields
+        ------
+        State
+            The current state, then each new state as it is published.
+
+        Notes
+        -----
+        States are skipped if the consumer falls behind. The final state of the initial solve is yielded twice, the
+        second time with ``converged`` set.
         """
         yield from self.follow().states()
 
     def follow(self) -> Subscription:
-        """What :meth:`states` iterates over, for who wants to end that from another thread."""
+        """Create a subscription to the system's states that another thread can stop.
+
+        Returns
+        -------
+        Subscription
+            Its ``states()`` method behaves like :meth:`states`, and its ``stop()`` method ends the iteration.
+        """
         return Subscription(self._session)
 
     def entries(
@@ -293,18 +333,24 @@ class Live:
         absolute_accuracy: float | None = None,
         confidence: float | None = None,
     ) -> Entries:
-        """Some entries of the solution, found without waiting for all of it where that is possible.
+        """Compute selected entries of the solution, if possible without waiting for the full solution.
 
         Parameters
         ----------
-        indices : int, array_like of int, slice or mask
+        indices : int, array_like of int, slice or boolean mask
+            Entries of ``x`` to compute.
         accuracy : float, optional
-            So far an entry may be off, as a part of itself.
+            Maximum relative error of each entry. Default is 1e-3.
         absolute_accuracy : float, optional
-            The same in all, in place of `accuracy`.
+            Maximum absolute error of each entry. If given, `accuracy` is ignored.
         confidence : float, optional
-            The bounds hold with this probability, from 0.5 to below 1. Without it they are proven where that is
+            Probability with which the error bounds must hold, in [0.5, 1). By default the bounds are proven if
             possible.
+
+        Returns
+        -------
+        Entries
+            The values and their error bounds.
         """
         selected = as_indices(indices, len(self)).ravel()
         query: dict[str, Any] = {"accuracy": accuracy if absolute_accuracy is None else {"absolute": absolute_accuracy}}
@@ -324,14 +370,19 @@ class Live:
         )
 
     def verify(self, rows: Any = None, *, probes: int | None = None) -> Verification:
-        """Have the server compute rows of the solution afresh, from the numbers that it was sent.
+        """Verify the solution by recomputing row residuals on the server from the submitted ``A`` and ``b``.
 
         Parameters
         ----------
         rows : int or array_like of int, optional
-            At most 10,000. All rows, if neither they nor `probes` are given.
+            Rows to check, at most 10,000. If neither `rows` nor `probes` is given, all rows are checked.
         probes : int, optional
-            So many groups of 100 rows, which the server draws.
+            Number of random probes, each of which checks up to 100 rows.
+
+        Returns
+        -------
+        Verification
+            The result, which is truthy if the solution passed.
         """
         self._read()
         query: dict[str, Any] = {"exhaustive": True}
@@ -350,11 +401,11 @@ class Live:
         )
 
     def close(self) -> None:
-        """End the system. What was read last can still be read."""
+        """Close the system and end its session. A cached solution remains readable."""
         self._session.close()
 
     def _repr_html_(self) -> str:
-        """How it goes, for notebooks."""
+        """Render the system's status in a Jupyter notebook."""
         server = self._session.server
         try:
             status, history = self._session.execute(
@@ -368,7 +419,7 @@ class Live:
         return _notebook.render_status(status, self._session.update_count(), history["residual_norms"])
 
     def _query(self, target: str, query: dict[str, Any]) -> Any:
-        """Puts a question about the session as it is with all changes."""
+        """Send a query that is evaluated after all updates made through this object."""
         server = self._session.server
         return self._session.execute(
             lambda session, version: server.request_json(
@@ -383,7 +434,7 @@ class Live:
         return latest
 
     def _fetch(self, update_count: int, session: str, version: int) -> _Snapshot:
-        """Waits for the solution of the system as it is now."""
+        """Long-poll for the settled solution of `version` or a later version."""
         server = self._session.server
         target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}"
         while True:
@@ -411,7 +462,7 @@ class Live:
         )
 
     def _raise_if_unsolvable(self, session: str, version: int, x: Vector) -> None:
-        """Raises what keeps the system from being solved, if it is not time alone."""
+        """Raise if the system is unsolvable or the session has ended. Return if it is still being solved."""
         server = self._session.server
         status = server.request_json("GET", f"sessions/{session}?at_least={version}")
         if "unsolvable_reason" in status:
@@ -431,7 +482,7 @@ def _or_default(value: float | None, default: float) -> float:
 def _merge_duplicates(
     coords: tuple[Array, ...], values: Vector, size: int, merge: Callable[[Array, Vector, int], Vector]
 ) -> tuple[tuple[Array, ...], Vector]:
-    """Entries without repetition. Values for the same one are `joined`."""
+    """Remove duplicate coordinates, combining their values with `merge`."""
     if len(values) < 2:
         return coords, values
     keys, groups = np.unique(coords[0] if len(coords) == 1 else coords[0] * size + coords[1], return_inverse=True)
@@ -451,7 +502,7 @@ def _last_per_group(groups: Array, values: Vector, count: int) -> Vector:
 
 
 def open_live(server: Client, A: Any, b: Any, options: dict[str, Any]) -> Live:
-    """Opens a system on a server."""
+    """Open a live system on `server`."""
     copy = LocalCopy(A, b, options)
     session = Session(server, copy)
     try:

@@ -1,4 +1,4 @@
-"""What a notebook shows of a live system: its size, what solves it, and its residual as a curve."""
+"""The HTML view of a live system in a notebook: its size, its method and a plot of its residual."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from typing import Any
 from weir._solve import describe_method
 
 LEFT, WIDTH, HEIGHT, MARGIN = 40, 320, 80, 8
-"""The curve is so large, in pixels, and has room for names at its left."""
+"""Layout of the plot, in pixels. `LEFT` is the space for the tick labels."""
 MUTED = "opacity:.75"
 
 
 def render_status(status: dict[str, Any], update_count: int, residuals: Sequence[float]) -> str:
-    """A piece of HTML in the colours of its page, light or dark."""
+    """Return an HTML fragment that inherits the page's colors, so that it suits light and dark themes."""
     fields = {
-        "system": f"{status['unknowns']:,} unknowns, {status['nonzeros']:,} entries, {update_count:,} changes",
-        "state": "solved" if status["settled"] else status.get("unsolvable_reason", "being solved"),
+        "system": f"{status['unknowns']:,} unknowns, {status['nonzeros']:,} nonzeros, {update_count:,} updates",
+        "state": "solved" if status["settled"] else status.get("unsolvable_reason", "solving"),
         "method": describe_method(status["method"], status["preconditioner"]),
         "residual": f"{status['residual_norm']:.3g}" if "residual_norm" in status else "not known yet",
     }
@@ -31,7 +31,7 @@ def render_status(status: dict[str, Any], update_count: int, residuals: Sequence
 
 
 def render_residual_plot(residuals: Sequence[float]) -> str:
-    """The residual norms of the latest states, on a logarithmic scale; nothing where there are too few."""
+    """Return a log-scale SVG plot of the residual norms, or an empty string if fewer than two are positive."""
     logs = [math.log10(norm) for norm in residuals if norm > 0]
     if len(logs) < 2:
         return ""

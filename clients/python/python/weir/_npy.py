@@ -1,6 +1,6 @@
-"""Arrays as the files that NumPy writes, in memory and without a copy.
+"""Zero-copy, in-memory encoders for NumPy's ``.npy`` and ``.npz`` formats.
 
-``numpy.savez`` takes 0.2 ms for an archive of three small arrays; this takes a tenth of that.
+``numpy.savez`` takes 0.2 ms for an archive of three small arrays; `npz` takes a tenth of that.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ import numpy as np
 from weir._http import Buffer
 
 MAX_ARCHIVE_BYTES = 0xFFFFFFFF
-"""Most bytes of an array, and of an archive: beyond it they would need ZIP64."""
+"""Larger arrays and archives would require ZIP64."""
 
 
 def npy(array: np.ndarray[Any, Any]) -> list[Buffer]:
-    """What ``numpy.save`` writes."""
+    """Encode an array like ``numpy.save``."""
     array = np.ascontiguousarray(array) if array.ndim else array
     head = f"{{'descr': '{array.dtype.str}', 'fortran_order': False, 'shape': {array.shape}, }}"
     padded = head.ljust(-(len(head) + 11) % 64 + len(head)) + "\n"
@@ -29,12 +29,12 @@ def npy(array: np.ndarray[Any, Any]) -> list[Buffer]:
 
 
 def npz(arrays: Mapping[str, np.ndarray[Any, Any]]) -> list[Buffer]:
-    """What ``numpy.savez`` writes: an archive (ZIP) of arrays, not compressed.
+    """Encode arrays like ``numpy.savez``, as an uncompressed ZIP archive.
 
     Raises
     ------
     OverflowError
-        It would have more than 4 GiB.
+        If the archive would exceed 4 GiB.
     """
     archive: list[Buffer] = []
     directory, position = b"", 0
@@ -42,8 +42,8 @@ def npz(arrays: Mapping[str, np.ndarray[Any, Any]]) -> list[Buffer]:
         head, data = npy(array)
         name, size = f"{key}.npy".encode(), len(head) + len(data)
         if position + size > MAX_ARCHIVE_BYTES - 1024:
-            raise OverflowError("more than 4 GiB")
-        # Version 2.0, no flags, stored, 1980-01-01; then the checksum, both sizes, and the length of the name.
+            raise OverflowError("the arrays exceed the 4 GiB limit of an npz archive")
+        # Version 2.0, no flags, no compression, 1980-01-01; then the CRC, both sizes and the length of the name.
         common = struct.pack("<5H3I2H", 20, 0, 0, 0, 0x21, zlib.crc32(data, zlib.crc32(head)), size, size, len(name), 0)
         archive += [b"PK\x03\x04" + common + name + head, data]
         directory += b"PK\x01\x02" + struct.pack("<H", 20) + common + struct.pack("<3H2I", 0, 0, 0, 0, position) + name

@@ -1,4 +1,4 @@
-"""Stand-ins for ``spsolve`` and ``factorized`` of ``scipy.sparse.linalg``."""
+"""Drop-in replacements for ``spsolve`` and ``factorized`` from ``scipy.sparse.linalg``."""
 
 from __future__ import annotations
 
@@ -24,35 +24,47 @@ ITERATIVE = DIRECT | {"method": "hybrid"}
 
 
 def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = True) -> Any:
-    """Solve ``A x = b`` in place of :func:`scipy.sparse.linalg.spsolve`.
-
-    Uses a sparse direct factorization with iterative refinement. If the factorization does not fit in memory, it warns
-    and uses an iterative method. It is thread-safe. :func:`weir.solve` picks the fastest method instead.
+    """Solve the sparse linear system ``A x = b``, as a drop-in replacement for :func:`scipy.sparse.linalg.spsolve`.
 
     Parameters
     ----------
-    A : sparse or dense, shape (n, n)
-    b : sparse or dense, shape (n,), (n, 1) or (n, k)
-    permc_spec, use_umfpack
-        Taken for SciPy's sake. weir chooses its own order of elimination.
+    A : sparse array or array_like, shape (n, n)
+        Real square matrix.
+    b : sparse array or array_like, shape (n,), (n, 1) or (n, k)
+        One or more right-hand sides.
+    permc_spec, use_umfpack : optional
+        Accepted for compatibility with SciPy, and ignored. weir selects its own elimination order.
 
     Returns
     -------
-    x : numpy.ndarray or sparse
-        Of shape (n,) if `b` is a vector or a column, else of the shape of `b`; sparse if that is. In single precision
-        if `A` and `b` are.
+    x : ndarray or sparse array
+        The solution. If `b` is a vector or a single column, `x` is dense with shape (n,). Otherwise it has the shape of
+        `b`, and is sparse if `b` is. It has single precision if both `A` and `b` do.
 
     Raises
     ------
     SolveError
-        `A` is singular to working precision, and no solution was found. SciPy returns NaN or huge entries then. If
-        there are many solutions, a warning is issued and `x` is one of them.
+        If `A` is singular to working precision and no solution was found. SciPy returns NaN or huge entries instead.
+
+    Warns
+    -----
+    WeirWarning
+        If the solution is not unique or may be inaccurate, or if the factorization does not fit in memory.
+
+    See Also
+    --------
+    solve : Select the fastest method, and report the accuracy of the solution.
+
+    Notes
+    -----
+    This function uses a sparse direct factorization with iterative refinement, and falls back to an iterative method if
+    the factorization does not fit in memory. It is thread-safe.
     """
     matrix = as_compressed(A)
     is_sparse = sparse.issparse(b)
     columns = as_floats(b.toarray() if is_sparse else b, "b")
     if columns.ndim not in (1, 2) or len(columns) != matrix.shape[0]:
-        detail = f"expected b with {matrix.shape[0]} rows, as A has, found shape {columns.shape}"
+        detail = f"expected b with {matrix.shape[0]:,} rows to match A, found shape {columns.shape}"
         raise InvalidSystem(detail, "invalid_system")
     dtype = np.float32 if _is_single(A) and _is_single(b) else np.float64
     if columns.ndim == 1 or columns.shape[1] == 1:
@@ -65,15 +77,22 @@ def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = T
 
 
 def factorized(A: Any) -> Callable[[Any], Array]:
-    """Prepare to solve ``A x = b`` for one `b` after the other, in place of :func:`scipy.sparse.linalg.factorized`.
+    """Return a function that solves ``A x = b``, as a drop-in replacement for :func:`scipy.sparse.linalg.factorized`.
 
-    Uses the same factorization as :func:`spsolve`, computed once. Threads may share the returned function. Each
-    right-hand side costs a round trip to the local server, about a millisecond, so small systems are slower than in SciPy.
+    Parameters
+    ----------
+    A : sparse array or array_like, shape (n, n)
+        Real square matrix. It is copied.
 
     Returns
     -------
     solve : callable
-        Takes `b` of shape (n,) or (n, k), and answers with `x` of the same shape.
+        Thread-safe function that takes ``b`` of shape (n,) or (n, k) and returns ``x`` of the same shape.
+
+    Notes
+    -----
+    The factorization is the same as in :func:`spsolve`, and is computed once. Each right-hand side costs a round trip
+    to the local server, about a millisecond, so small systems are slower than in SciPy.
 
     Examples
     --------
@@ -102,7 +121,9 @@ def factorized(A: Any) -> Callable[[Any], Array]:
     def solve(b: Any) -> Array:
         columns = as_floats(b, "b")
         if columns.ndim not in (1, 2) or len(columns) != rows:
-            raise InvalidSystem(f"expected b with {rows} rows, as A has, found shape {columns.shape}", "invalid_system")
+            raise InvalidSystem(
+                f"expected b with {rows:,} rows to match A, found shape {columns.shape}", "invalid_system"
+            )
         if columns.ndim == 1:
             return solve_column(columns).copy()
         return np.stack([solve_column(b) for b in columns.T], axis=1) if columns.size else columns.copy()
@@ -116,14 +137,14 @@ def _is_single(values: Any) -> bool:
 
 
 def _direct_if_it_fits(solve: Callable[[dict[str, Any]], Vector], options: dict[str, Any] = DIRECT) -> Vector:
-    """Calls `solve` with the options of a direct solve, and again with those of an iterative one if memory is short."""
+    """Call `solve` with the options of a direct solve, and fall back to an iterative one if memory is insufficient."""
     try:
         return solve(options)
     except SolveError as error:
         if error.reason == "memory_budget" and options is DIRECT:
             warn(f"the factorization does not fit in memory, so an iterative method is used: {error.args[0]}")
             return _direct_if_it_fits(solve, ITERATIVE)
-        # SciPy's functions have no tolerance: they return x however ill conditioned A is.
+        # SciPy's functions have no tolerance: they return x however ill-conditioned A is.
         if error.reason != "precision_limit" or error.x is None:
             raise
         warn(str(error.args[0]))

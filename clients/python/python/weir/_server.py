@@ -1,4 +1,4 @@
-"""The server that this process uses: one that was named, or one of its own."""
+"""Selection of the current server: a shared one given by its URL, or a private subprocess."""
 
 from __future__ import annotations
 
@@ -23,41 +23,53 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 MAX_STARTS = 3
-"""A server of our own that ends so often while it does one thing is not started for it again."""
+"""An operation fails after the private server has exited this many times during it."""
 
 SHARED_SERVER_VARIABLES = {"WEIR_KEY", "WEIR_ACCESS", "WEIR_NO_AUTH", "WEIR_TLS_CERT", "WEIR_TLS_KEY"}
-"""Variables of servers that others reach. One of our own is reached by this process alone, without a key."""
+"""Variables that configure a shared server. The private server needs no authentication, and does not get them."""
 
 
 class Server(Client):
-    """A weir server. :func:`connect` returns one."""
+    """A client for a weir server, as returned by :func:`connect`."""
 
     def attach(self, session: str) -> Attached:
-        """A live system that somebody else has opened here, by the id of its session.
+        """Attach to a live system that another client has opened on this server.
 
-        Each read of its `x` has what all have changed up to then. Who opened it sees changes that are made here when he
-        reads `x` after his own next change. His `update` then raises :class:`UpdateConflict`, and so does his `add` to
-        an entry of A that was changed here.
+        Parameters
+        ----------
+        session : str
+            The ID of the session, as in :attr:`Live.session_id`.
+
+        Returns
+        -------
+        Attached
+            The live system. Every read of its ``x`` reflects the updates of all clients.
 
         Raises
         ------
         InvalidOption
-            There is no such live session.
+            If there is no live session with this ID.
+
+        Notes
+        -----
+        The client that created the system sees updates from attached clients when it reads ``x`` after its own next
+        update. Once an attached client has made an update, the creator's :meth:`Live.update` raises
+        :class:`UpdateConflict`, and so does its :meth:`Live.add` to an entry of ``A`` that the attached client changed.
 
         Examples
         --------
         >>> import weir
-        >>> theirs = weir.live([[2, 0], [0, 4]], [2, 4])
-        >>> ours = theirs.server.attach(theirs.session_id)
-        >>> ours.set(0, 6)
-        >>> ours.x
+        >>> system = weir.live([[2, 0], [0, 4]], [2, 4])
+        >>> meter = system.server.attach(system.session_id)
+        >>> meter.set(0, 6)
+        >>> meter.x
         array([3., 1.])
         """
         return attach(self, session)
 
 
 class PrivateServer(Server):
-    """A server that starts when it is first needed and ends with this process, however that ends."""
+    """A server subprocess that starts on first use and exits with this process, even if this process is killed."""
 
     _process: subprocess.Popen[bytes] | None = None
     _starts = 0
@@ -69,7 +81,9 @@ class PrivateServer(Server):
         super().reset()
         self._start_lock = threading.Lock()
         if self._process is not None:
-            self._process.returncode = 0  # The parent's, and not for us to wait for.
+            self._process.returncode = (
+                0  # The subprocess belongs to the parent, so a forked child must not wait for it.
+            )
             self._process = None
 
     def address(self) -> Address:
@@ -79,7 +93,7 @@ class PrivateServer(Server):
             return self._address
 
     def is_running(self) -> bool:
-        # A thread waits for its end. `poll` has a lock that Ctrl-C can leave closed for ever.
+        # A background thread sets `returncode`. `poll` is avoided because Ctrl-C can leave its lock held forever.
         return self._process is not None and self._process.returncode is None
 
     def retry(self, action: Callable[[], T]) -> T:
@@ -88,17 +102,19 @@ class PrivateServer(Server):
         def attempt() -> T:
             if self._starts > max_starts:
                 report = self._exit_report(self._process)
-                raise ServerError(f"our server ended {MAX_STARTS} times while it did this: {report}", "server_ended")
+                raise ServerError(
+                    f"the private server exited {MAX_STARTS} times during this operation: {report}", "server_ended"
+                )
             return action()
 
         return super().retry(attempt)
 
     def process_id(self) -> int | None:
-        """Which process it is; None if it does not run."""
+        """Return the PID of the server, or None if it is not running."""
         return self._process.pid if self._process is not None and self.is_running() else None
 
     def disconnect(self) -> None:
-        """Ends it. It has nothing to put in order."""
+        """Kill the server. It has no durable state, so it needs no graceful shutdown."""
         self._is_disconnected = True
         if self._process is not None:
             self._process.kill()
@@ -106,7 +122,7 @@ class PrivateServer(Server):
             self._log.close()
 
     def _start(self) -> None:
-        """Starts it, and waits for the line that says where it listens."""
+        """Start the server, and read its URL from its first line of output."""
         binary = find_binary()
         if self._starts:
             self._log.close()
@@ -122,7 +138,7 @@ class PrivateServer(Server):
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=self._log,
-            # Ctrl-C is for this process, which tells the server what to end.
+            # Shield the server from Ctrl-C. This process handles the signal and cancels the affected solve.
             start_new_session=True,
         )
         try:
@@ -131,7 +147,7 @@ class PrivateServer(Server):
                 url_match = re.search(rb"http://[0-9.:]+", output.readline())
             if url_match is None:
                 process.wait()
-                raise ServerError(f"{binary} does not start: {self._exit_report(process)}", "server_ended")
+                raise ServerError(f"{binary} failed to start: {self._exit_report(process)}", "server_ended")
             start_new_thread(process.wait, ())
         except BaseException:
             process.kill()
@@ -140,16 +156,16 @@ class PrivateServer(Server):
         self._process, self._address = process, Address(url_match[0].decode())
 
     def _exit_report(self, process: subprocess.Popen[bytes] | None) -> str:
-        """How it ended, and what it wrote before."""
+        """Describe the exit status of the server, followed by its error output."""
         self._log.seek(0)
         text = self._log.read(10_000).decode("utf-8", "replace").strip()
         code = process.returncode if process else None
-        status = f"killed by signal {-code}, perhaps for want of memory" if code and code < 0 else f"exit code {code}"
+        status = f"killed by signal {-code}, possibly out of memory" if code and code < 0 else f"exit code {code}"
         return f"{status}\n{text}" if text else status
 
 
 def _default_limits() -> dict[str, str]:
-    """Limits for one user on his own machine. Those that the environment sets come first."""
+    """Return resource limits for a single user on a local machine. Environment variables override them."""
     memory = f"{3 * os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE') // 4}B"
     return {
         "WEIR_MAX_BODY": memory,
@@ -174,32 +190,38 @@ def connect(
     retry_timeout: float = DEFAULT_RETRY_TIMEOUT,
     context: ssl.SSLContext | None = None,
 ) -> Server:
-    """Has everything that follows use the server at `url`.
+    """Select the server for all subsequent solves and live systems.
 
-    Without it that is the one that ``WEIR_URL`` and ``WEIR_KEY`` name, else one that starts with the first system and
-    ends with this process.
+    Without this call, weir uses the server given by ``WEIR_URL`` and ``WEIR_KEY``. If ``WEIR_URL`` is not set, it
+    starts a private server on first use, which exits with this process.
 
     Parameters
     ----------
     url : str or None
-        Such as ``http://weir.example:3000``; also ``https``, and with a path. Every request goes to this URL: proxy
-        settings and redirects are ignored. None undoes an earlier call.
+        HTTP or HTTPS URL of the server, optionally with a path, such as ``"http://weir.example:3000"``. All requests go
+        to this URL: proxy settings are ignored and redirects are not followed. None restores the default server.
     key : str or callable, optional
-        A key that ``weir key`` has made, or a token. A function without arguments gives the present one. It is called
-        now, and again when the server no longer takes that; then everything goes on with the next.
-    patience : float, optional
-        Seconds for which the server is tried again when it cannot be reached, has no room, or limits how often it may be
-        asked.
+        An API key created by ``weir key``, a token, or a function without arguments that returns the current one. The
+        function is called immediately, and again when the server stops accepting the token. Operations in progress
+        continue with the new token.
+    retry_timeout : float, optional
+        Seconds to keep retrying while the server is unreachable, overloaded or rate limiting this client. It does not
+        limit the duration of a solve. Default is 60.
     context : ssl.SSLContext, optional
-        Says which certificates are trusted, such as ``ssl.create_default_context(cafile="ca.pem")``. Without it these are
-        the ones that this machine trusts, or that ``SSL_CERT_FILE`` names.
+        TLS configuration, such as ``ssl.create_default_context(cafile="ca.pem")``. By default, the system's CA
+        certificates or those in ``SSL_CERT_FILE`` are trusted.
+
+    Returns
+    -------
+    Server
+        The selected server.
 
     Raises
     ------
     AuthenticationError
-        The server wants a key, or another one.
+        If the server requires authentication, and `key` is missing or invalid.
     ServerError
-        The server does not answer.
+        If the server is unreachable.
     """
     global _connected
     _connected = None if url is None else _connect_and_check(url, key, retry_timeout, context)
@@ -207,7 +229,7 @@ def connect(
 
 
 def current() -> Server:
-    """The server that new systems are given to."""
+    """Return the server to use for new systems."""
     if _connected is not None:
         return _connected
     url = os.environ.get("WEIR_URL") or None
@@ -221,12 +243,12 @@ def current() -> Server:
 def _connect_and_check(
     url: str, key: Key | None, retry_timeout: float, context: ssl.SSLContext | None = None
 ) -> Server:
-    """The server there. That it answers is looked at once: who has mistyped its name should not wait."""
+    """Create a client and check the connection once, without retries, so that a mistyped URL fails immediately."""
     server = Server(url, key, retry_timeout, context)
     try:
         server.request_json("GET", "status")
     except (ServerBusy, PermissionDenied, QuotaExceeded):
-        pass  # It is there.
+        pass  # The server is reachable.
     except ConnectionLost as error:
         raise ServerError(str(error), "unreachable") from error
     return server

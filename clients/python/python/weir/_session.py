@@ -1,16 +1,17 @@
-"""A live session on a server: its system is sent once, then what changes.
+"""The client side of a live session: the system is sent once, followed by incremental updates.
 
-Connections break, servers restart, and sessions are forgotten. The client recovers as follows:
+Connections can fail, servers can restart, and sessions can be lost. The client recovers as follows:
 
 - Every update has an idempotency key, `source_node` and `sequence`, so it can be retried.
-- Every read and update names the version of our last acknowledged update in `at_least`. The server rejects the request
-  if that update was lost, so no read misses an update and no update overtakes a lost one.
+- Every read and update passes the version of this client's last acknowledged update as `at_least`. The server rejects
+  the request if that update was lost, so no read misses an update and no update overtakes a lost one.
 - Updates that may not be durable yet stay in a log, which is replayed in order after such a rejection.
-- A session that is gone is opened again from the client's own copy of the system.
+- A session that no longer exists is reopened from the local copy of the system.
 
-A restart shows in the versions of the session: those of its next life begin at the next ten billion.
+Each restart begins a new epoch of the session, whose versions start at the next multiple of ten billion.
 
-Versions count updates. More of them than we have sent are of others, and our copy is then not what the server holds.
+Within an epoch, every update increments the version. If the version advances by more than this client has sent, another
+client has made *foreign* updates, and the local copy no longer matches the server.
 """
 
 from __future__ import annotations
@@ -32,17 +33,16 @@ from weir._updates import Update
 T = TypeVar("T")
 
 VERSIONS_PER_EPOCH = 10**10
-"""Versions in one life of a session."""
 DURABILITY_MARGIN = 1.0
-"""Seconds beyond those that the server names until an update counts as kept."""
+"""Seconds added to the server's `durable_within_ms` before an update is considered durable."""
 STREAM_TIMEOUT = 2.0
-"""Seconds until a stream that tells nothing counts as held back by a proxy."""
+"""Seconds after which a silent stream is assumed to be buffered by a proxy."""
 MAX_LOG_BYTES = 1 << 26
-"""Of updates that may have to be sent again. Where more were lost, the whole system is sent."""
+"""Size limit of the replay log. If older updates are lost, the whole system is sent again."""
 
 
 class System(Protocol):
-    """What a session is opened with: our copy of a system."""
+    """The local copy of a system, from which a session is opened."""
 
     def to_request(self) -> tuple[list[Buffer], str]: ...
 
@@ -50,10 +50,10 @@ class System(Protocol):
 
 
 class Session:
-    """One live session, for all threads of a process."""
+    """A live session, shared by all threads of a process."""
 
     def __init__(self, server: Client, system: System, attached_id: str | None = None) -> None:
-        """`system` is opened when it is needed, unless it is there already, as a session `of_others`."""
+        """Create a session that opens `system` on first use, or that attaches to the existing session `attached_id`."""
         self.server = server
         self._system = system
         self._attached_id = attached_id
@@ -61,44 +61,44 @@ class Session:
         self._is_copy_ahead = False
         self._sequence = 0
         self._observed = 0, 0
-        """The latest version that the server has told, and how many updates up to there are not known to be ours.
+        """The latest version that the server has reported, and the number of foreign updates up to that version.
 
-        Both at once, because Ctrl-C may come between two assignments.
+        They are one tuple because Ctrl-C could arrive between two assignments.
         """
         self.reset()
         reset_after_fork(self)
 
     def reset(self) -> None:
-        """Begins without a session. So does a forked process: the one that it sees is its parent's."""
+        """Initialize the state. Also called after a fork, because the inherited session belongs to the parent."""
         self.lock = threading.RLock()
         self._source = uuid.uuid4().hex
         self._switch_to(self._attached_id)
 
     def _switch_to(self, session: str | None = None) -> None:
-        """Begins with another session, which has every change."""
+        """Switch to `session`, which already contains all updates, and clear the queue and the log."""
         self._id = session
         self._observed = 0, self._observed[1]
         self._version = 0
-        """The version of our last acknowledged update."""
+        """The version of this client's last acknowledged update."""
         self._unsent: deque[Update] = deque()
         self._log: deque[tuple[int, Update]] = deque()
-        """Acknowledged updates, each after the version of its predecessor."""
+        """Acknowledged updates, each paired with the version of the preceding one."""
         self._log_bytes = 0
 
     def apply(self, modify_copy: Callable[[], list[Update]]) -> int:
-        """Has updates count, in order, and answers with the number of their edits.
+        """Apply updates in order, and return the number of entries that they change.
 
-        `alter` makes them in our copy, unless it raises a :class:`WeirError`. If this is interrupted they still count:
-        the next use sends them.
+        `modify_copy` modifies the local copy and returns the corresponding updates, or raises a :class:`WeirError`
+        without modifying it. If this call is interrupted, the next operation sends the updates.
 
         Raises
         ------
         WeirError
-            The server refuses one. Neither it nor those after it count.
+            If the server rejects an update. That update and all later ones are rolled back.
         """
         with self.lock:
             self._check_open()
-            # Ctrl-C may come anywhere. If this still stands at the next use, the system is sent as a whole.
+            # Ctrl-C can arrive anywhere. If this flag is still set at the next operation, the whole system is resent.
             self._is_copy_ahead = self._attached_id is None
             try:
                 updates = modify_copy()
@@ -113,11 +113,11 @@ class Session:
             return sum(update.count for update in updates)
 
     def update_count(self) -> int:
-        """A number that every change makes larger."""
+        """Return a counter that increases with every update."""
         return self._sequence + self._is_copy_ahead
 
     def execute(self, action: Callable[[str, int], T]) -> T:
-        """Sends all pending updates, then calls `action` with the session's ID and the version to pass as `at_least`.
+        """Send all pending updates, then call `action` with the session's ID and the version to pass as `at_least`.
 
         `action` is called again if the connection, the session or an update was lost.
         """
@@ -135,13 +135,13 @@ class Session:
         return self.server.retry(attempt)
 
     def record_version(self, session: str, version: int) -> None:
-        """Records a version that the server has reported."""
+        """Record a version that the server has reported."""
         with self.lock:
             if session == self._id:
                 self._count_updates(session, version)
 
     def synchronize(self) -> int:
-        """Reads the server's version and replays lost updates. Returns the version of our last update."""
+        """Fetch the server's version and replay lost updates. Return the version of this client's last update."""
 
         def fetch_version(session: str, version: int) -> int:
             self.record_version(
@@ -152,75 +152,74 @@ class Session:
         return self.execute(fetch_version)
 
     def check_copy(self) -> None:
-        """Sees whether our copy is what the server holds, as far as that has told.
+        """Check that the local copy matches the server, based on the versions that it has reported so far.
 
         Raises
         ------
         UpdateConflict
-            It is not.
+            If another client has updated the system.
         """
         if self._observed[1]:
-            # That may be one of ours, whose answer was interrupted.
+            # The extra update may be this client's own, if Ctrl-C interrupted its acknowledgement.
             self.execute(lambda *_: None)
         self._raise_on_foreign_updates()
 
     def _raise_on_foreign_updates(self) -> None:
-        """Raises if somebody else has changed what we have a copy of."""
+        """Raise :class:`UpdateConflict` if foreign updates have invalidated the local copy."""
         if self._observed[1] and self._attached_id is None:
-            hint = "name what changes with add and set, or open a system of your own with weir.live(A, b)"
-            detail = "somebody else has changed the system, so its numbers are not known here"
-            raise UpdateConflict(detail, "changed_by_others", hint)
+            hint = "update individual entries with add or set, or open a new system with weir.live(A, b)"
+            detail = "another client has updated the system, so the local copy of A and b is out of date"
+            raise UpdateConflict(detail, "update_conflict", hint)
 
     def _count_updates(self, session: str, version: int) -> None:
-        """Counts the updates up to a version."""
+        """Count all new updates up to `version` as foreign. `_send` subtracts this client's own."""
         latest, foreign = self._observed
         epoch_start = version - version % VERSIONS_PER_EPOCH
         if epoch_start > latest:
-            # Of the life before, too, there may be more than we know.
+            # The previous epoch may also have had updates that this client has not seen.
             durable = self._last_durable_version(session, epoch_start)
             foreign += max(durable - max(latest, durable - durable % VERSIONS_PER_EPOCH), 0)
             latest = epoch_start
         self._observed = max(version, latest), foreign + max(version - latest, 0)
 
     def _last_durable_version(self, session: str, epoch_start: int) -> int:
-        """The last version before a life of the session, as that tells at its beginning."""
+        """Return the last durable version before the epoch that begins at `epoch_start`, or 0 if it is unknown."""
         connection = self.server.connect()
         connection.set_timeout(STREAM_TIMEOUT)
         try:
             target = f"/api/v1/sessions/{session}/stream?include_solution=false&from_sequence={epoch_start}"
-            # It begins with what was opened, and that it was restored.
+            # The stream of an epoch begins with the frames `session_opened` and `restored`.
             lines = islice(connection.request("GET", target, accept="application/x-ndjson").lines(), 2)
             return max((json.loads(line).get("durable_version", 0) for line in lines), default=0)
         except ConnectionLost as error:
             if isinstance(error.__cause__, TimeoutError):
-                return 0  # So it stays unknown. Few proxies do that, and fewer systems behind them have two users.
+                return 0  # A buffering proxy is rare, and even rarer in front of a system with two writers.
             raise
         finally:
             connection.close()
 
     def close(self) -> None:
-        """Ends the session."""
         with self.lock:
             self.is_closed = True
             self.abandon()
 
     def abandon(self) -> None:
-        """Has the session ended soon. Waits for nothing: Python calls this as it collects garbage."""
+        """Queue the session for deletion. This never blocks, so it is safe to call during garbage collection."""
         session, self._id = self._id, None
         if session is not None and session != self._attached_id:
             self.server.abandon(session)
 
     def _check_open(self) -> None:
         if self.is_closed:
-            raise Closed("the live system was closed")
+            raise Closed("the live system is closed")
 
     def _flush(self) -> None:
-        """Sends what the server does not have. What it refuses is taken back, with all that comes after it."""
+        """Send all pending updates. If the server rejects one, roll it back together with all later ones."""
         self._check_open()
         try:
             self._send_all()
         except WeirError as error:
-            # What could not be sent is sent with the next use, unless it may not be.
+            # After a server error, updates stay queued for the next operation, unless permission was denied.
             if isinstance(error, ServerError) and not isinstance(error, PermissionDenied):
                 raise
             self._is_copy_ahead = self._attached_id is None
@@ -246,13 +245,13 @@ class Session:
             raise
 
     def _open(self) -> None:
-        """Opens a session with the system as it is. That has all changes in it."""
+        """Open a new session from the local copy, which includes all updates."""
         request = self._system.to_request()
         self._raise_on_foreign_updates()
         self._switch_to(self.server.open_session(*request))
 
     def _send(self, session: str, update: Update) -> None:
-        """Sends an update and notes it in the log."""
+        """Send an update and append it to the replay log."""
         query, body, content_type = update.to_request(self._source)
         target = f"sessions/{session}/costs?at_least={self._version}{query}"
         try:
@@ -261,10 +260,10 @@ class Session:
             self._count_updates(session, self.server.request_json("GET", f"sessions/{session}")["system_version"])
             if update.version:
                 self.abandon()
-                raise SessionGone("the server was restarted with an old state") from None
-            hint = "set them to their new values: system.set((i, j), value)"
-            detail = "somebody else has changed entries of A that this adds to, so their values are not known here"
-            raise UpdateConflict(detail, "changed_by_others", hint) from None
+                raise SessionGone("the server restarted from an outdated state") from None
+            hint = "set the entries instead of adding to them: system.set((i, j), value)"
+            detail = "cannot add to entries of A that another client has changed"
+            raise UpdateConflict(detail, "update_conflict", hint) from None
         version = ack["system_version"]
         self._count_updates(session, version)
         if version != update.version:
@@ -275,7 +274,7 @@ class Session:
             "pending": DURABILITY_MARGIN + ack.get("durable_within_ms", 0) / 1e3,
             "not_durable": float("inf"),
         }
-        # Without a store a session ends with its server, and is opened again from our copy.
+        # A server without a store omits `durability`. Its sessions are reopened from the local copy, not replayed.
         update.durable_at = time.monotonic() + delays[ack.get("durability", "durable")]
         self._log.append((self._version, update))
         self._version = version
@@ -284,7 +283,7 @@ class Session:
         self._trim_log()
 
     def _trim_log(self) -> None:
-        """Drops durable updates, and the oldest ones beyond the size limit. The latest update always stays."""
+        """Drop durable updates, and the oldest ones beyond the size limit. The latest update is always retained."""
         now = time.monotonic()
         while len(self._log) > 1 and (self._log[0][1].durable_at <= now or self._log_bytes > MAX_LOG_BYTES):
             self._log_bytes -= self._log.popleft()[1].nbytes
@@ -294,7 +293,7 @@ class Session:
         update.sequence = self._sequence
 
     def _recover(self, session: str, version: int, error: SessionGone | UpdateLost) -> None:
-        """Prepares the retry of a request that has failed for this session and version, unless another thread has."""
+        """Prepare to retry a request that failed for this session and version, unless another thread already has."""
         with self.lock:
             if session != self._id:
                 return
@@ -305,7 +304,7 @@ class Session:
                 self._rewind()
 
     def _rewind(self) -> None:
-        """Queues the log for replay. If the loss reaches further back, the session is reopened from our copy."""
+        """Queue the log for replay. If the loss reaches further back, the session is reopened from the local copy."""
         if not self._log:
             return self.abandon()
         unsent = deque([*(update for _, update in self._log), *self._unsent])
@@ -313,10 +312,10 @@ class Session:
         self._version, self._unsent, self._log, self._log_bytes = self._log[0][0], unsent, deque(), 0
 
     def _is_draining(self, session: str) -> bool:
-        """Whether it has ended only because its server shuts down."""
+        """Return whether the session has ended only because its server is shutting down."""
         try:
             return bool(self.server.request_json("GET", f"sessions/{session}").get("end_reason") == "draining")
         except ConnectionLost:
-            return True  # That will show when the server is back.
+            return True  # The retry will find out once the server is back.
         except WeirError:
             return False

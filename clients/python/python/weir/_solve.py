@@ -25,26 +25,26 @@ Preconditioner = Literal["none", "jacobi", "ilu", "amg"]
 BoundKind = Literal["proven", "estimated", "none"]
 
 LINGER_MS = 5_000
-"""So long a solve goes on when its token has ended, until the next one is shown."""
+"""How long a solve continues after its token has expired, so that the client can reconnect with a new one."""
 
 
 @dataclass(frozen=True)
 class Undetermined:
-    """Unknowns that a singular matrix leaves open: something may be added to them without any row noticing.
+    """A group of unknowns that a singular matrix leaves undetermined: they can change without affecting ``A @ x``.
 
     Attributes
     ----------
-    freedom : str
-        ``"constant"``: the same number to all of them; ``"arbitrary"``: their columns are empty; ``"vector"``: multiples
-        of one vector.
+    freedom : {"constant", "arbitrary", "vector"}
+        What can be added to the unknowns: the same constant to all of them, arbitrary values (their columns are empty),
+        or any multiple of one null vector.
     unknowns : tuple of int
-        The first 100 of them.
+        Indices of the first 100 unknowns of the group.
     count : int
-        How many there are.
+        Total number of unknowns in the group.
     row, col : int
-        With an entry of its own there the matrix leaves them no freedom.
+        Adding an entry at ``A[row, col]`` removes this degree of freedom.
     excess : float
-        What ``b[row]`` has beyond what the other rows leave for it; 0 where a solution exists.
+        Amount by which ``b[row]`` exceeds the value that the other rows imply. It is 0 if a solution exists.
     """
 
     freedom: str
@@ -57,32 +57,36 @@ class Undetermined:
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Solution:
-    """What :func:`solve` found. Wherever NumPy takes an array, it stands for its ``x``.
+    """The result of :func:`solve`.
+
+    NumPy functions accept this object in place of its `x`.
 
     Attributes
     ----------
-    x : numpy.ndarray
-        The solution, as a vector.
-    residual_norm, relative_residual : float
-        ``‖b − A x‖``, measured, and divided by ``‖b‖``.
+    x : ndarray, shape (n,)
+        The solution vector.
+    residual_norm : float
+        The measured residual norm ``norm(b - A @ x)``.
+    relative_residual : float
+        `residual_norm` divided by ``norm(b)``.
     error_bound : float
-        So far every entry of `x` may be off; infinite where nothing is known.
-    error_bound_kind : str
-        ``"proven"`` with all rounding counted, ``"estimated"``, or ``"none"``.
+        Upper bound on the absolute error of each entry of `x`, or ``inf`` if no bound is known.
+    error_bound_kind : {"proven", "estimated", "none"}
+        Kind of the bound. A proven bound includes rounding errors.
     rounding_limited : bool
         Whether rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
     method, preconditioner : str
-        What solved it.
+        The method and the preconditioner that produced `x`.
     reasons : tuple of str
-        Why that was chosen.
+        Explanations of why they were selected.
     iterations : int
-        Of all methods that were tried.
+        Total number of iterations of all methods that were tried.
     elapsed : float
-        Seconds from the opening of the system to its solution.
+        Seconds from the start of the session to the solution.
     undetermined : tuple of Undetermined
-        What a singular matrix leaves open; `x` is then one of many solutions.
+        Groups of unknowns that a singular matrix leaves undetermined. If there are any, `x` is not unique.
     warnings : tuple of str
-        What was warned of.
+        Messages of the warnings that were issued.
     """
 
     x: Vector
@@ -101,7 +105,7 @@ class Solution:
 
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> Array:
         if copy is False and dtype not in (None, self.x.dtype):
-            raise ValueError("another type needs a copy")
+            raise ValueError("cannot convert the solution to another dtype without a copy")
         return np.array(self.x, dtype) if copy else np.asarray(self.x, dtype)
 
     def __len__(self) -> int:
@@ -116,8 +120,9 @@ class Solution:
         bound_text = "error unknown" if kind == "none" else f"every entry within {bound:.2g} ({kind})"
         floor = " (the rounding floor, above the tolerance)" if self.rounding_limited else ""
         values = np.array2string(self.x, threshold=6, edgeitems=3, prefix="  x = ")
+        effort = f"{self.iterations:,} iterations, {1e3 * self.elapsed:.3g} ms"
         lines = [
-            f"Solution of {len(self.x):,} unknowns by {method}, {self.iterations} iterations, {1e3 * self.elapsed:.3g} ms",
+            f"Solution of {len(self.x):,} unknowns by {method}, {effort}",
             f"  relative residual {self.relative_residual:.2g}{floor}, {bound_text}",
             *(f"  {warning}" for warning in self.warnings),
             f"  x = {values}",
@@ -126,7 +131,7 @@ class Solution:
 
 
 def describe_method(method: str, preconditioner: str) -> str:
-    """What solves a system, for people."""
+    """Return a human-readable name for a method and its preconditioner."""
     return method if preconditioner == "none" else f"{method} with {preconditioner}"
 
 
@@ -140,9 +145,11 @@ def build_options(
     damping: float | None,
     max_memory: int | None,
 ) -> dict[str, Any]:
-    """Options as a server names them."""
+    """Convert keyword arguments to the `options` object of the HTTP API."""
     if time_budget is not None and not time_budget > 0:
-        raise InvalidOption(f"time_budget: expected seconds, more than 0, found {time_budget}", "invalid_request")
+        raise InvalidOption(
+            f"time_budget: expected a positive number of seconds, found {time_budget}", "invalid_request"
+        )
     options = {
         "method": method,
         "preconditioner": preconditioner,
@@ -157,18 +164,18 @@ def build_options(
 
 
 SCIPY_OPTION_NAMES = {"tol": "tolerance", "rtol": "tolerance", "maxiter": "max_iterations", "M": "preconditioner"}
-"""Names of options there, and here."""
+"""SciPy's option names and their equivalents in weir, for suggestions."""
 
 
 def as_finite_float(name: str, value: Any) -> float:
-    """Returns the value of an option as a float. Raises :class:`InvalidOption` unless it is a finite number."""
+    """Return the value of an option as a float. Raise :class:`InvalidOption` unless it is a finite number."""
     if not isinstance(value, numbers.Real) or not math.isfinite(value):
         raise InvalidOption(f"{name}: expected a finite number, found {value!r}", "invalid_request")
     return float(value)
 
 
 def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, object]) -> None:
-    """Raises a :class:`TypeError` for options that `function` does not have, with a suggestion."""
+    """Raise a :class:`TypeError` with a suggestion if `options`, the unknown keywords of `function`, is not empty."""
     parameters = inspect.signature(function).parameters.values()
     known = [parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY]
     for name in options:
@@ -177,12 +184,12 @@ def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, o
             if name in SCIPY_OPTION_NAMES
             else difflib.get_close_matches(name, known, 1, 0.75)
         )
-        hint = f"did you mean {matches[0]}?" if matches else f"its options are {', '.join(known)}"
-        raise TypeError(f"weir.{function.__name__} has no option {name}: {hint}")
+        hint = f"did you mean {matches[0]}?" if matches else f"valid options are {', '.join(known)}"
+        raise TypeError(f"unknown option {name} for weir.{function.__name__}; {hint}")
 
 
 def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], str]:
-    """A system as a form with files, and its content type. `A` is compressed."""
+    """Encode a system as a multipart form, and return the body and its content type. `A` must be CSR or CSC."""
     arrays = {"indices": A.indices, "indptr": A.indptr, "data": A.data}
     matrix = npz(arrays | {"format": np.array(A.format.encode()), "shape": np.array(A.shape)})
     boundary = uuid.uuid4().hex
@@ -195,8 +202,8 @@ def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buff
 
 
 def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> Solution:
-    """Has a server solve a checked system."""
-    # Frames tell how it goes; x comes faster in binary.
+    """Solve a validated system on `server`."""
+    # The stream only reports progress. Fetching x separately in binary is faster.
     stream_options = {"include_solution": False, "max_x_partial_entries": 0}
     if server.address().key:
         stream_options["linger_ms"] = LINGER_MS
@@ -205,7 +212,7 @@ def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> So
     def attempt() -> Solution:
         response = server.request("POST", "solve-stream", body, content_type, "application/x-ndjson")
         try:
-            # Ctrl-C passes here, too. When its listener has gone, the server ends the solve.
+            # On any exception, including Ctrl-C, disconnect: the server then cancels the solve.
             summary = _SolveSummary(_frames(server, response))
         except BaseException:
             server.close_connection()
@@ -213,13 +220,13 @@ def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> So
         try:
             return summary.solution(server)
         except SessionGone as error:
-            raise ConnectionLost("the solution was forgotten before it was read") from error
+            raise ConnectionLost("the server discarded the solution before it was read") from error
 
     return server.retry(attempt)
 
 
 def _frames(server: Client, response: Response) -> Iterator[dict[str, Any]]:
-    """The frames of a solve. If its token ends on the way, they go on with the next."""
+    """Yield the frames of a solve. If the token expires, resume the stream with a new one."""
     while True:
         for line in response.lines():
             frame = json.loads(line)
@@ -233,7 +240,7 @@ def _frames(server: Client, response: Response) -> Iterator[dict[str, Any]]:
 
 
 class _SolveSummary:
-    """What the frames of a solve say of its course."""
+    """The method, warnings and outcome of a solve, collected from its frames."""
 
     def __init__(self, frames: Iterable[dict[str, Any]]) -> None:
         self.end: dict[str, Any] | None = None
@@ -257,15 +264,15 @@ class _SolveSummary:
             self.preconditioner = method.get("preconditioner", self.preconditioner)
 
     def solution(self, server: Client) -> Solution:
-        """Fetches what the solve came to.
+        """Fetch the result of the solve.
 
         Raises
         ------
         SolveError
-            That solves nothing.
+            If the solve did not converge.
         """
         if self.end is None:
-            raise ConnectionLost("the stream of the solve broke off")
+            raise ConnectionLost("the stream ended before the solve had finished")
         reason, session = self.end["reason"], self.end["session_id"]
         if reason in ("draining", "expired", "deleted", "lost"):
             raise ConnectionLost(f"the server ended the solve: {self.end['detail']}")
@@ -299,18 +306,18 @@ class _SolveSummary:
         )
 
 
-LIMIT_HINTS = {"max_iterations": "raise max_iterations", "time_budget": "raise time_budget"}
-"""Where the caller has set the limit."""
+LIMIT_HINTS = {"max_iterations": "increase max_iterations", "time_budget": "increase time_budget"}
+"""Hints for solves that stopped at a limit that the caller controls."""
 
 
 def parse_undetermined(state: dict[str, Any]) -> tuple[Undetermined, ...]:
-    """What a solution that a server describes leaves open."""
+    """Parse the undetermined unknowns from the server's solution document."""
     parts = state.get("undetermined", ())
     return tuple(Undetermined(**{**part, "unknowns": tuple(part["unknowns"])}) for part in parts)
 
 
 def solution_warnings(state: dict[str, Any]) -> list[str]:
-    """What one should know before one relies on a solution that a server describes."""
+    """Return the warnings about uniqueness and accuracy for the server's solution document."""
     undetermined = parse_undetermined(state)
     messages = [_non_uniqueness_warning(undetermined)] if undetermined else []
     return messages + ([state["accuracy_warning"]] if "accuracy_warning" in state else [])
@@ -318,8 +325,8 @@ def solution_warnings(state: dict[str, Any]) -> list[str]:
 
 def _non_uniqueness_warning(undetermined: Sequence[Undetermined]) -> str:
     part = undetermined[0]
-    added = {"constant": "a constant", "arbitrary": "arbitrary"}.get(part.freedom, "multiples of one vector")
+    added = {"constant": "a constant", "arbitrary": "arbitrary values"}.get(part.freedom, "a multiple of a null vector")
     names = ", ".join(f"x[{unknown}]" for unknown in part.unknowns[:5])
     more = f" and {part.count - 5:,} more" if part.count > 5 else ""
-    other_parts = f"; {len(undetermined) - 1} more such parts" if len(undetermined) > 1 else ""
-    return f"A is singular and this is one of many solutions: {added} may be added to {names}{more}{other_parts}"
+    other_parts = f"; other undetermined groups: {len(undetermined) - 1:,}" if len(undetermined) > 1 else ""
+    return f"A is singular and the solution is not unique: {added} can be added to {names}{more}{other_parts}"

@@ -1,4 +1,4 @@
-"""How a live system goes, as it happens."""
+"""Subscriptions to the progress of a live system."""
 
 from __future__ import annotations
 
@@ -18,23 +18,26 @@ from weir._solve import BoundKind
 
 @dataclass(frozen=True)
 class State:
-    """How far a live system is.
+    """The progress of a live system at one point in time, as yielded by :meth:`Live.states`.
 
     Attributes
     ----------
     time : datetime.datetime
+        When the server published this state.
     iteration : int
-        Of all methods since the system was opened.
-    residual_norm, relative_residual : float
-        ``‖b − A x‖``, measured, and divided by ``‖b‖``.
+        Total number of iterations of all methods since the system was opened.
+    residual_norm : float
+        The measured residual norm ``norm(b - A @ x)``.
+    relative_residual : float
+        `residual_norm` divided by ``norm(b)``.
     converged : bool
-        Whether this solves the system as it was at that time.
+        Whether ``x`` solved the system as it was at `time`.
     error_bound : float
-        So far every entry of x may be off; infinite where nothing is known.
-    error_bound_kind : str
-        ``"proven"``, ``"estimated"`` or ``"none"``.
-    strategy : str or None
-        What worked: ``"relaxation"``, ``"factor_update"``, ``"iteration"``, or None where nothing had to.
+        Upper bound on the absolute error of each entry of ``x``, or ``inf`` if no bound is known.
+    error_bound_kind : {"proven", "estimated", "none"}
+        Kind of the bound.
+    strategy : {"relaxation", "factor_update", "iteration"} or None
+        The strategy that updated the solution, or None if none was needed.
     """
 
     time: datetime
@@ -48,7 +51,7 @@ class State:
 
 
 def parse_state(frame: dict[str, Any]) -> State:
-    """The state that an `iteration_update` announces."""
+    """Parse an `iteration_update` frame."""
     bound = frame.get("error_bound", {"kind": "none"})
     return State(
         time=datetime.fromisoformat(frame["timestamp"].replace("Z", "+00:00")),
@@ -63,7 +66,7 @@ def parse_state(frame: dict[str, Any]) -> State:
 
 
 def latest_problem(server: Client, session: str, latest_sequence: int) -> dict[str, Any]:
-    """The problem that a session has announced last; an empty one where it has announced none."""
+    """Return the last problem document that a session has published, or an empty dict if there is none."""
     connection = server.connect()
     problem: dict[str, Any] = {}
     try:
@@ -71,7 +74,7 @@ def latest_problem(server: Client, session: str, latest_sequence: int) -> dict[s
         for line in server.request("GET", target, accept="application/x-ndjson", via=connection).lines():
             frame = json.loads(line)
             problem = frame.get("problem", problem)
-            # Of a long history there are only the facts, and a `gap` after them.
+            # If the history was truncated, the server replays only its essential frames, followed by a `gap`.
             if frame["type"] == "gap" or frame["sequence"] >= latest_sequence:
                 break
     finally:
@@ -80,7 +83,7 @@ def latest_problem(server: Client, session: str, latest_sequence: int) -> dict[s
 
 
 class Subscription:
-    """Follows a session over a connection of its own, and over lost connections without missing a frame."""
+    """Streams a session's states over a dedicated connection, and reconnects without losing frames."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
@@ -90,11 +93,11 @@ class Subscription:
         self._next_sequence = 0
         self._end_reason = ""
         self._min_version = 0
-        """States of earlier versions lack an update that was made here, and are skipped."""
+        """States of earlier versions lack an update from this client, and are skipped."""
         self._latest: State | None = None
 
     def states(self) -> Generator[State]:
-        """The present state, then each that follows, until the session is closed."""
+        """Yield the current state and then each new one, until the session is closed."""
         try:
             while not self._is_stopped:
                 for frame in self._frames():
@@ -105,7 +108,7 @@ class Subscription:
                         self._latest = parse_state(frame)
                         yield self._latest
                     elif frame["type"] == "convergence_signal" and frame["converged"]:
-                        # Updates of the first solve do not know yet whether they are its last.
+                        # During the initial solve, an `iteration_update` does not yet report convergence.
                         if self._latest is not None and not self._latest.converged:
                             self._latest = replace(self._latest, converged=True)
                             yield self._latest
@@ -118,7 +121,7 @@ class Subscription:
                 self._connection.close()
 
     def _frames(self) -> Iterator[dict[str, Any]]:
-        """Those that come before the connection breaks."""
+        """Yield frames until the connection ends."""
         try:
             for line in self._session.execute(self._subscribe).lines():
                 frame = json.loads(line)
@@ -129,7 +132,7 @@ class Subscription:
             pass
 
     def stop(self) -> None:
-        """Ends the iteration that another thread is in."""
+        """Stop the iteration from another thread."""
         self._is_stopped = True
         if self._connection is not None:
             self._connection.interrupt()
@@ -146,11 +149,11 @@ class Subscription:
             self._min_version, self._latest = version, None
         response = server.request("GET", target, accept="application/x-ndjson", via=self._connection)
         if response.status == 204:
-            # All was read, and the end. A server that shuts down goes on with the session when it is back.
+            # The stream has ended and all frames were read. A draining server resumes the session after its restart.
             raise (
-                ConnectionLost("the server shuts down")
+                ConnectionLost("the server is shutting down")
                 if self._end_reason == "draining"
-                else SessionGone("it has ended")
+                else SessionGone("the session has ended")
             )
         self._subscribed_id = session
         return response

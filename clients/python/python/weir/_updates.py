@@ -1,4 +1,4 @@
-"""Changes of a system as they are sent."""
+"""Updates of a live system and their wire format."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from weir._http import Buffer
 from weir._npy import npz
 
 MAX_EDITS = 1 << 20
-"""Of one update."""
+"""Maximum number of entries that one update can change."""
 
 NO_INDICES: Array = np.empty(0, np.int64)
 NO_VALUES: Vector = np.empty(0)
@@ -20,23 +20,23 @@ NO_VALUES: Vector = np.empty(0)
 
 @dataclass(eq=False)
 class Update:
-    """Changes that count together.
+    """A group of edits that the server applies atomically.
 
     Attributes
     ----------
-    edits : mapping of arrays
-        `delta_indices` and `delta_values` are added to b. Or `rhs_indices` and `rhs_values` set entries of b, and
-        `matrix_rows`, `matrix_cols` and `matrix_values` those of A.
-    undoing : mapping of arrays
-        Those that set everything to what it was before.
-    compares : bool
-        It counts only if the entries of A are what they were here before.
+    edits : mapping of str to ndarray
+        Either increments of ``b`` (`delta_indices`, `delta_values`), or new values of ``b`` (`rhs_indices`,
+        `rhs_values`) and of ``A`` (`matrix_rows`, `matrix_cols`, `matrix_values`).
+    undo_edits : mapping of str to ndarray
+        Edits that restore the previous values.
+    is_conditional : bool
+        Whether the update is a compare-and-set, applied only if the entries of ``A`` still have their previous values.
     sequence : int
-        Its number among the updates of its sender.
+        The sender's sequence number for this update.
     version : int
-        From its latest acknowledgement; 0 before the first.
-    kept_at : float
-        When it outlasts the server, by the monotonic clock.
+        The system version in its latest acknowledgement, or 0 before the first.
+    durable_at : float
+        The `time.monotonic` value from which it is considered durable.
     """
 
     edits: Mapping[str, Array]
@@ -48,7 +48,7 @@ class Update:
 
     @property
     def count(self) -> int:
-        """Of entries that it changes."""
+        """The number of entries that this update changes."""
         return sum(len(array) for name, array in self.edits.items() if name.endswith("_values"))
 
     @property
@@ -56,7 +56,7 @@ class Update:
         return sum(array.nbytes for array in self.edits.values())
 
     def to_request(self, source: str) -> tuple[str, list[Buffer], str]:
-        """Returns the additional query parameters, the body and the content type of its request."""
+        """Return the additional query parameters, the body and the content type of the request."""
         if not self.is_conditional:
             return f"&source_node={source}&sequence={self.sequence}", npz(self.edits), "application/x-npz"
         coords = self.edits["matrix_rows"], self.edits["matrix_cols"]
@@ -70,7 +70,7 @@ class Update:
 
 
 def increment_updates(indices: Array, values: Vector, before: Vector) -> list[Update]:
-    """Updates that add to entries of b, which were `before`."""
+    """Build updates that add `values` to entries of `b`, whose previous values are `before`."""
     return [
         Update(
             {"delta_indices": indices[part], "delta_values": values[part]},
@@ -81,14 +81,14 @@ def increment_updates(indices: Array, values: Vector, before: Vector) -> list[Up
 
 
 def compare_and_set_updates(rows: Array, cols: Array, before: Vector, after: Vector) -> list[Update]:
-    """Updates that set entries of A to sums with what they were `before`, and only if that is what they are."""
+    """Build updates that set entries of `A` to `after`, provided that they still equal `before` on the server."""
     return [
         Update(
             _edits(*coords, after[part], NO_INDICES, NO_VALUES),
             _edits(*coords, before[part], NO_INDICES, NO_VALUES),
             is_conditional=True,
         )
-        for part in _chunks(len(rows), MAX_EDITS // 4)  # As text they take four times the room.
+        for part in _chunks(len(rows), MAX_EDITS // 4)  # These are sent as JSON, which is four times as large.
         for coords in [(rows[part], cols[part])]
     ]
 
@@ -96,7 +96,7 @@ def compare_and_set_updates(rows: Array, cols: Array, before: Vector, after: Vec
 def set_updates(
     A_changes: tuple[Array, Array, Vector, Vector], b_changes: tuple[Array, Vector, Vector]
 ) -> list[Update]:
-    """Updates that set entries of A and b, each given with its place, its value before, and its value now."""
+    """Build updates that set entries of `A` and `b`. Each argument holds coordinates, old values and new values."""
     updates = []
     for part in _chunks(len(A_changes[0]) + len(b_changes[0]), MAX_EDITS):
         rows, cols, old, new = (array[part] for array in A_changes)

@@ -1,6 +1,6 @@
-"""``solve`` and ``live`` for ``asyncio``: the same code, on threads.
+"""``solve`` and ``live`` for ``asyncio``. They run the synchronous client in a thread pool.
 
-A task that is cancelled ends its solve on the server, too.
+Cancelling a task also cancels its solve on the server.
 
 Examples
 --------
@@ -36,11 +36,11 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 MAX_THREADS = 64
-"""So many operations are under way at a time. Others wait for their turn."""
+"""Maximum number of concurrent operations. Further operations are queued."""
 
 
 class _Threads:
-    """Threads for this module alone: those of ``asyncio`` are few, and a solve may hold one for long."""
+    """A dedicated thread pool. The default executor of ``asyncio`` is small, and a solve can take a long time."""
 
     def __init__(self) -> None:
         self.reset()
@@ -50,7 +50,7 @@ class _Threads:
         self._executor = ThreadPoolExecutor(MAX_THREADS, "weir")
 
     async def run(self, server: Client | None, action: Callable[[], T]) -> T:
-        """Does something on a thread. If the task is cancelled, the thread gives up what it asks of `server`."""
+        """Run `action` in the pool. If the task is cancelled, interrupt the thread's request to `server`."""
         lock, active = threading.Lock(), set[int]()
 
         def work() -> T:
@@ -80,7 +80,7 @@ _threads = _Threads()
 def _async_method(
     method: Callable[Concatenate[weir.Live, P], T],
 ) -> Callable[Concatenate[Live, P], Coroutine[Any, Any, T]]:
-    """A method of :class:`weir.Live`, to be awaited."""
+    """Wrap a method of :class:`weir.Live` as a coroutine function."""
 
     @wraps(method)
     async def wrapper(self: Live, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -90,7 +90,7 @@ def _async_method(
 
 
 class Live:
-    """A :class:`weir.Live` whose methods are awaited. What is a property there is a method here."""
+    """Asynchronous version of :class:`weir.Live`. Its methods are awaited, and its properties become methods."""
 
     def __init__(self, system: weir.Live) -> None:
         self._system = system
@@ -130,7 +130,7 @@ class Live:
         """See :meth:`weir.Live.states`."""
         subscription = self._system.follow()
         states = subscription.states()
-        # A thread of its own: it may wait for ever for what others have to do.
+        # Use a dedicated thread: it can block indefinitely, waiting for updates that need the shared pool.
         thread = ThreadPoolExecutor(1, "weir-states")
         try:
             while state := await asyncio.get_running_loop().run_in_executor(thread, next, states, None):
@@ -150,13 +150,13 @@ class Live:
 
 
 class _LiveOpener:
-    """What ``live`` returns: to be awaited, or to be entered with ``async with``."""
+    """The result of ``live``, which can be awaited or used with ``async with``."""
 
     def __init__(self, open_: Callable[[], weir.Live]) -> None:
         self._open = open_
 
     async def _open_async(self) -> Live:
-        # If it is cancelled it still opens, and ends when Python finds that nobody has it.
+        # If the task is cancelled, the system still opens, and is closed when it is garbage collected.
         return Live(await _threads.run(None, self._open))
 
     def __await__(self) -> Generator[Any, None, Live]:

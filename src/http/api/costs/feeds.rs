@@ -1,4 +1,4 @@
-//! What the sender of an update of a feed is told.
+//! Acknowledgements of updates that are published to a feed.
 
 use crate::http::error::HttpProblem;
 use crate::node::{FeedReceipt, NodeError};
@@ -7,7 +7,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::{AppendOutcome, FeedError};
 use crate::session::messages::SessionError;
 
-/// The answer to the update that stood `at` this place of its batch.
+/// Returns the outcome of the update at `index` in a published batch.
 pub fn feed_outcome(
     receipt: &Receipt,
     index: usize,
@@ -22,7 +22,10 @@ pub fn feed_outcome(
                 return CostOutcome::AlreadyPublished(position, *persistence);
             }
             Some(AppendOutcome::Conflict(position)) => receipt.feed_key_conflict(position),
-            None => Problem::new(ProblemKind::Internal, "the feed gave no verdict on this update"),
+            None => Problem::new(
+                ProblemKind::Internal,
+                "the feed returned no result for this update; please report this bug",
+            ),
         },
         Err(NodeError::Feed(error @ FeedError::Store(_))) => {
             Problem { detail: error.to_string(), ..SessionError::InDoubt.into() }

@@ -1,4 +1,4 @@
-//! What the address of a request with changes says.
+//! Query parameters of the update endpoints.
 
 use std::time::Duration;
 
@@ -10,31 +10,31 @@ use crate::protocol::costs::MAX_NAME_BYTES;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// What the address says.
+/// The URL parameters of an update request.
 #[derive(Debug, Clone, Default)]
 pub struct CostParams {
-    /// The session of all updates; without it each names its own.
+    /// The target session of all updates. If `None`, each update specifies its own target.
     pub session: Option<SessionId>,
     pub acknowledge: AckMode,
-    /// Who sends the update, and its number: for updates that have no place for it themselves.
+    /// The idempotency key for a NumPy archive, which has no field for one.
     pub source: Option<UpdateSource>,
-    /// How long the answer may wait until what was accepted is solved.
+    /// Maximum time to wait until the accepted updates are solved.
     pub wait: Option<Duration>,
     /// The updates are applied only if this version has not been lost.
     pub at_least: Option<SystemVersion>,
 }
 
-/// Which lines of a stream are answered.
+/// Which lines of an NDJSON stream are acknowledged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum AckMode {
     #[default]
     Each,
-    /// Those that were refused; the last line counts the others. For a sender that does not read while it
-    /// writes.
+    /// Only rejected updates; the final line counts the others. For clients that do not read while
+    /// they write.
     Rejected,
 }
 
-/// Reads the parameters of the address; `session` is the one in its path.
+/// Parses the query parameters. `session` is the session in the URL path, if any.
 pub fn parse_params(
     request: &HttpRequest,
     session: Option<SessionId>,
@@ -49,11 +49,11 @@ pub fn parse_params(
             ("wait_ms", wait) => parse_params.wait = parse_wait(wait, &mut errors),
             ("at_least", version) => parse_params.at_least = parse_at_least(version, &mut errors),
             ("session_id", _) if session.is_some() => {
-                add_error("nothing: the path names the session")
+                add_error("no value, because the path already specifies the session")
             }
             ("session_id", id) => match id.parse() {
                 Ok(id) => parse_params.session = Some(id),
-                Err(_) => add_error("the id of a session, a UUID"),
+                Err(_) => add_error("a session ID (UUID)"),
             },
             ("acknowledge", "each") => parse_params.acknowledge = AckMode::Each,
             ("acknowledge", "rejected") => parse_params.acknowledge = AckMode::Rejected,
@@ -64,7 +64,7 @@ pub fn parse_params(
             ("source_node", _) => add_error(&format!("a name of 1 to {MAX_NAME_BYTES} bytes")),
             ("sequence", number) => match number.parse() {
                 Ok(number) => sequence = Some(UpdateKey::Sequence(number)),
-                Err(_) => add_error("a whole number from 0"),
+                Err(_) => add_error("a non-negative integer"),
             },
             _ => {
                 let expected = "`session_id`, `source_node`, `sequence`, `at_least`, `acknowledge` or `wait_ms`";
@@ -73,15 +73,14 @@ pub fn parse_params(
         }
     }
     if sequence.is_some() && node.is_none() {
-        errors.push(FieldError::invalid_parameter(
+        errors.push(FieldError::missing_parameter(
             "source_node",
-            "who numbers its updates",
-            "nothing",
+            "the sender's name, which `sequence` requires",
         ));
     }
     if parse_params.at_least.is_some() && parse_params.session.is_none() {
-        let expected = "the session whose version `at_least` names";
-        errors.push(FieldError::invalid_parameter("session_id", expected, "nothing"));
+        let expected = "a session ID, which `at_least` requires";
+        errors.push(FieldError::missing_parameter("session_id", expected));
     }
     parse_params.source =
         node.zip(sequence).map(|(node, key)| UpdateSource { node, key, sent_at: None });

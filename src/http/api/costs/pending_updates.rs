@@ -1,10 +1,12 @@
-//! Updates on their way into their sessions. Those of a session go together, as soon as its last ones are answered,
-//! whatever others are at: a session that takes its time holds nobody up until there are too many updates without an
-//! answer, and one that has fallen behind gets all that waits for it at once. Answers are given in the order of the
-//! updates.
+//! Batches updates per session and returns their outcomes in arrival order.
 //!
-//! Sessions are not served in step, because one slow session then delayed all others. At twice the changes that two
-//! cores can work in one by one, a node in step fell behind without end. Now it stays tens of milliseconds behind.
+//! Each session has at most one batch in flight, and gets all its queued updates as soon as that
+//! batch completes. A slow session therefore blocks the others only when the limit on pending
+//! updates is reached.
+//!
+//! Serving the sessions in lockstep let one slow session delay all others: at twice the rate at
+//! which two cores can apply updates one by one, the backlog grew without bound. With independent
+//! batches, the lag stays at tens of milliseconds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -28,41 +30,41 @@ use crate::runtime::clock::Clock;
 use crate::session::messages::{OpenError, SessionError, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 
-/// No more updates are taken while this many have no answer,
+/// Maximum number of unacknowledged updates before backpressure applies.
 const MAX_PENDING_UPDATES: usize = 4_096;
-/// or edits and faults of about this weight.
+/// Approximate limit on the total weight of unacknowledged updates. An edit has weight 1.
 const MAX_PENDING_WEIGHT: usize = 1 << 16;
-/// A fault weighs as much as this many edits.
+/// Weight of one validation error, in edits.
 const ERROR_WEIGHT: usize = 8;
-/// Sessions that are waited for at a time.
+/// Maximum number of sessions and feeds with a batch in flight.
 const MAX_BATCHES_IN_FLIGHT: usize = 64;
-/// A session that is full is asked again after this time: a few of its quanta.
+/// Delay before a batch is resent to a session whose queue is full: a few quanta.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
-/// After this time all sessions are watched for their answers.
+/// Delay after which every batch in flight may wake the waiting task.
 const POLL_ALL_DELAY: Duration = Duration::from_millis(5);
 
-/// What a session says of updates that it was sent.
+/// A session's reply to a batch of updates.
 type Verdicts = Result<UpdateVerdicts, SessionError>;
 
-/// What a session or a feed says of them. A feed is queued for as a session is.
+/// The reply to a batch. Sessions and feeds are batched in the same way.
 pub enum BatchResult {
     Session(Verdicts),
     Feed(Result<FeedReceipt, NodeError>),
 }
 
-/// Updates that have no answer yet, or come after one that has none.
+/// A reorder buffer of updates that await their outcome or follow an update that does.
 #[derive(Default)]
 pub struct PendingUpdates {
     slots: VecDeque<Slot>,
-    /// Updates that came before those.
+    /// Sequence number of the first slot, which is the number of updates removed so far.
     first_number: u64,
     weight: usize,
     queues: BTreeMap<Target, TargetQueue>,
-    /// Sessions with something to be sent and nothing out, who has waited longest first.
+    /// Targets with queued updates and no batch in flight, longest waiting first.
     ready: VecDeque<Target>,
-    /// Sessions with something to be sent that have not answered yet.
+    /// Number of targets with both queued updates and a batch in flight.
     backlogged_targets: usize,
-    /// Who was sent something last is last.
+    /// Batches that await a reply, in the order in which they were sent.
     in_flight: Vec<InFlightBatch>,
     fatal_error: Option<Problem>,
 }
@@ -74,23 +76,23 @@ struct Slot {
     outcome: Option<CostOutcome>,
 }
 
-/// What a session is to be sent next.
+/// The next batch for one session or feed.
 #[derive(Default)]
 struct TargetQueue {
     updates: Vec<SourcedUpdate>,
-    /// Their numbers.
+    /// Sequence numbers of `updates`, which identify their slots.
     numbers: Vec<u64>,
     is_in_flight: bool,
 }
 
-/// What a session was sent.
+/// A batch that was sent and awaits its reply.
 struct InFlightBatch {
     target: Target,
     numbers: Vec<u64>,
     verdicts: LocalBoxFuture<'static, BatchResult>,
 }
 
-/// An update that has its answer, with its line.
+/// The line number (in an NDJSON stream), receipt and outcome of an update.
 pub type CompletedUpdate = (Option<u64>, Receipt, CostOutcome);
 
 impl PendingUpdates {
@@ -102,7 +104,7 @@ impl PendingUpdates {
         self.slots.len() < MAX_PENDING_UPDATES && self.weight < MAX_PENDING_WEIGHT
     }
 
-    /// Appends an update, or the refusal of one.
+    /// Queues an update. A parse error is recorded as a rejection in its place.
     pub fn push(&mut self, line: Option<u64>, parsed: ParsedUpdate) {
         let number = self.first_number + self.slots.len() as u64;
         let (receipt, weight, outcome) = match parsed {
@@ -129,7 +131,8 @@ impl PendingUpdates {
         self.slots.push_back(Slot { line, receipt, weight, outcome });
     }
 
-    /// Sends what may go, by `deliver`.
+    /// Calls `deliver` with the queued updates of each ready target, up to the limit on batches in
+    /// flight.
     pub fn send(
         &mut self,
         mut deliver: impl FnMut(Target, Vec<SourcedUpdate>) -> LocalBoxFuture<'static, BatchResult>,
@@ -146,7 +149,8 @@ impl PendingUpdates {
         }
     }
 
-    /// Resolves when a session has answered; never while none is asked. Cancel safe.
+    /// Waits until at least one batch completes. Never resolves if no batch is in flight. Cancel
+    /// safe.
     pub async fn wait_for_batch(&mut self, clock: &Clock) {
         let mut poll_all_timer = pin!(clock.sleep(POLL_ALL_DELAY));
         let mut watch_all = false;
@@ -161,9 +165,11 @@ impl PendingUpdates {
         .await;
     }
 
-    /// Whether a session has answered. Who calls is woken by the session that was asked last, and by those that
-    /// are to be sent more: when these have answered, the others mostly have, too, so that a task is woken once in
-    /// place of once for each.
+    /// Polls the batches in flight and returns whether any completed.
+    ///
+    /// Unless `watch_all` is set, only the last batch and those whose targets have more updates
+    /// queued register the waker. The others have usually completed by then, so the task is woken
+    /// once instead of once per batch.
     fn poll(&mut self, context: &mut Context<'_>, watch_all: bool) -> bool {
         let mut noop_context = Context::from_waker(Waker::noop());
         let (mut index, mut has_result) = (0, false);
@@ -236,7 +242,7 @@ impl PendingUpdates {
         }
     }
 
-    /// Updates that have their answers, up to the first that has none.
+    /// Removes and returns the completed updates, up to the first one that is still pending.
     pub fn take_completed(&mut self) -> Vec<CompletedUpdate> {
         let mut completed = vec![];
         while let Some(Slot { line, receipt, weight, outcome }) =
@@ -249,13 +255,13 @@ impl PendingUpdates {
         completed
     }
 
-    /// Why one of the sessions takes no changes any more.
+    /// Takes the first error that shows that a session permanently rejects updates.
     pub fn take_fatal_error(&mut self) -> Option<Problem> {
         self.fatal_error.take()
     }
 
-    /// Has all updates worked in. Those that find their session full are offered again for as long as `patience`
-    /// lasts.
+    /// Applies all updates and returns their outcomes. A batch whose session's queue is full is
+    /// retried until `timeout`.
     pub async fn apply_all(mut self, access: &Access, timeout: Duration) -> Vec<CompletedUpdate> {
         loop {
             self.send(|target, updates| deliver(access.clone(), target, updates, timeout));
@@ -267,7 +273,7 @@ impl PendingUpdates {
     }
 }
 
-/// Brings updates to their session or feed.
+/// Sends a batch of updates to its session or feed.
 pub fn deliver(
     access: Access,
     target: Target,
@@ -284,7 +290,7 @@ pub fn deliver(
     }
 }
 
-/// Has a session work updates in, and offers them again while it is full and `patience` lasts.
+/// Applies `updates` to `session`, retrying until `timeout` while the session's queue is full.
 async fn apply_with_retry(
     access: Access,
     session: SessionId,
@@ -298,7 +304,7 @@ async fn apply_with_retry(
             Err(SessionError::TooManyPending { .. }) => {
                 clock.sleep(RETRY_INTERVAL).await;
             }
-            // It left while they were on their way to it, and is fetched for them now.
+            // The session was evicted while the batch was in flight. The retry restores it.
             Err(SessionError::Evicted) => {}
             verdicts => return verdicts,
         }
@@ -327,8 +333,10 @@ fn session_outcome(
         Some(UpdateVerdict::TooManyIds) => reject(receipt.too_many_ids()),
         Some(UpdateVerdict::Report(error)) => reject(receipt.report_problem(error)),
         Some(UpdateVerdict::OutcomeUnknown) => reject(Problem {
-            detail: "the answer of the session's server was lost: the update may have counted"
-                .to_owned(),
+            detail:
+                "the reply from the session's node was lost, so the update may or may not have \
+                 been applied"
+                    .to_owned(),
             ..SessionError::InDoubt.into()
         }),
         Some(UpdateVerdict::OwnedElsewhere(session, owner)) => {
@@ -336,7 +344,7 @@ fn session_outcome(
         }
         None => reject(Problem::new(
             ProblemKind::Internal,
-            "the session gave no verdict on this update",
+            "the session returned no result for this update; please report this bug",
         )),
     }
 }
@@ -353,10 +361,10 @@ mod tests {
     use crate::ids::SystemVersion;
     use crate::protocol::costs::read_line;
 
-    /// Sessions that answer when the test has them do so.
+    /// Fake sessions that reply only when the test calls `respond`.
     #[derive(Default)]
     struct FakeSessions {
-        /// Who was sent how many updates, and what awaits the answer; in that order.
+        /// The session, batch size and reply channel of each open request, oldest first.
         requests: Vec<(u128, usize, oneshot::Sender<Verdicts>)>,
     }
 
@@ -366,25 +374,25 @@ mod tests {
             target: Target,
             updates: &[SourcedUpdate],
         ) -> LocalBoxFuture<'static, BatchResult> {
-            let Target::Session(session) = target else { panic!("no feed was named") };
+            let Target::Session(session) = target else { panic!("these tests use no feeds") };
             let (sender, receiver) = oneshot::channel();
             self.requests.push((session.bits(), updates.len(), sender));
             receiver
-                .map(|receiver| BatchResult::Session(receiver.expect("the test answers")))
+                .map(|receiver| BatchResult::Session(receiver.expect("the test sends a reply")))
                 .boxed_local()
         }
 
-        /// The oldest question of this session is answered.
+        /// Accepts the oldest pending batch of `session`.
         fn respond(&mut self, session: u128) {
             let index = self
                 .requests
                 .iter()
                 .position(|request| request.0 == session)
-                .expect("it was asked");
+                .expect("the session has a pending batch");
             let (_, count, sender) = self.requests.remove(index);
             let accepted = UpdateVerdict::Accepted { system_version: SystemVersion(1) };
             let verdicts = UpdateVerdicts { verdicts: vec![accepted; count], persistence: None };
-            sender.send(Ok(verdicts)).expect("it is waited for");
+            sender.send(Ok(verdicts)).expect("the receiver is alive");
         }
 
         fn requests(&self) -> Vec<(u128, usize)> {
@@ -414,7 +422,10 @@ mod tests {
         let started = clock.now();
         let mut completed = vec![];
         while completed.is_empty() {
-            assert!(clock.now().since(started) < Duration::from_secs(10), "nobody asks session 7");
+            assert!(
+                clock.now().since(started) < Duration::from_secs(10),
+                "the reply of session 7 was never polled"
+            );
             pending.wait_for_batch(&clock).now_or_never();
             completed = pending.take_completed();
         }
@@ -432,7 +443,7 @@ mod tests {
         assert_eq!(sessions.requests(), [(7, 1), (8, 1)]);
         sessions.respond(8);
         pending.wait_for_batch(&clock).await;
-        assert!(pending.take_completed().is_empty(), "answers keep their order");
+        assert!(pending.take_completed().is_empty(), "outcomes must stay in order");
         push(&mut pending, 5, 8);
         pending.send(|session, updates| sessions.deliver(session, &updates));
         assert_eq!(sessions.requests(), [(7, 1), (8, 1)]);
@@ -440,7 +451,7 @@ mod tests {
         pending.wait_for_batch(&clock).await;
         assert_eq!(lines(&pending.take_completed()), [1, 2]);
         pending.send(|session, updates| sessions.deliver(session, &updates));
-        assert_eq!(sessions.requests(), [(8, 1), (7, 2)], "what has waited goes together");
+        assert_eq!(sessions.requests(), [(8, 1), (7, 2)], "queued updates must form one batch");
         sessions.respond(7);
         sessions.respond(8);
         pending.wait_for_batch(&clock).await;

@@ -1,5 +1,5 @@
-//! A request that stays open: its lines are worked in as they arrive and acknowledged in their order. When too many
-//! have no answer nothing more is read, which the sender feels.
+//! NDJSON update streams. Lines are applied as they arrive and acknowledged in order. Reading
+//! pauses while too many updates are pending, which applies backpressure to the sender.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -29,18 +29,19 @@ use crate::protocol::costs::{
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// What has arrived is read up to about this much before others get their turn.
+/// Approximate number of bytes to read before yielding to other tasks.
 const READ_BATCH_BYTES: usize = 32 << 10;
-/// A stream on which nothing arrives for this long is ended.
+/// Time without input after which a stream is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
-/// A client that takes no acknowledgement for this long is cut off.
+/// Time after which a client that reads no acknowledgements is disconnected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long an update waits for room in its session.
+/// How long an update waits for capacity in its session's queue.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Things of which a stream is warned once each; of more it is not warned.
+/// Maximum number of distinct warnings per stream. Each is sent only once.
 const MAX_WARNINGS: usize = 64;
 
-/// The response that works the lines of a request in and acknowledges them.
+/// Spawns a task that applies the request's lines, and returns the response that streams their
+/// acknowledgements.
 pub fn handle_ndjson(
     request: &HttpRequest,
     payload: Payload,
@@ -75,12 +76,12 @@ pub fn handle_ndjson(
         .content_type("application/x-ndjson")
         .insert_header(("cache-control", "no-store, no-transform"))
         .insert_header(("x-accel-buffering", "no"))
-        // Nothing follows a stream, whoever ends it.
+        // The connection is not reused, whichever side ends the stream.
         .force_close()
         .streaming(body)
 }
 
-/// The lines of one request on their way in, and their acknowledgements on their way out.
+/// The state of one NDJSON update stream.
 struct CostStream {
     access: Access,
     access_revoked: LocalBoxFuture<'static, Problem>,
@@ -89,12 +90,13 @@ struct CostStream {
     payload: Payload,
     is_body_finished: bool,
     buffer: LineBuffer,
-    /// For a line that is longer than what is read at once.
+    /// Enforces the memory budget and minimum data rate while a line longer than `READ_BATCH_BYTES`
+    /// is buffered.
     meter: Option<BodyMeter>,
-    /// For how long more of it was waited for since that was last looked at.
+    /// Time spent waiting for input since the last data rate check.
     waited: Duration,
     pending: PendingUpdates,
-    /// Pointers of the warnings that were given.
+    /// JSON pointers of the warnings that were already sent.
     warned: BTreeSet<String>,
     counts: OutcomeCounts,
     acknowledgements: mpsc::Sender<Bytes>,
@@ -102,26 +104,29 @@ struct CostStream {
     connection: Option<Connection>,
 }
 
-/// The client is gone, or takes nothing.
+/// The client has disconnected or stalled.
 struct Disconnected;
 
-/// What a stream waits for.
+/// An event that wakes the stream's loop.
 enum Event {
-    /// Sessions have answered.
+    /// At least one batch of updates has completed.
     BatchCompleted,
-    /// A piece of the body, or its end.
+    /// A chunk of the request body, or `None` at its end.
     Chunk(Option<Result<Bytes, PayloadError>>),
-    /// Nothing for a long time.
+    /// The idle timeout has expired.
     Idle,
-    /// The sender may send no more.
+    /// The caller has lost access.
     AccessRevoked(Problem),
 }
 
-/// A line that was cut from the stream.
-#[expect(clippy::large_enum_variant, reason = "nearly every line is of the large kind")]
+/// A complete line of the request body.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "almost every line is `Parsed`, so boxing would not save memory"
+)]
 enum SplitLine {
     Parsed(ParsedUpdate),
-    /// Too large to be read where it arrived.
+    /// A line that is too large to parse on the HTTP thread.
     Large(Vec<u8>),
 }
 
@@ -130,7 +135,7 @@ impl CostStream {
         if let Ok(problem) = self.run().await {
             let mut end = vec![];
             write_stream_end(&mut end, self.counts, problem.as_ref());
-            // A client that left before the end needs none.
+            // A failed send means that the client has already disconnected.
             if self.send(end).await.is_ok() && !self.is_body_finished {
                 self.close_after_linger();
                 discard_body(self.payload, &self.access.clock);
@@ -138,7 +143,8 @@ impl CostStream {
         }
     }
 
-    /// Shuts the connection of a sender that goes on after the end, when it has had time to read why.
+    /// Closes the connection after [`LINGER`], which gives a client that is still sending time to
+    /// read the final line.
     fn close_after_linger(&mut self) {
         drop(self.stream_guard.take());
         if let Some(connection) = self.connection.take() {
@@ -150,7 +156,8 @@ impl CostStream {
         }
     }
 
-    /// Works until the stream ends; the answer is why, if not because the sender ended it.
+    /// Processes the stream until it ends. Returns the problem that ended it, or `None` if the
+    /// client finished normally.
     async fn run(&mut self) -> Result<Option<Problem>, Disconnected> {
         loop {
             let fatal_error = self.flush_pending().await?;
@@ -174,14 +181,17 @@ impl CostStream {
                 }
                 Event::AccessRevoked(problem) => return self.drain_and_fail(problem).await,
                 Event::Idle => {
-                    let detail = format!("nothing arrived for {} s", IDLE_TIMEOUT.as_secs());
+                    let detail = format!(
+                        "no data received for {} s; open a new stream to send more updates",
+                        IDLE_TIMEOUT.as_secs()
+                    );
                     return Ok(Some(Problem::new(ProblemKind::BodyTimeout, detail)));
                 }
             }
         }
     }
 
-    /// What was taken before the problem counts, and is answered.
+    /// Applies and acknowledges the updates received so far, then returns `problem`.
     async fn drain_and_fail(&mut self, problem: Problem) -> Result<Option<Problem>, Disconnected> {
         loop {
             self.flush_pending().await?;
@@ -192,8 +202,8 @@ impl CostStream {
         }
     }
 
-    /// Acknowledges what has its answer and sends sessions what waits for them; tells why one of them takes no
-    /// changes any more, if that is so.
+    /// Acknowledges completed updates and sends queued batches. Returns the error of a session that
+    /// permanently rejects updates, if any.
     async fn flush_pending(&mut self) -> Result<Option<Problem>, Disconnected> {
         let completed = self.pending.take_completed();
         self.acknowledge(completed).await?;
@@ -207,7 +217,7 @@ impl CostStream {
         !self.is_body_finished && self.pending.has_capacity()
     }
 
-    /// Waits for answers, and for the next piece where there is room for it.
+    /// Waits for the next event. Reads from the body only if more updates can be queued.
     async fn next_event(&mut self) -> Event {
         let can_read = self.can_read();
         let is_idle = self.pending.is_empty();
@@ -232,7 +242,7 @@ impl CostStream {
         .await
     }
 
-    /// Takes a piece of the body, and what has arrived behind it.
+    /// Processes `chunk` and any chunks that have already arrived, up to about `READ_BATCH_BYTES`.
     async fn read_chunks(
         &mut self,
         chunk: Option<Result<Bytes, PayloadError>>,
@@ -244,7 +254,7 @@ impl CostStream {
                 return self.split_lines(None).await;
             };
             let chunk = chunk.map_err(|error| {
-                Problem::new(ProblemKind::MalformedBody, format!("the body broke off: {error}"))
+                Problem::new(ProblemKind::MalformedBody, format!("the request body was interrupted: {error}; resend the unacknowledged updates"))
             })?;
             bytes_read += chunk.len();
             self.split_lines(Some(&chunk)).await?;
@@ -257,10 +267,11 @@ impl CostStream {
         Ok(())
     }
 
-    /// Cuts a piece into lines, or the last line from what is left, and gathers them.
+    /// Parses and queues the lines that `chunk` completes. `None` flushes the last, unterminated
+    /// line.
     async fn split_lines(&mut self, chunk: Option<&[u8]>) -> Result<(), Problem> {
         let session = self.params.session;
-        let mut split_lines = vec![];
+        let mut lines = vec![];
         let on_line = |line: Line<'_>| {
             let parsed = match line.text {
                 Some(text) if text.len() > MAX_INLINE_DECODE_BYTES => {
@@ -272,13 +283,13 @@ impl CostStream {
                     line_too_long(),
                 ))),
             };
-            split_lines.push((line.number, parsed));
+            lines.push((line.number, parsed));
         };
         match chunk {
             Some(chunk) => self.buffer.feed(chunk, on_line),
             None => self.buffer.finish(on_line),
         }
-        for (number, parsed) in split_lines {
+        for (number, parsed) in lines {
             let parsed = match parsed {
                 SplitLine::Parsed(parsed) => parsed,
                 SplitLine::Large(text) => {
@@ -294,7 +305,7 @@ impl CostStream {
         if buffered <= READ_BATCH_BYTES {
             self.meter = None;
         } else {
-            // What was waited for before such a line began does not count.
+            // Waiting time from before the long line started does not count against its data rate.
             if let Some(meter) = &mut self.meter {
                 meter.record_progress(chunk.map_or(0, <[u8]>::len), waited)?;
             }
@@ -323,7 +334,8 @@ impl CostStream {
         self.send(text).await
     }
 
-    /// Waits until the client takes `text`, but not for longer than it may stall.
+    /// Sends `text` to the client, and disconnects the client if that takes longer than
+    /// `STALL_TIMEOUT`.
     async fn send(&mut self, text: Vec<u8>) -> Result<(), Disconnected> {
         if text.is_empty() {
             return Ok(());
@@ -333,7 +345,8 @@ impl CostStream {
         let sending = pin!(acknowledgements.send(Bytes::from(text)));
         let mut sending = select(sending, stalled);
         let sent = loop {
-            // What is out goes on: others may wait for a session that is being fetched for this one.
+            // Keep polling the batches in flight: other requests may be waiting for a session that
+            // one of them is restoring.
             match select(&mut sending, pin!(pending.wait_for_batch(&access.clock))).await {
                 Either::Left((Either::Left((sent, _)), _)) => break Some(sent),
                 Either::Left((Either::Right(_), _)) => break None,
@@ -354,7 +367,7 @@ impl CostStream {
 }
 
 fn line_too_long() -> Problem {
-    let detail = format!("a line may have {MAX_LINE_BYTES} bytes, this one has more");
+    let detail = format!("the line exceeds the limit of {MAX_LINE_BYTES} bytes");
     Problem::new(ProblemKind::BodyTooLarge, detail)
-        .with_hint("send the update as the body of a request of its own (application/json)")
+        .with_hint("send this update in a separate request, as `application/json`")
 }

@@ -1,5 +1,5 @@
-//! The intake of requests for entries: those about a system of their own are answered where they are
-//! decoded, few at a time.
+//! Decoding of requests for selected entries. A request that uploads its own system is also
+//! computed on the blocking pool, with bounded concurrency.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,17 +18,18 @@ use crate::protocol::entries::{
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// Requests for entries under way, most of them waiting: their systems are held meanwhile.
+/// Maximum number of entries requests in progress. Most are queued, and each holds its system in
+/// memory.
 pub(super) const MAX_PENDING_REQUESTS: usize = 16;
 
-/// What entries are asked of.
+/// A decoded request for entries.
 pub enum EntriesJob {
-    /// Answered by the session, at once.
+    /// A query that a live session handles directly.
     Session(SessionEntriesRequest),
     System(SystemEntriesJob),
 }
 
-/// A system of its own, with its share of the memory and its place among those who ask.
+/// An uploaded system, with its memory reservation and its queue slot.
 pub struct SystemEntriesJob {
     prepared: PreparedEntries,
     reservation: MemoryReservation,
@@ -36,10 +37,10 @@ pub struct SystemEntriesJob {
 }
 
 impl RequestDecoder {
-    /// Reads a request for entries, as JSON or as a form.
+    /// Reads a request for entries from a JSON body or a multipart form.
     ///
     /// # Errors
-    /// The problem that answers the request.
+    /// Fails if the body is invalid or a limit is exceeded.
     pub async fn read_entries(
         &self,
         request: &HttpRequest,
@@ -48,13 +49,16 @@ impl RequestDecoder {
         let (kind, encoding) = body::content_format(request, &[BodyKind::Json, BodyKind::Form])?;
         let queue_permit =
             Arc::clone(&self.entries_queue_slots).try_acquire_owned().map_err(|_| {
-                Problem::new(ProblemKind::Busy, "too many requests for entries are under way")
-                    .with_retry_after(Duration::from_secs(1))
+                Problem::new(
+                    ProblemKind::Busy,
+                    "too many requests for entries are in progress; retry later",
+                )
+                .with_retry_after(Duration::from_secs(1))
             })?;
         let mut meter = BodyMeter::new(request, &self.limits)?;
         let max_bytes = self.limits.max_bytes;
         let (prepared, reservation) = match kind {
-            // The others were refused above.
+            // Only JSON can occur here: `content_format` has rejected the others.
             BodyKind::Json | BodyKind::Ndjson | BodyKind::MatrixMarket | BodyKind::Numpy => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
                 if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
@@ -94,7 +98,7 @@ impl RequestDecoder {
         Ok(EntriesJob::System(SystemEntriesJob { prepared, reservation, queue_permit }))
     }
 
-    /// A small body takes less time to decode than to hand over.
+    /// Decodes a small body on the current thread, which is faster than using the blocking pool.
     async fn decode_entries_inline(
         &self,
         text: &[u8],
@@ -110,11 +114,11 @@ impl RequestDecoder {
         Ok(EntriesJob::System(SystemEntriesJob { prepared, reservation, queue_permit }))
     }
 
-    /// Answers on a thread that serves nobody, few at a time. `answer` is given what its methods may hold
-    /// beside copies of the system, in bytes.
+    /// Runs `compute` on the blocking pool, with bounded concurrency. Its second argument is the
+    /// memory budget for the solver in bytes, excluding copies of the system.
     ///
     /// # Errors
-    /// The problem that answers the request.
+    /// Returns the error of `compute`, or 500 if it panics.
     pub async fn run_entries_job(
         &self,
         job: SystemEntriesJob,
@@ -146,15 +150,16 @@ fn prepare_request(request: EntriesRequest) -> Result<PreparedRequest, Problem> 
     })
 }
 
-/// A system of this size, the copies of it that are made to answer for its entries, and its methods.
+/// Estimates the memory for computing entries: the system, its working copies and the solver.
 fn estimate_entries_bytes(decoded_bytes: u64) -> u64 {
     12 * decoded_bytes + MIN_METHOD_BUDGET_BYTES
 }
 
-/// What of that is for methods.
+/// Returns the solver's share of a reservation made by [`estimate_entries_bytes`].
 fn method_budget_bytes(reserved_bytes: u64) -> u64 {
     MIN_METHOD_BUDGET_BYTES + reserved_bytes.saturating_sub(MIN_METHOD_BUDGET_BYTES) / 12 * 8
 }
 
-/// Factors of small systems are larger than these are.
+/// Minimum memory budget for the solver, because the factors of a small system are larger than the
+/// system itself.
 const MIN_METHOD_BUDGET_BYTES: u64 = 4 << 20;

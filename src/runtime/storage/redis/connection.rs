@@ -1,4 +1,5 @@
-//! The way to a Redis or a Redis Cluster. Each command has an answer of its own, and several go in one round trip.
+//! A pipelined connection to a standalone Redis or a Redis Cluster. Each command in a pipeline gets
+//! its own result.
 
 use std::time::Duration;
 
@@ -9,25 +10,27 @@ use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::StorageError;
 
-/// Time to reach a Redis, and for one answer. An update may wait for ten seconds, in which there is time to try twice.
+/// Timeout for connecting. Together with `REPLY_TIMEOUT`, it leaves time for a second attempt
+/// within the 10 s for which an update may wait.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// One that did not answer in time is left alone for so long, so that not everybody waits for it in turn.
+/// Time after a timeout during which queries fail immediately, so that callers do not each wait for
+/// their own timeout.
 const TIMEOUT_COOLDOWN: Duration = Duration::from_secs(1);
 
-/// `XADD … NOMKSTREAM` and `XTRIM … MINID` came with it.
+/// Oldest supported Redis version, which introduced `XADD … NOMKSTREAM` and `XTRIM … MINID`.
 const MIN_VERSION: (u32, u32) = (6, 2);
 
 pub type Reply = Result<Value, StorageError>;
 
-/// Connected to when something is asked, and again after a failure.
+/// A Redis connection that connects on demand and reconnects after a failure.
 pub struct RedisConnection {
     target: Target,
     open: Option<OpenConnection>,
     reconnected: bool,
     clock: Clock,
-    /// When it last did not answer in time.
+    /// Time of the most recent timeout.
     timed_out_at: Option<Moment>,
     pub warnings: Vec<String>,
 }
@@ -44,10 +47,12 @@ enum OpenConnection {
 }
 
 impl RedisConnection {
+    /// Connects to `address`, checks the server's configuration and detects cluster mode.
+    ///
     /// # Errors
-    /// The address is none, nobody answers there, or what answers cannot keep sessions.
+    /// Fails if the URL is invalid, or the server is unreachable, too old or a replica.
     pub fn open(address: &str) -> Result<Self, StorageError> {
-        // Another part of the process may have chosen before, which is as good.
+        // This fails harmlessly if a crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let target = Target::Standalone(Client::open(address).map_err(to_storage_error)?);
         let (clock, warnings) = (Clock::system(), vec![]);
@@ -66,16 +71,16 @@ impl RedisConnection {
         Ok(connection)
     }
 
-    /// One more link to the same Redis. It connects when it is first asked.
+    /// Returns a separate connection to the same Redis. It connects on first use.
     pub fn duplicate(&self) -> Self {
         let (target, clock) = (self.target.clone(), self.clock.clone());
         Self { target, open: None, reconnected: false, clock, timed_out_at: None, warnings: vec![] }
     }
 
-    /// Waits until enough replicas have what was sent.
+    /// Waits until `replicas` replicas have acknowledged all previous writes.
     ///
     /// # Errors
-    /// Too few have it in time.
+    /// Fails if too few do so within 2 s.
     pub fn await_replicas(&mut self, replicas: u32) -> Result<(), StorageError> {
         const WAIT_TIMEOUT_MS: u64 = 2_000;
         if replicas == 0 {
@@ -84,7 +89,12 @@ impl RedisConnection {
         let mut wait = ::redis::cmd("WAIT");
         wait.arg(replicas).arg(WAIT_TIMEOUT_MS);
         let found: u32 = parse_reply(self.query(&wait)?)?;
-        let too_few = || StorageError::new(format!("{found} of {replicas} replicas have it"));
+        let too_few = || {
+            StorageError::new(format!(
+                "only {found} of {replicas} Redis replicas acknowledged the write; check the \
+             replicas, or lower `replicas` in the `--store` URL"
+            ))
+        };
         if found < replicas { Err(too_few()) } else { Ok(()) }
     }
 
@@ -92,21 +102,22 @@ impl RedisConnection {
         matches!(self.target, Target::Cluster(_))
     }
 
-    /// Whether what was written before may be gone: it was connected to anew, or may have been without a word.
+    /// Returns whether earlier writes may have been lost. This is the case after a reconnect, and
+    /// always for Redis Cluster, whose client reconnects silently.
     pub fn may_have_lost_data(&self) -> bool {
         self.reconnected || self.is_cluster()
     }
 
-    /// Whether it was connected to since this was asked last.
+    /// Returns and clears the flag that records a reconnect.
     pub fn take_reconnected(&mut self) -> bool {
         std::mem::take(&mut self.reconnected)
     }
 
-    /// Runs these, one after the other. Where a connection had broken since it was last used they are sent twice, so
-    /// everything asked must bear that.
+    /// Runs `commands` in order as one pipeline. They are resent if the connection turns out to be
+    /// broken, so they must be idempotent.
     ///
     /// # Errors
-    /// It cannot be told whether any was run.
+    /// Fails on a connection error or timeout. Any of the commands may have been executed.
     pub fn query_all(&mut self, commands: &[Cmd]) -> Result<Vec<Reply>, StorageError> {
         if commands.is_empty() {
             return Ok(vec![]);
@@ -115,7 +126,9 @@ impl RedisConnection {
             .timed_out_at
             .is_some_and(|timed_out_at| self.clock.now().since(timed_out_at) < TIMEOUT_COOLDOWN)
         {
-            return Err(StorageError::new("the Redis did not answer a moment ago"));
+            return Err(StorageError::new(
+                "Redis timed out less than a second ago; check that it is running and reachable",
+            ));
         }
         let replies = self.run(commands);
         if replies.as_ref().is_err_and(RedisError::is_timeout) {
@@ -144,11 +157,15 @@ impl RedisConnection {
         replies
     }
 
+    /// Runs one idempotent command.
+    ///
     /// # Errors
-    /// It was not run, or nobody can tell.
+    /// Fails if Redis rejects the command or its outcome is unknown.
     pub fn query(&mut self, command: &Cmd) -> Reply {
         let reply = self.query_all(std::slice::from_ref(command))?.pop();
-        reply.unwrap_or_else(|| Err(StorageError::new("there was no answer")))
+        reply.unwrap_or_else(|| {
+            Err(StorageError::new("Redis sent no reply; check that it is running and reachable"))
+        })
     }
 }
 
@@ -184,7 +201,7 @@ impl OpenConnection {
                 match pipeline.query::<Vec<Value>>(connection) {
                     Ok(replies) => replies,
                     Err(error) if is_broken(&error) => return Err(error),
-                    // One was refused: each is to say so for itself.
+                    // One command was rejected. Rerun them individually to get a result for each.
                     Err(_) => return run_individually(connection, commands),
                 }
             }
@@ -207,34 +224,36 @@ fn run_individually(
     replies.collect()
 }
 
-/// The answer as what it should be.
+/// Converts a Redis reply to `T`.
 ///
 /// # Errors
-/// It is something else.
+/// Fails if the reply has an unexpected type.
 pub fn parse_reply<T: ::redis::FromRedisValue>(reply: Value) -> Result<T, StorageError> {
     ::redis::from_redis_value(reply).map_err(StorageError::new)
 }
 
-/// What whoever runs this Redis should know.
+/// Checks from its `INFO` output that the server is usable, and returns warnings about its
+/// configuration.
 fn check_server_info(info: &str) -> Result<Vec<String>, StorageError> {
     let rejected = |message: String| Err(StorageError::Failed(message));
-    let version = info_field(info, "redis_version").unwrap_or("of no known version");
+    let version = info_field(info, "redis_version").unwrap_or("(unknown version)");
     let mut parts = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
     if (parts.next().unwrap_or(0), parts.next().unwrap_or(0)) < MIN_VERSION {
-        return rejected(format!("it is Redis {version}, and 6.2 or later is needed"));
+        return rejected(format!("Redis {version} is not supported; upgrade to 6.2 or later"));
     }
     if info_field(info, "role") == Some("slave") {
         let primary = [info_field(info, "master_host"), info_field(info, "master_port")];
         let [host, port] = primary.map(Option::unwrap_or_default);
         return rejected(format!(
-            "it is a replica, which takes no changes; name its primary, {host}:{port}"
+            "this Redis is a read-only replica; use its primary, {host}:{port}"
         ));
     }
     let policy = info_field(info, "maxmemory_policy").unwrap_or("noeviction");
     let is_limited = info_field(info, "maxmemory").is_some_and(|limit| limit != "0");
     Ok(match is_limited && policy != "noeviction" {
         true => vec![format!(
-            "the Redis may throw sessions away when its memory is full (maxmemory-policy is {policy}): set it to noeviction"
+            "Redis may evict sessions when its memory is full (maxmemory-policy is {policy}); set \
+             it to noeviction"
         )],
         false => vec![],
     })
@@ -244,16 +263,16 @@ fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 
-/// Whether nothing more can be asked over the connection.
+/// Returns whether `error` leaves the connection unusable.
 fn is_broken(error: &RedisError) -> bool {
     error.is_io_error() || error.is_timeout() || error.is_unrecoverable_error()
 }
 
-/// Without the address, which may hold a password.
+/// Converts `error` without revealing the URL, which may contain a password.
 pub fn to_storage_error(error: RedisError) -> StorageError {
     match error.kind() {
         ErrorKind::InvalidClientConfig => StorageError::new(
-            "the address is not of the form redis://[user:password@]host[:port][/database]",
+            "invalid Redis URL: expected redis://[user:password@]host[:port][/database]",
         ),
         _ => StorageError::new(error),
     }
@@ -269,19 +288,19 @@ mod tests {
             |info: &str, expected: Result<usize, &str>| match (check_server_info(info), expected) {
                 (Ok(warnings), Ok(count)) => assert_eq!(warnings.len(), count, "{info}"),
                 (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
-                (found, _) => panic!("{found:?} of {info}"),
+                (found, _) => panic!("unexpected result {found:?} for {info}"),
             };
         let usual =
             "redis_version:7.0.15\r\nrole:master\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction";
         check(usual, Ok(0));
         check(&usual.replace("noeviction", "allkeys-lru"), Ok(0));
         check(&usual.replace("noeviction", "allkeys-lru").replace(":0\r", ":99\r"), Ok(1));
-        check(&usual.replace("7.0.15", "6.0.16"), Err("it is Redis 6.0.16"));
+        check(&usual.replace("7.0.15", "6.0.16"), Err("Redis 6.0.16 is not supported"));
         check("redis_version:6.2.0", Ok(0));
         check(
             &usual.replace("master", "slave\r\nmaster_host:10.0.0.9\r\nmaster_port:6379"),
-            Err("name its primary, 10.0.0.9:6379"),
+            Err("use its primary, 10.0.0.9:6379"),
         );
-        check("", Err("no known version"));
+        check("", Err("unknown version"));
     }
 }

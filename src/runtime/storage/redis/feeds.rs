@@ -1,12 +1,14 @@
-//! Feeds in a Redis, over a connection of their own. Each call is one script, so it is atomic.
+//! Feed logs in Redis, on a dedicated connection. Each operation is one Lua script and is therefore
+//! atomic.
 //!
-//! | key | holds |
+//! | key | contents |
 //! |---|---|
-//! | `weir:feeds:{TENANT}` | a sorted set: the feeds of a tenant, by when they vanish |
-//! | `weir:feeds:{TENANT}:NAME:log` | a stream: the entries |
-//! | `weir:feeds:{TENANT}:NAME:index` | a hash: `head`, `bytes`, and content and position of each entry by its name |
+//! | `weir:feeds:{TENANT}` | sorted set: a tenant's feeds, by expiry time |
+//! | `weir:feeds:{TENANT}:NAME:log` | stream: the entries |
+//! | `weir:feeds:{TENANT}:NAME:index` | hash: `head`, `bytes`, and each entry's content digest and position by idempotency key |
 //!
-//! `TENANT` is a digest of the tenant's name. As a hash tag it puts these keys on one node of a Redis Cluster.
+//! `TENANT` is a digest of the tenant's name. It is a hash tag, so Redis Cluster places these keys
+//! on the same node.
 
 use std::time::Duration;
 
@@ -19,7 +21,7 @@ use crate::runtime::feed_log::{
 };
 use crate::runtime::storage::redis::connection::{RedisConnection, parse_reply};
 
-/// What both scripts begin with.
+/// Lua code shared by the append and read scripts.
 const PRELUDE: &str = "
 local feeds, log, index = KEYS[1], KEYS[2], KEYS[3]
 local time_to_live_ms, entry_bytes = ARGV[1], tonumber(ARGV[2])
@@ -32,19 +34,20 @@ local function write_head()
   redis.call('ZADD', feeds, text(now + time_to_live_ms * 1e3), log)
   for _, key in ipairs(KEYS) do redis.call('PEXPIRE', key, time_to_live_ms) end
 end
-local function begin_anew()
+local function reset_log()
   write_head()
   redis.call('DEL', log)
 end
 ";
 
-/// A full Redis refuses a script only if its first write takes memory. So nothing is removed before that.
+/// The append script. When Redis is out of memory, it rejects a script only if the first write
+/// allocates, so the script must not delete anything before that.
 const APPEND: &str = "
-local feeds_max, bytes_max = tonumber(ARGV[3]), tonumber(ARGV[4])
+local max_feeds, max_bytes = tonumber(ARGV[3]), tonumber(ARGV[4])
 if not head then
-  if redis.call('ZCOUNT', feeds, text(now), '+inf') >= feeds_max then return false end
+  if redis.call('ZCOUNT', feeds, text(now), '+inf') >= max_feeds then return false end
   head = now
-  begin_anew()
+  reset_log()
   redis.call('ZREMRANGEBYSCORE', feeds, '-inf', text(now))
 end
 local bytes, found = redis.call('HINCRBY', index, 'bytes', 0), {}
@@ -62,7 +65,7 @@ for at = 5, #ARGV, 3 do
     table.insert(found, {text(head), 0, 0})
   end
 end
-while bytes > bytes_max do
+while bytes > max_bytes do
   local oldest = redis.call('XRANGE', log, '-', '+', 'COUNT', 1)[1]
   if not oldest then bytes = 0 break end
   redis.call('XDEL', log, oldest[1])
@@ -75,31 +78,31 @@ return {text(head), found}
 ";
 
 const READ: &str = "
-local after, room, found = tonumber(ARGV[3]), tonumber(ARGV[4]), {}
+local after, budget, found = tonumber(ARGV[3]), tonumber(ARGV[4]), {}
 if not head or head < after then
-  local mend = head and write_head or begin_anew
+  local repair = head and write_head or reset_log
   head = math.max(now, after + 1)
-  mend()
+  repair()
 end
-while room > 0 and after < head do
+while budget > 0 and after < head do
   local entry = redis.call('XRANGE', log, text(after + 1), '+', 'COUNT', 1)[1]
   if not entry then break end
   after = tonumber(entry[1]:sub(1, -3))
-  room = room - #entry[2][6] - entry_bytes
+  budget = budget - #entry[2][6] - entry_bytes
   table.insert(found, {entry[2][2], text(after), entry[2][6]})
 end
 return {text(head), found}
 ";
 
-/// What a script returns: the head of the feed, and something of each entry.
+/// A script's result: the head of the feed, and one item per entry.
 type ScriptReply<T> = (u64, Vec<T>);
 
-/// The feeds of all nodes that share a Redis.
+/// A feed log shared by all nodes that use the same Redis.
 pub struct RedisFeeds {
     pub connection: RedisConnection,
-    /// Feeds that are not written for this long vanish.
+    /// Time without a write after which a feed expires.
     pub time_to_live: Duration,
-    /// How many replicas must have an entry before it counts as appended.
+    /// Number of Redis replicas that must acknowledge an append.
     pub replicas: u32,
 }
 

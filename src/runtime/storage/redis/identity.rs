@@ -1,4 +1,4 @@
-//! The nodes that share a Redis, as they name themselves there.
+//! Node identities, leases and session owners as stored in Redis.
 
 use std::net::{Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -8,24 +8,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::PublicKey;
 
-/// How a node presents itself to the others.
+/// The identity that a node publishes in its lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeIdentity {
-    /// Where its clients reach it. No two nodes have the same.
+    /// The address at which clients reach the node. It is unique within the cluster.
     pub address: SocketAddr,
-    /// Whether it speaks HTTPS there.
+    /// Whether the node serves HTTPS.
     pub is_encrypted: bool,
-    /// The machine, for people.
+    /// The host name, for display.
     pub host: String,
-    /// Tells this run of the node from others at its address.
+    /// A random ID that distinguishes this run from other runs at the same address.
     pub run: u64,
-    /// The node counts as gone when it has not renewed its lease for so long.
+    /// Lease duration. The node is considered down if it does not renew its lease within this time.
     pub lease: Duration,
-    /// By which the others know it when they connect.
+    /// The public key that authenticates the node's cluster links.
     pub key: PublicKey,
 }
 
-/// What stands under the key of a node. Members that a later version adds are passed over.
+/// The JSON value of a node's lease key. Unknown fields are ignored for forward compatibility.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub run: u64,
@@ -37,7 +37,7 @@ pub struct Lease {
     pub key: Option<PublicKey>,
 }
 
-/// Who writes a session: an address and a run.
+/// The owner of a session: a node's address and run ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Owner {
     pub address: SocketAddr,
@@ -45,8 +45,8 @@ pub struct Owner {
 }
 
 impl NodeIdentity {
-    /// Where others reach a server that is bound here: where it listens on all addresses, at the one from which this
-    /// machine reaches the Redis.
+    /// Returns the address to advertise for a server bound to `bound`. A wildcard IP address is
+    /// replaced by the local address that routes to Redis.
     pub fn advertised_address(redis: &str, bound: SocketAddr) -> SocketAddr {
         let local_ip = || {
             let client = Client::open(redis).ok()?;
@@ -56,7 +56,7 @@ impl NodeIdentity {
                 }
                 _ => return None,
             };
-            // Nothing is sent: the system only looks for the way.
+            // Connecting a UDP socket sends nothing; it only looks up the route.
             let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0));
             let socket = socket.or_else(|_| UdpSocket::bind(("0.0.0.0", 0))).ok()?;
             socket.connect(target).ok()?;
@@ -71,8 +71,8 @@ impl NodeIdentity {
     pub fn lease_json(&self, sessions: usize) -> String {
         let lease_ms = self.lease.as_millis() as u64;
         let (run, host, is_encrypted) = (self.run, self.host.clone(), self.is_encrypted);
-        let lease_json = Lease { run, host, sessions, lease_ms, is_encrypted, key: Some(self.key) };
-        serde_json::to_string(&lease_json).expect("it has names and numbers alone")
+        let lease = Lease { run, host, sessions, lease_ms, is_encrypted, key: Some(self.key) };
+        serde_json::to_string(&lease).expect("a lease is always serializable")
     }
 
     pub fn owner(&self) -> Owner {

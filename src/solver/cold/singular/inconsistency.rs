@@ -1,7 +1,7 @@
 //! The proof that a singular system has no solution.
 //!
-//! A residual in the row of a pin proves nothing by itself: the pin may have been guessed wrongly. By the Fredholm
-//! alternative, the proof is a vector `w` with `wᵀ A = 0` and `wᵀ b ≠ 0`.
+//! A residual in the row of a pin proves nothing by itself: the pin may have been guessed wrongly.
+//! By the Fredholm alternative, the proof is a vector `w` with `wᵀ A = 0` and `wᵀ b ≠ 0`.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,11 @@ use crate::sparse::system::Rows;
 use crate::sparse::{convergence, kernel, residual};
 
 impl ColdSolve {
-    /// Returns the pinned rows whose residual, if they have one, proves that the system is inconsistent.
+    /// Returns the pinned rows in which a nonzero residual proves that the system is inconsistent.
     ///
-    /// That holds by construction for empty rows, and for parts whose rows add up to 0. For the other pins `w` is
-    /// computed and checked, at the cost of one solve each, until one proof is found.
+    /// That holds by construction for empty rows and for components whose rows sum to 0. For the
+    /// other pins, `w` is computed and checked, at the cost of one solve each, until one proof is
+    /// found.
     pub(super) fn dependent_rows(&self, pinned: &PinnedSystem) -> BTreeSet<usize> {
         let rows = pinned.original.rows();
         let (certain, mut tentative): (Vec<_>, Vec<_>) =
@@ -32,7 +33,7 @@ impl ColdSolve {
         certain.into_iter().chain(proven).map(|(pin, _)| pin.row).collect()
     }
 
-    /// Whether the left null vector that belongs to `pin` exists and is not orthogonal to `b`.
+    /// Returns whether `pin` has a left null vector that is not orthogonal to `b`.
     fn proves_inconsistency(&self, pinned: &PinnedSystem, pin: Pin) -> bool {
         let Method::Direct(direct) = &self.method else { return false };
         let problem = self.problem();
@@ -57,7 +58,8 @@ impl ColdSolve {
     }
 }
 
-/// Returns `wᵀ b`, or 0 if rounding errors could explain it. Entries of `w` at the level of rounding count as errors.
+/// Returns `wᵀ b`, or 0 if rounding errors could explain it. Entries of `w` at rounding level are
+/// treated as errors.
 pub(super) fn imbalance(w: &[f64], rhs: &[f64]) -> f64 {
     let noise = ROUNDING_TOLERANCE * kernel::max_abs(w);
     let (mut sum, mut error) = (0.0, 0.0);

@@ -1,4 +1,5 @@
-//! How many of the pins that were guessed hold something: near to singular matrices there may be too many.
+//! Removes redundant tentative pins. A nearly singular matrix can receive more pins than its
+//! nullity.
 
 use faer::Mat;
 
@@ -14,22 +15,22 @@ use crate::sparse::system::Rows;
 use crate::sparse::{kernel, residual};
 use crate::types::outcome::Step;
 
-/// What guessed pins hold together.
+/// The capacitance matrix of the tentative pins, and the solves that it was built from.
 struct Capacitance {
-    /// `C`.
+    /// `C = I − S Qᵀ A'⁻¹ P`.
     matrix: Mat<f64>,
-    /// The columns of `A'⁻¹ P`, and of `A'⁻ᵀ Q S`.
+    /// The columns of `A'⁻¹ P`. `left_solves` holds those of `A'⁻ᵀ Q S`.
     right_solves: Vec<Vec<f64>>,
     left_solves: Vec<Vec<f64>>,
 }
 
 impl ColdSolve {
-    /// Begins anew with as many pins as there are ways in which the given matrix is singular, where more were guessed.
-    /// Two solves for each of them.
+    /// Restarts with fewer pins if there are more than the nullity of the original matrix. Costs
+    /// two solves per tentative pin.
     ///
-    /// `P` and `Q` hold the rows and columns of the pins, so that `A' = A + P S Qᵀ` is regular. `A` is singular in as
-    /// many ways as the small matrix `C = I − S Qᵀ A'⁻¹ P` (Sylvester's determinant identity). What `C` leaves open tells
-    /// which rows and columns to pin.
+    /// `P` and `Q` select the rows and columns of the pins, so that `A' = A + P S Qᵀ` is
+    /// nonsingular. `A` has the same nullity as the small matrix `C = I − S Qᵀ A'⁻¹ P` (Sylvester's
+    /// determinant identity). The null space of `C` determines which rows and columns to pin.
     pub(crate) fn drop_redundant_pins(&mut self) -> Option<Step> {
         let tentative = self.tentative_pins();
         let pinned = self.pinned.as_ref().filter(|_| !tentative.is_empty())?;
@@ -54,7 +55,8 @@ impl ColdSolve {
         Some(step)
     }
 
-    /// Those that were guessed, as long as there is memory to judge them.
+    /// Returns the tentative pins that need checking, or none if they are too many or the check
+    /// does not fit in memory.
     pub(crate) fn tentative_pins(&self) -> Vec<Pin> {
         let Some(pinned) = self.pinned.as_ref().filter(|_| !self.assumes_nonsingular) else {
             return vec![];
@@ -70,7 +72,7 @@ impl ColdSolve {
         (2 * size_of::<f64>() * pins.len() * self.iterate.x.len()) as u64
     }
 
-    /// Rows and columns, by their places among `guessed`, of the pins that hold something.
+    /// Returns the row and column of each necessary pin, both as indices into `tentative`.
     fn essential_pins(
         &self,
         pinned: &PinnedSystem,

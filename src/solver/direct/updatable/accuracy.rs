@@ -1,50 +1,54 @@
-//! How well the factor represents `A`, measured, and mending it by refinement.
+//! Residual measurement and iterative refinement for an [`UpdatableFactor`].
 
 use super::error::{FactorUpdateError, FactorizationError};
 use super::substitution;
 use super::updatable_factor::UpdatableFactor;
 use crate::sparse::system::Rows;
 
-/// Factors that solve worse than this are refused. Better ones can be mended by
-/// [`UpdatableFactor::refine`], which gains about as many digits as the factor has.
+/// Largest acceptable backward error of a new factor. Below it, each step of iterative refinement
+/// gains about as many digits as the factor has.
 const MAX_BACKWARD_ERROR: f64 = 1e-8;
 
-/// What `b − A x` says about the engine's `x`.
+/// Norms of the residual `b − A x` of a factor's solution.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ResidualNorms {
-    /// `‖b − A x‖∞`.
+    /// Absolute residual, `‖b − A x‖∞`.
     pub max_residual: f64,
-    /// The same divided by `‖b‖∞`; 0 where both are 0.
+    /// Relative residual, `‖b − A x‖∞ / ‖b‖∞`, or 0 if the residual is 0.
     pub relative_residual: f64,
-    /// `maxᵢ |b − A x|ᵢ / (|b| + |A| |x|)ᵢ`: by so much of itself each entry would have to change for
-    /// `x` to be exact (Oettli and Prager 1964). About 1e-16 is perfect.
+    /// Componentwise backward error, `maxᵢ |b − A x|ᵢ / (|b| + |A| |x|)ᵢ`: the relative change in
+    /// the entries of `A` and `b` that would make `x` exact (Oettli and Prager 1964). About 1e-16
+    /// is optimal.
     pub backward_error: f64,
 }
 
 impl UpdatableFactor {
-    /// Measures the engine's `x` against the system it is meant to solve. One pass over `M` and one over
-    /// `A`.
+    /// Computes the residual norms of the current solution for the system `rows`, `rhs`. Costs one
+    /// pass over `M` and one over `A`.
     ///
     /// # Errors
-    /// [`FactorUpdateError::Overflow`] where `x` or its residual is outside the range of numbers.
+    /// Returns [`FactorUpdateError::Overflow`] if `x` or its residual is not finite.
     ///
     /// # Panics
-    /// Unless `rows` and `rhs` have the engine's order.
+    /// Panics unless `rows` has n rows and `rhs` has length n.
     pub fn measure(&mut self, rows: Rows, rhs: &[f64]) -> Result<ResidualNorms, FactorUpdateError> {
         self.residual(rows, rhs, |_, _| {})
     }
 
-    /// One step of iterative refinement inside `y`: measures, then works `b − A x` in as a change of
-    /// `b`, so that every read gives `x + A⁻¹ (b − A x)` and later changes keep the correction. Mends a
-    /// factor that has worn, not the rounding of a single substitution: for that see
-    /// [`solve_correction`](Self::solve_correction). One pass over `A` and two over the factor. Returns what was measured
-    /// before the correction.
+    /// Applies one step of iterative refinement to `y` and returns the residual norms from before
+    /// the step.
+    ///
+    /// The residual is applied as an update of `b`, so every read returns `x + A⁻¹ (b − A x)` and
+    /// later updates preserve the correction. This compensates for errors accumulated in the
+    /// factor, but not for rounding in a single substitution; for that, see
+    /// [`solve_correction`](Self::solve_correction). Costs one pass over `A` and two over the
+    /// factor.
     ///
     /// # Errors
-    /// As [`measure`](Self::measure); nothing is corrected then.
+    /// Fails like [`measure`](Self::measure), without applying a correction.
     ///
     /// # Panics
-    /// As [`measure`](Self::measure).
+    /// Panics like [`measure`](Self::measure).
     #[cfg(test)]
     pub fn refine(&mut self, rows: Rows, rhs: &[f64]) -> Result<ResidualNorms, FactorUpdateError> {
         let mut correction = std::mem::take(&mut self.u);
@@ -61,15 +65,18 @@ impl UpdatableFactor {
         measured
     }
 
-    /// `r ← A⁻¹ r`, to be added to an `x` that is kept outside: ordinary iterative refinement, which also
-    /// mends what growth has spoilt. `b` and the engine's own `x` stay. Two passes over the factor.
+    /// Overwrites `residual` with `A⁻¹ residual`, the correction for iterative refinement of an `x`
+    /// that the caller stores.
+    ///
+    /// Such refinement also compensates for element growth. The factor's own `b` and `x` are
+    /// unchanged. Costs two passes over the factor.
     ///
     /// # Errors
-    /// [`FactorUpdateError::Overflow`] where a result is outside the range of numbers; `residual` is then
-    /// not to be used.
+    /// Returns [`FactorUpdateError::Overflow`] if the result is not finite. The contents of
+    /// `residual` are then unspecified.
     ///
     /// # Panics
-    /// Unless `residual` has length n.
+    /// Panics unless `residual` has length n.
     pub fn solve_correction(&mut self, residual: &mut [f64]) -> Result<(), FactorUpdateError> {
         assert!(residual.len() == self.order());
         for (u, &row) in self.u.iter_mut().zip(&self.structure.order) {
@@ -85,7 +92,7 @@ impl UpdatableFactor {
         outcome
     }
 
-    /// Hands out `(P (b − A x))ₖ` and measures.
+    /// Computes the residual norms, calling `visit` with each `k` and `(P (b − A x))ₖ`.
     fn residual(
         &mut self,
         rows: Rows,
@@ -120,7 +127,8 @@ impl UpdatableFactor {
         Ok(norms)
     }
 
-    /// Solves for a known, irregular solution, whatever `b` is; `y` is kept.
+    /// Checks the backward error of the factor on a system with a known pseudorandom solution,
+    /// independent of `b`. Preserves `y`.
     pub(super) fn check_on_known_solution(&mut self, rows: Rows) -> Result<(), FactorizationError> {
         let rhs: Vec<f64> = (0..rows.count())
             .map(|row| {
@@ -134,7 +142,7 @@ impl UpdatableFactor {
         self.y = saved;
         self.invalidate_solution();
         let backward_error = measured.map_or(f64::INFINITY, |norms| norms.backward_error);
-        // Not `>`, which would let a NaN pass.
+        // Testing with `>` would accept a NaN.
         if backward_error <= MAX_BACKWARD_ERROR {
             return Ok(());
         }
@@ -142,7 +150,8 @@ impl UpdatableFactor {
     }
 }
 
-/// Between 1 and 2, of either sign, without a pattern that a matrix could share.
+/// Returns entry `col` of the known solution: a pseudorandom value of either sign with a magnitude
+/// between 1 and 2.
 fn known_entry(col: u32) -> f64 {
     let hash = col.wrapping_add(1).wrapping_mul(0x9E37_79B9);
     let magnitude = 1.0 + f64::from(hash >> 8) / f64::from(1 << 24);

@@ -1,20 +1,22 @@
-//! The elimination tree: which column of the factor is the first to hear of another, and how many
-//! entries each column gets. Known from the pattern alone, in time close to its size.
+//! The elimination tree and the column counts of the factor, computed from the sparsity pattern in
+//! nearly linear time. The parent of a column is the first later column that depends on it.
 //!
-//! Sources: Liu, *The role of elimination trees in sparse factorization*, SIAM J. Matrix Anal. Appl. 11
-//! (1990); Gilbert, Ng and Peyton, *An efficient algorithm to compute row and column counts for sparse
-//! Cholesky factorization*, ibid. 15 (1994).
+//! Sources: Liu, *The role of elimination trees in sparse factorization*, SIAM J. Matrix Anal.
+//! Appl. 11 (1990); Gilbert, Ng and Peyton, *An efficient algorithm to compute row and column
+//! counts for sparse Cholesky factorization*, ibid. 15 (1994).
 
 use super::graph::Graph;
 
-/// No node.
+/// Sentinel for a missing node.
 pub(super) const NONE: u32 = u32::MAX;
 
-/// The parent of each node, [`NONE`] for a root; a parent is larger than its children.
+/// Returns the parent of each node, or [`NONE`] for a root. A parent has a larger index than its
+/// children.
 pub(super) fn parents(graph: &Graph) -> Vec<u32> {
     let n = graph.count();
     let mut parents = vec![NONE; n];
-    // A shortcut from each node to some ancestor, so that no path is climbed twice.
+    // Path compression: a shortcut from each node to an ancestor, so that no path is traversed
+    // twice.
     let mut ancestors = vec![NONE; n];
     for node in 0..n as u32 {
         for &earlier in graph.neighbors(node as usize).iter().filter(|&&other| other < node) {
@@ -32,7 +34,7 @@ pub(super) fn parents(graph: &Graph) -> Vec<u32> {
     parents
 }
 
-/// An order in which every subtree is contiguous and its root comes last: the k-th visited node.
+/// Returns the nodes in postorder: every subtree is contiguous and ends with its root.
 pub(super) fn postorder(parents: &[u32]) -> Vec<u32> {
     let n = parents.len();
     let mut first_child = vec![NONE; n];
@@ -59,10 +61,12 @@ pub(super) fn postorder(parents: &[u32]) -> Vec<u32> {
     }
 }
 
-/// Entries of each column of `L` below its diagonal. The nodes of `graph` are in postorder.
+/// Returns the number of subdiagonal entries in each column of `L`. The nodes of `graph` must be
+/// numbered in postorder.
 ///
-/// A row of `L` is a subtree whose leaves are found from the pattern; a column's count is what its
-/// leaves add and the meeting points of neighbouring leaves take away. O(nnz α(n)).
+/// The pattern of each row of `L` is a subtree, whose leaves are found from `graph`. Each leaf adds
+/// one to the counts of its ancestors, and the least common ancestor of consecutive leaves
+/// subtracts one. O(nnz α(n)).
 pub(super) fn column_counts(graph: &Graph, parents: &[u32]) -> Vec<u32> {
     let n = graph.count();
     let first = first_descendants(parents);
@@ -77,7 +81,7 @@ pub(super) fn column_counts(graph: &Graph, parents: &[u32]) -> Vec<u32> {
         }
         for &row in graph.neighbors(node as usize).iter().filter(|&&row| row > node) {
             let row = row as usize;
-            // Not a leaf of that row's subtree if a descendant has been seen there.
+            // `node` is not a leaf of the row's subtree if one of its descendants is already in it.
             if leaf_limit[row] != NONE && first[node as usize] <= leaf_limit[row] {
                 continue;
             }
@@ -100,7 +104,7 @@ pub(super) fn column_counts(graph: &Graph, parents: &[u32]) -> Vec<u32> {
     delta.into_iter().map(|count| (count - 1) as u32).collect()
 }
 
-/// The smallest node of each subtree of a postordered forest.
+/// Returns the smallest node in each subtree of a postordered forest.
 fn first_descendants(parents: &[u32]) -> Vec<u32> {
     let mut first: Vec<u32> = (0..parents.len() as u32).collect();
     for node in 0..parents.len() {
@@ -112,7 +116,7 @@ fn first_descendants(parents: &[u32]) -> Vec<u32> {
     first
 }
 
-/// The root of a node's set; halves the way there.
+/// Returns the root of the set that contains `node`, with path halving.
 fn find(sets: &mut [u32], mut node: u32) -> u32 {
     while sets[node as usize] != node {
         let grandparent = sets[sets[node as usize] as usize];
@@ -145,7 +149,8 @@ mod tests {
         Graph { pointers, neighbors }
     }
 
-    /// Elimination played through on a dense pattern: columns below the diagonal.
+    /// Simulates elimination on a dense pattern and returns the subdiagonal row indices of each
+    /// column.
     fn dense_fill(graph: &Graph) -> Vec<Vec<u32>> {
         let n = graph.count();
         let mut full = vec![vec![false; n]; n];

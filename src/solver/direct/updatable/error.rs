@@ -1,37 +1,43 @@
-//! Why a system gets no path engine, and why an engine does not take a change.
+//! Errors from planning, factorizing and updating an updatable factor.
 
-/// A plan or a factorisation that was not made. An engine that was asked to factorise anew keeps the
-/// factor it had.
+/// An error from planning or computing a factorization. A failed refactorization leaves the
+/// previous factor intact.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum FactorizationError {
-    #[error("a path engine would need {needed_bytes} bytes, the limit is {limit_bytes}")]
+    #[error("an updatable factor would need {needed_bytes} bytes, but the limit is {limit_bytes}")]
     OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
-    #[error("the factorisation would take {flops:.1e} operations, the limit is {limit:.1e}")]
+    #[error("the factorization would need {flops:.1e} operations, but the limit is {limit:.1e}")]
     OutOfWorkBudget { flops: f64, limit: f64 },
-    /// Positions are kept in 32 bits.
-    #[error("the factor would have {entries} entries, more than 32-bit positions can count")]
+    /// The factor is too large for 32-bit indices.
+    #[error("the factor would have {entries} entries, too many for 32-bit indices")]
     TooManyEntries { entries: u64 },
-    /// Without exchanging rows the pivot of this row is zero, or what is left of it is rounding.
+    /// The pivot of `row` is zero or lost to cancellation. The factorization does not exchange
+    /// rows.
     #[error(
-        "the pivot of row {row} vanishes: {pivot:.2e} is left of terms of size {magnitude:.2e}"
+        "the pivot of row {row} is numerically zero ({pivot:.2e}, from terms of magnitude \
+         {magnitude:.2e}); the matrix is singular or needs pivoting"
     )]
     VanishingPivot { row: usize, pivot: f64, magnitude: f64 },
-    /// Entries of the factors grew so much that they do not represent `A`.
+    /// Element growth has made the factors too inaccurate to represent `A`.
     #[error(
-        "the factors solve with a backward error of {backward_error:.2e}, the limit is {limit:e}"
+        "the factorization has a backward error of {backward_error:.2e}, but the limit is \
+         {limit:e}; the matrix needs pivoting"
     )]
     Inaccurate { backward_error: f64, limit: f64 },
-    /// `A` holds an entry where the plan has no room.
-    #[error("entry ({row}, {col}) lies outside the planned fill: a new plan is needed")]
+    /// `A` has an entry outside the planned sparsity pattern.
+    #[error(
+        "entry ({row}, {col}) is outside the planned sparsity pattern; a new ordering is required"
+    )]
     OutsideFill { row: usize, col: usize },
-    #[error("the factorisation was left off, nobody wants it any more")]
+    #[error("the factorization was cancelled")]
     Cancelled,
-    #[error("the system has {found} rows, the plan was made for {expected}")]
+    #[error("expected a system of order {expected} as in the factorization plan, found {found}")]
     DimensionMismatch { expected: usize, found: usize },
 }
 
 impl FactorizationError {
-    /// Whether the places of the entries are the reason, so that no change of a stored value mends it.
+    /// Returns whether the error is due to the sparsity pattern, so that changing stored values
+    /// cannot fix it.
     pub(crate) fn is_structural(&self) -> bool {
         match self {
             Self::OutOfMemoryBudget { .. }
@@ -46,22 +52,30 @@ impl FactorizationError {
     }
 }
 
-/// A change or read that was refused. The state is the one before it, to the bit.
+/// An error from updating or reading an updatable factor. The factor is left unchanged, bit for
+/// bit.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum FactorUpdateError {
-    #[error("({row}, {col}) lies outside the {order} by {order} matrix")]
+    #[error(
+        "entry ({row}, {col}) is outside the {order} by {order} matrix; use indices below {order}"
+    )]
     OutOfBounds { row: usize, col: usize, order: usize },
     #[error("expected a finite number, found {found}")]
     NotFinite { found: f64 },
-    /// The factor has no room for this entry: plan and factorise the changed matrix.
-    #[error("entry ({row}, {col}) lies outside the fill of the factor: refactorisation needed")]
-    OutsideFill { row: usize, col: usize },
-    /// Working the change in would leave a pivot that is rounding: factorise the changed matrix.
+    /// The entry is outside the pattern of the factor. Plan and factorize the updated matrix
+    /// instead.
     #[error(
-        "the pivot of row {row} would shrink to {pivot_ratio:.2e} of itself: refactorisation needed"
+        "entry ({row}, {col}) is outside the sparsity pattern of the factor; refactorization is \
+         required"
+    )]
+    OutsideFill { row: usize, col: usize },
+    /// The update would lose a pivot to cancellation. Factorize the updated matrix instead.
+    #[error(
+        "the pivot of row {row} would shrink to {pivot_ratio:.2e} times its value; \
+         refactorization is required"
     )]
     VanishingPivot { row: usize, pivot_ratio: f64 },
-    /// The result exceeds the range of numbers.
-    #[error("the result of row {row} is not a finite number")]
+    /// A result overflowed.
+    #[error("the result for row {row} is not finite; rescale the system")]
     Overflow { row: usize },
 }

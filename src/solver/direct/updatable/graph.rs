@@ -1,20 +1,21 @@
-//! The pattern of `A + Aᵀ` without its diagonal, as neighbours of each node.
+//! The adjacency graph of `A + Aᵀ`, without self-loops.
 
 use crate::sparse::assembly;
 use crate::sparse::system::Rows;
 
-/// Undirected graph; every edge stands in both of its nodes' lists.
+/// An undirected graph. Each edge appears in the adjacency lists of both of its nodes.
 #[derive(Debug)]
 pub(super) struct Graph {
-    /// One more than nodes; node `i` has `neighbours[pointers[i]..pointers[i + 1]]`.
+    /// Offsets, of length n + 1. Node `i` is adjacent to `neighbors[pointers[i]..pointers[i + 1]]`.
     pub pointers: Vec<u32>,
     pub neighbors: Vec<u32>,
 }
 
 impl Graph {
-    /// Neighbours ascend. A stored zero counts: it may be changed. O(nnz).
+    /// Builds the graph with sorted adjacency lists. Explicit zeros count as edges because they may
+    /// be updated. O(nnz).
     ///
-    /// `rows` holds fewer than 2³¹ entries.
+    /// `rows` must have fewer than 2³¹ entries.
     pub fn from_rows(rows: Rows) -> Self {
         let n = rows.count();
         let transposed = assembly::transpose(n, rows.pointers, rows.indices, rows.values);
@@ -37,7 +38,8 @@ impl Graph {
         &self.neighbors[self.pointers[node] as usize..self.pointers[node + 1] as usize]
     }
 
-    /// The same graph with node `order[k]` called `k`. Neighbours are in no order.
+    /// Returns the graph with node `order[k]` renumbered to `k`, where `position` is the inverse of
+    /// `order`. The adjacency lists are not sorted.
     pub fn permuted(&self, order: &[u32], position: &[u32]) -> Self {
         let mut pointers = Vec::with_capacity(self.pointers.len());
         let mut neighbors = Vec::with_capacity(self.neighbors.len());
@@ -51,7 +53,7 @@ impl Graph {
     }
 }
 
-/// The union of two ascending lists without `node` itself.
+/// Appends the union of two sorted lists to `merged`, omitting `node`.
 fn merge(node: u32, mut left: &[u32], mut right: &[u32], merged: &mut Vec<u32>) {
     loop {
         let next = match (left.first(), right.first()) {

@@ -1,16 +1,18 @@
-//! The path engine: an exact factorisation `P A Pᵀ = L D Mᵀ` without pivoting, whose elimination tree
-//! makes every change local. A change of one `bᵢ`, a read of one `xᵢ` and a change of one entry of `A`
-//! each touch only the columns on one path from a node to its root, whatever the condition of `A`; `A`
-//! may be asymmetric or indefinite.
+//! An updatable sparse factorization, `P A Pᵀ = L D Mᵀ`, without pivoting.
 //!
-//! The way through the files: [`FactorUpdatePlan`] orders and forecasts before anything is computed (`graph`,
-//! `tree`, `structure`), [`UpdatableFactor`] holds the factor (`factor`), `y = L⁻¹ P b` and the reads
-//! (`strategy`), works changes of `A` in (`rank_one`) and measures itself (`accuracy`). The loops that
-//! time is spent in stand in `groups`. When to use a path, and when to factorise anew, is decided by
-//! the caller.
+//! Updating one `bᵢ`, reading one `xᵢ` and updating one entry of `A` each touch only the columns on
+//! one path to a root of the elimination tree, regardless of the condition number. `A` may be
+//! nonsymmetric or indefinite.
 //!
-//! Sources: Tinney, Brandwajn and Chan 1985 (sparse vector methods); Bennett, *Triangular factors of
-//! modified matrices*, Numerische Mathematik 7 (1965); Davis and Hager 1999 (paths of a modification).
+//! [`FactorUpdatePlan`] computes the ordering and predicts the cost before any numeric work
+//! (`graph`, `elimination_tree`, `symbolic`). [`UpdatableFactor`] stores the factor (`numeric`) and
+//! `y = L⁻¹ P b`, serves reads (`updatable_factor`), applies updates of `A` (`rank_one`) and
+//! measures its own residual (`accuracy`). The substitution kernels are in `substitution`. The
+//! caller decides when to update the factor and when to refactorize.
+//!
+//! Sources: Tinney, Brandwajn and Chan 1985 (sparse vector methods); Bennett, *Triangular factors
+//! of modified matrices*, Numerische Mathematik 7 (1965); Davis and Hager 1999 (paths of a
+//! modification).
 
 mod accuracy;
 mod elimination_tree;

@@ -1,11 +1,13 @@
-//! `P A Pᵀ = L D Mᵀ` without pivoting: `L` and `M` unit lower triangular on one pattern, `D` diagonal.
-//! For symmetric `A`, `M` equals `L` to the bit.
+//! The numeric factorization `P A Pᵀ = L D Mᵀ`, without pivoting. `L` and `M` are unit lower
+//! triangular with the same pattern, and `D` is diagonal. If `A` is symmetric, `M` is bit-identical
+//! to `L`.
 //!
-//! Left-looking by runs: a run first collects what earlier runs subtract from its columns, in contiguous
-//! scratch with one scatter at the end, then eliminates within itself.
+//! The algorithm is supernodal and left-looking. For each supernode, it accumulates the
+//! contributions of earlier supernodes in a contiguous buffer, scatters them once, and then
+//! eliminates within the supernode.
 //!
-//! Source: Ng and Peyton, *Block sparse Cholesky algorithms on advanced uniprocessor computers*, SIAM J.
-//! Sci. Comput. 14 (1993), carried over to two factors.
+//! Source: Ng and Peyton, *Block sparse Cholesky algorithms on advanced uniprocessor computers*,
+//! SIAM J. Sci. Comput. 14 (1993), extended to two factors.
 
 use super::elimination_tree::NONE;
 use super::error::FactorizationError;
@@ -14,47 +16,52 @@ use crate::sparse::huge_pages;
 use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 
-/// A pivot that is a smaller part of the terms that it was summed from is only their rounding.
+/// Minimum magnitude of a pivot relative to the terms that it was summed from. A smaller pivot is
+/// rounding noise.
 const MIN_RELATIVE_PIVOT: f64 = 1e-14;
 
-/// Values on a [`SymbolicFactor`]; columns hold what its [`Column`]s say.
+/// The values of `L`, `D` and `M`, laid out as described by the [`Column`]s of a
+/// [`SymbolicFactor`].
 #[derive(Debug)]
 pub(super) struct NumericFactor {
     pub lower: Vec<f64>,
-    /// Column `c` of `M`, which is row `c` of the unit upper triangle.
+    /// Values of `M`. Its column `c` is row `c` of the unit upper triangular factor.
     pub upper: Vec<f64>,
     pub pivots: Vec<f64>,
     pub inverse_pivots: Vec<f64>,
-    /// The largest part of its terms that cancelled in a pivot: `Σ|terms| / |pivot|`.
+    /// Worst cancellation in any pivot: the maximum of `Σ|terms| / |pivot|`.
     pub cancellation: f64,
 }
 
-/// Bytes that a factorisation takes beside the factor.
+/// Returns the workspace size of a factorization of order `n`, excluding the factor.
 pub(super) fn scratch_bytes(n: usize) -> u64 {
     48 * n as u64
 }
 
-/// What a factorisation keeps while it runs.
+/// The workspace of a factorization.
 struct Scratch {
     /// `Σ|terms|` of each pivot.
     magnitudes: Vec<f64>,
-    /// Position of a row in the row list of the run at work.
+    /// Position of each row in the row list of the current supernode.
     relative_indices: Vec<u32>,
-    /// Earlier runs that reach into a run next, by their last columns, as linked lists.
+    /// For each supernode, the head of a linked list of earlier supernodes that update it next. A
+    /// supernode is identified by its last column.
     heads: Vec<u32>,
     next: Vec<u32>,
-    /// How many rows below a run have been served.
+    /// For each supernode, the number of rows below it whose contributions have been applied.
     rows_done: Vec<u32>,
     lower_sums: Vec<f64>,
     upper_sums: Vec<f64>,
 }
 
 impl NumericFactor {
-    /// Factorises `A`; about `flops` of the plan.
+    /// Factorizes `A`, with about the operation count that the plan predicts.
     ///
     /// # Errors
-    /// [`FactorizationError::VanishingPivot`], [`OutsideFill`](FactorizationError::OutsideFill),
-    /// [`DimensionMismatch`](FactorizationError::DimensionMismatch), [`Cancelled`](FactorizationError::Cancelled).
+    /// Returns [`FactorizationError::VanishingPivot`],
+    /// [`OutsideFill`](FactorizationError::OutsideFill),
+    /// [`DimensionMismatch`](FactorizationError::DimensionMismatch) or
+    /// [`Cancelled`](FactorizationError::Cancelled).
     pub fn compute(
         structure: &SymbolicFactor,
         rows: Rows,
@@ -97,7 +104,7 @@ impl NumericFactor {
         Ok(factor)
     }
 
-    /// Puts the entries of `A` where the factors' will stand.
+    /// Copies the entries of `A` into the storage of the factors.
     fn scatter(
         &mut self,
         structure: &SymbolicFactor,
@@ -121,7 +128,8 @@ impl NumericFactor {
         Ok(())
     }
 
-    /// Subtracts what earlier runs contribute to the columns of the run that starts at `first`.
+    /// Subtracts the contributions of earlier supernodes from the supernode that starts at column
+    /// `first`.
     fn apply_descendants(
         &mut self,
         structure: &SymbolicFactor,
@@ -149,7 +157,8 @@ impl NumericFactor {
         }
     }
 
-    /// Subtracts the run that ends at `source` from the column that is the `at`-th row below it.
+    /// Subtracts the contribution of the supernode that ends at column `source` from one column:
+    /// the one numbered like the `index`-th row below that supernode.
     fn subtract_supernode(
         &mut self,
         structure: &SymbolicFactor,
@@ -177,7 +186,7 @@ impl NumericFactor {
             add_scaled(upper_sums, pivot * col_lower, &self.upper[entry + 1..][..rest]);
         }
         let start = structure.columns[target].start as usize;
-        // The row that has place `target − first` is the target's own diagonal.
+        // Position `target − first` in the row list is the diagonal of the target column.
         let offset = target - first + 1;
         for ((row, lower), upper) in source_rows[index + 1..].iter().zip(lower_sums).zip(upper_sums)
         {
@@ -187,7 +196,8 @@ impl NumericFactor {
         }
     }
 
-    /// Subtracts the earlier columns of its run from a column, checks its pivot and divides by it.
+    /// Subtracts the earlier columns of the same supernode from `column`, then checks its pivot and
+    /// divides by it.
     fn eliminate(
         &mut self,
         structure: &SymbolicFactor,
@@ -228,7 +238,8 @@ impl NumericFactor {
 }
 
 impl Scratch {
-    /// Queues a run, of whose rows `served` are done, at the run of its next row.
+    /// Adds `supernode` to the list of the supernode that contains its next row, after the first
+    /// `rows_done` rows.
     fn enqueue(&mut self, structure: &SymbolicFactor, supernode: usize, rows_done: usize) {
         if let Some(&row) = rows_below(structure, supernode).get(rows_done) {
             let target = structure.columns[row as usize].last as usize;
@@ -238,12 +249,12 @@ impl Scratch {
     }
 }
 
-/// The rows below a run, by its last column.
+/// Returns the row indices below the supernode that ends at column `last`.
 fn rows_below(structure: &SymbolicFactor, last: usize) -> &[u32] {
     structure.row_indices(last)
 }
 
-/// `sums += factor · values`.
+/// Computes `sums += factor · values`.
 fn add_scaled(sums: &mut [f64], factor: f64, values: &[f64]) {
     for (sum, value) in sums.iter_mut().zip(values) {
         *sum += factor * value;

@@ -1,5 +1,5 @@
-//! The plan of a path engine: an ordering that keeps paths short, and what everything will cost, known
-//! before a number is computed.
+//! Symbolic analysis for an updatable factor: an ordering that keeps elimination tree paths short,
+//! and a cost forecast that needs no numeric work.
 
 use faer::dyn_stack::{MemBuffer, MemStack};
 use faer::sparse::SymbolicSparseColMatRef;
@@ -12,34 +12,39 @@ use super::symbolic::{self, Supernode, SymbolicFactor};
 use crate::direct::separator;
 use crate::sparse::system::Rows;
 
-/// What a plan may ask for.
+/// Resource limits for a [`FactorUpdatePlan`].
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct FactorUpdateLimits {
-    /// For factor, structure and vectors, also while factorising anew.
+    /// Maximum total size of the factor, its structure and its vectors, including during a
+    /// refactorization.
     pub max_memory_bytes: u64,
-    /// Additions and multiplications of a factorisation.
+    /// Maximum number of floating-point operations per factorization.
     pub max_flops: f64,
 }
 
-/// What a path engine costs. Entries are those of `L` below its diagonal; `M` has as many, and stored
-/// zeros count.
+/// The predicted cost of an updatable factor.
+///
+/// Entry counts refer to the subdiagonal entries of `L`, including explicit zeros. `M` has the same
+/// number.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct FactorUpdateForecast {
     pub order: usize,
     pub entries: u64,
-    /// Additions and multiplications of one factorisation.
+    /// Floating-point operations per factorization.
     pub flops: f64,
-    /// What an engine holds, and what it takes while it factorises anew.
+    /// Steady-state memory of the factor, its structure and its vectors.
     pub memory_bytes: u64,
+    /// Memory in use during a refactorization.
     pub peak_bytes: u64,
-    /// Entries that a change or a read touches: the mean over all rows, and the most.
+    /// Number of factor entries that an update or a read touches, averaged over all rows.
     pub mean_path_entries: f64,
     pub max_path_entries: u64,
-    /// Columns of the longest path.
+    /// Number of columns on the longest elimination tree path.
     pub max_path_columns: usize,
 }
 
-/// An ordering with its structure, ready for [`UpdatableFactor::factorize`](super::UpdatableFactor::factorize).
+/// An ordering and its symbolic factor, the input to
+/// [`UpdatableFactor::factorize`](super::UpdatableFactor::factorize).
 #[derive(Debug)]
 pub struct FactorUpdatePlan {
     pub(super) structure: SymbolicFactor,
@@ -47,12 +52,16 @@ pub struct FactorUpdatePlan {
 }
 
 impl FactorUpdatePlan {
-    /// Orders `A + Aᵀ` by approximate minimum degree (Amestoy, Davis and Duff 1996; faer's) and counts.
-    /// The counts cost O(nnz) after the ordering; the structure is built only where they fit.
+    /// Orders `A + Aᵀ` with faer's approximate minimum degree (Amestoy, Davis and Duff 1996) and
+    /// predicts the cost.
+    ///
+    /// The prediction takes O(nnz) after the ordering. The symbolic factor is built only if the
+    /// cost is within `limits`.
     ///
     /// # Errors
-    /// [`FactorizationError::OutOfMemoryBudget`], [`OutOfWorkBudget`](FactorizationError::OutOfWorkBudget) and
-    /// [`TooManyEntries`](FactorizationError::TooManyEntries), each before anything large is allocated.
+    /// Returns [`FactorizationError::OutOfMemoryBudget`],
+    /// [`OutOfWorkBudget`](FactorizationError::OutOfWorkBudget) or
+    /// [`TooManyEntries`](FactorizationError::TooManyEntries), always before any large allocation.
     pub fn new(rows: Rows, limits: FactorUpdateLimits) -> Result<Self, FactorizationError> {
         let n = rows.count();
         let stored = rows.indices.len() as u64;
@@ -90,29 +99,30 @@ impl FactorUpdatePlan {
         self.forecast
     }
 
-    /// Whether a factor on this plan can hold the entry. O(log rows of its column).
+    /// Returns whether entry (`row`, `col`) is in the pattern of the factor. Takes time logarithmic
+    /// in the column length.
     ///
     /// # Panics
-    /// Where the entry lies outside the matrix.
+    /// Panics if the entry is outside the matrix.
     pub fn is_in_pattern(&self, row: usize, col: usize) -> bool {
         let (row, col) = (self.structure.position[row], self.structure.position[col]);
         row == col || self.structure.slot(row.min(col), row.max(col)).is_some()
     }
 }
 
-/// Bytes of the dense block that no ordering of a wide graph avoids: minimum degree would take minutes
-/// only to predict more.
+/// Estimates the size of the dense block that any ordering of a wide graph produces. Minimum degree
+/// would take minutes only to predict an even larger size.
 fn dense_front_bytes(rows: Rows, limit_bytes: u64) -> u64 {
     if rows.count() < separator::MIN_ORDER {
         return 0;
     }
-    // L and M of a dense block of order k are k² values.
+    // For a dense block of order k, L and M together have k² values.
     let cutoff = (limit_bytes / 8).isqrt() as usize;
     (separator::estimate_front(rows, cutoff) as u64).pow(2) * 8
 }
 
-/// Minimum degree, then postorder, which keeps paths together in memory: the row that comes k-th, and
-/// when each row comes.
+/// Computes a minimum degree ordering followed by a postorder, which keeps paths close together in
+/// memory. Returns the permutation (the row at each position) and its inverse.
 fn elimination_order(graph: &Graph) -> Result<(Vec<u32>, Vec<u32>), FactorizationError> {
     let n = graph.count();
     let mut order = vec![0; n];
@@ -175,7 +185,7 @@ fn forecast(n: usize, parents: &[u32], supernodes: &[Supernode]) -> FactorUpdate
     }
 }
 
-/// Bytes of the vectors of an engine and of its pivots.
+/// Returns the size of the pivots, work vectors and undo log of an updatable factor.
 pub(super) fn vector_bytes(n: usize, max_path_entries: u64, max_path_columns: usize) -> u64 {
     (6 * 8 + 4) * n as u64 + 16 * max_path_entries + 36 * max_path_columns as u64
 }

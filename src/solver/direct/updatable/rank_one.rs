@@ -1,7 +1,8 @@
-//! A changed entry of `A`, worked into the factor and `y` along one path.
+//! Rank-one updates: applies an update of one entry of `A` to the factor and to `y` along one
+//! elimination tree path.
 //!
-//! `A + u vᵀ` keeps the pattern. Column by column, with `p = uⱼ`, `q = vⱼ` and the running ratio of
-//! determinants `σ` (1 at first):
+//! `A + u vᵀ` has the same factor pattern. For each column, with `p = uⱼ`, `q = vⱼ` and the running
+//! ratio of determinants `σ` (initially 1):
 //!
 //! ```text
 //! σ' = σ + p q / dⱼ            dⱼ' = dⱼ σ' / σ
@@ -9,10 +10,11 @@
 //! yⱼ' = yⱼ + τ p               τ −= (q / dⱼ σ') yⱼ'
 //! ```
 //!
-//! The first two lines are Bennett's with `1/σ` in place of his scalar: between one column and the next
-//! stands an addition, no division. The third keeps `L' y' = L y`: what the change of `L` does to the
-//! right-hand side of each column is a multiple `τ` of `u`, so that `y` costs nothing beside. Up to the
-//! later of `i` and `j` one of `u`, `v` is zero, and most of this is not needed.
+//! The first two lines are Bennett's algorithm with `1/σ` as the scalar, so that consecutive
+//! columns are linked by an addition instead of a division. The third line maintains `L' y' = L y`:
+//! the change in `L` shifts the right-hand side of each column by a multiple `τ` of `u`, so
+//! updating `y` is almost free. When `aᵢⱼ` changes, either `u` or `v` is zero up to the later of
+//! `i` and `j`, and most of this work is skipped there.
 
 use super::error::FactorUpdateError;
 use super::numeric::NumericFactor;
@@ -24,25 +26,26 @@ use super::symbolic::{Column, SymbolicFactor};
 use super::undo::{Side, UndoLog};
 use super::updatable_factor::UpdatableFactor;
 
-/// A pivot that would shrink below this part of itself loses too many digits.
+/// Smallest fraction of its value to which an update may shrink a pivot. Beyond that, too many
+/// digits are lost.
 const MIN_PIVOT_RATIO: f64 = 1e-8;
 
-/// Numbers of an update beyond this are refused, so that none can leave the range of numbers.
+/// Largest magnitude allowed for the intermediate values of an update, to rule out overflow.
 const MAX_MAGNITUDE: f64 = 1e100;
 
-/// Smaller pivots, and the inverses of smaller ones, are refused for the same reason.
+/// Smallest magnitude allowed for a pivot and for its reciprocal, to rule out overflow.
 const MIN_PIVOT_MAGNITUDE: f64 = 1e-300;
 
-/// What a change of `A` did.
+/// Statistics of one matrix entry update.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EntryUpdateStats {
-    /// Entries of `L` that were rewritten, and as many of `M`.
+    /// Number of entries of `L` on the updated path. `M` has the same number.
     pub touched_entries: u64,
-    /// The smallest part that was left of a pivot; 1 where none shrank.
+    /// Smallest fraction of its value to which any pivot shrank, or 1 if none did.
     pub min_pivot_ratio: f64,
 }
 
-/// The scalars of an update between two columns.
+/// The scalars carried from one column to the next: `ratio` is `σ` and `shift` is `τ`.
 #[derive(Debug, Clone, Copy)]
 struct Recurrence {
     ratio: f64,
@@ -51,7 +54,7 @@ struct Recurrence {
     min_pivot_ratio: f64,
 }
 
-/// Vectors that an update writes; all as long as the structure says.
+/// The state of a rank-one update in progress. The lengths of all vectors must match `structure`.
 struct RankOneUpdate<'a> {
     structure: &'a SymbolicFactor,
     factor: &'a mut NumericFactor,
@@ -64,13 +67,15 @@ struct RankOneUpdate<'a> {
 }
 
 impl UpdatableFactor {
-    /// `aᵢⱼ += delta`, for `i = j` or an entry within the fill of the factor.
+    /// Adds `delta` to entry (`row`, `col`) of `A`, which must be on the diagonal or in the pattern
+    /// of the factor.
     ///
     /// # Errors
-    /// [`FactorUpdateError::OutOfBounds`], [`NotFinite`](FactorUpdateError::NotFinite);
-    /// [`OutsideFill`](FactorUpdateError::OutsideFill) and
-    /// [`VanishingPivot`](FactorUpdateError::VanishingPivot), after which the changed matrix must be
-    /// factorised; [`Overflow`](FactorUpdateError::Overflow). A refused change changes nothing, to the bit.
+    /// Returns [`FactorUpdateError::OutOfBounds`] or [`NotFinite`](FactorUpdateError::NotFinite)
+    /// for invalid arguments, [`OutsideFill`](FactorUpdateError::OutsideFill) or
+    /// [`VanishingPivot`](FactorUpdateError::VanishingPivot) if the updated matrix must be
+    /// refactorized, and [`Overflow`](FactorUpdateError::Overflow) if a value becomes too large. On
+    /// error, the factor is unchanged, bit for bit.
     pub fn update_entry(
         &mut self,
         row: usize,
@@ -113,8 +118,11 @@ impl UpdatableFactor {
         })
     }
 
-    /// The columns of the path of `first` before `second`, where only one of `u` and `v` is not zero:
-    /// pivots and `y` stay, and of one triangle a single entry a column changes. Returns `τ`.
+    /// Updates the columns on the path from `first` up to, but excluding, `second`, and returns
+    /// `τ`.
+    ///
+    /// Only one of `u` and `v` is nonzero there, so the pivots and `y` are unchanged, and only one
+    /// entry per column changes, in either `L` or `M`.
     fn update_one_sided(
         &mut self,
         side: Side,
@@ -136,7 +144,7 @@ impl UpdatableFactor {
                 let factor = std::mem::take(&mut active[column]) * inverse_pivots[column];
                 let slot = structure.columns[column].start as usize + offset - column;
                 let value = modified[slot] + factor * constant;
-                // Written so that a NaN is refused.
+                // Negated so that a NaN is rejected.
                 if !(value.abs() <= MAX_MAGNITUDE && factor.abs() <= MAX_MAGNITUDE) {
                     return Err(FactorUpdateError::Overflow {
                         row: structure.order[column] as usize,
@@ -152,7 +160,7 @@ impl UpdatableFactor {
         Ok(shift)
     }
 
-    /// Puts back whatever the change has written, and clears `u` and `v`.
+    /// Undoes all writes of a failed update and zeroes `u` and `v`.
     fn roll_back(&mut self, first: usize, second: usize) {
         let Self { structure, factor, y, u, v, undo, .. } = self;
         undo.restore(structure, factor, y, second);
@@ -162,8 +170,8 @@ impl UpdatableFactor {
         }
     }
 
-    /// Adds `u vᵀ`, both zero off the path of `first`, and leaves both zero. When it is refused, what was
-    /// written stands in `undo`.
+    /// Adds `u vᵀ` to the factorized matrix and zeroes `u` and `v`, which must be zero outside the
+    /// path from `first`. On error, `undo` contains the overwritten values.
     fn update_path(
         &mut self,
         first: usize,
@@ -188,10 +196,11 @@ impl RankOneUpdate<'_> {
         assert!(self.undo.values.len() >= 2 * path_entries && self.undo.columns == 0);
     }
 
-    /// Updates the path of `first`, or what comes before a refusal.
+    /// Updates the columns on the path from `first`, stopping at the first error.
     #[cfg(target_arch = "x86_64")]
     fn run(&mut self, first: usize, recurrence: &mut Recurrence) {
-        // SAFETY: lengths were checked, and each is called where the processor has its lanes.
+        // SAFETY: the lengths were checked. AVX is used only if detected, and SSE2 is always
+        // available.
         unsafe {
             match is_x86_feature_detected!("avx") {
                 true => self.run_avx(first, recurrence),
@@ -202,23 +211,25 @@ impl RankOneUpdate<'_> {
 
     #[cfg(not(target_arch = "x86_64"))]
     fn run(&mut self, first: usize, recurrence: &mut Recurrence) {
-        // SAFETY: lengths were checked.
+        // SAFETY: the lengths were checked.
         unsafe { self.run_simd::<f64, f64>(first, recurrence) }
     }
 
     /// # Safety
-    /// As [`run_simd`](Self::run_simd); the processor has AVX.
+    /// The requirements of [`run_simd`](Self::run_simd) apply, and the CPU must support AVX.
     #[cfg(target_arch = "x86_64")]
     #[target_feature(enable = "avx")]
     unsafe fn run_avx(&mut self, first: usize, recurrence: &mut Recurrence) {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { self.run_simd::<F64x4, F64x2>(first, recurrence) }
     }
 
-    /// In lanes `L`, then `H`, then one by one.
+    /// Updates the path from `first`, processing rows with the wide vector type `L`, then the
+    /// narrower `H`, then scalars.
     ///
     /// # Safety
-    /// [`check_lengths`](Self::check_lengths) was called; the processor has the lanes.
+    /// [`check_lengths`](Self::check_lengths) must have been called, and the CPU must support `L`
+    /// and `H`.
     #[inline(always)]
     unsafe fn run_simd<L: SimdVector, H: SimdVector>(
         &mut self,
@@ -229,7 +240,8 @@ impl RankOneUpdate<'_> {
             let (mut column, last) = (segment.start, segment.end - 1);
             while column <= last {
                 let end = panel_end(column, last);
-                // SAFETY: the caller's promise; `column..=end` belong to one run on the path.
+                // SAFETY: guaranteed by the caller; `column..=end` lies within one supernode on the
+                // path.
                 let succeeded = unsafe {
                     match end - column {
                         0 => self.update_panel::<L, H, 1>(column, recurrence),
@@ -246,18 +258,18 @@ impl RankOneUpdate<'_> {
         }
     }
 
-    /// Updates the columns `column..column + K`; where it says no, `refusal` says why.
+    /// Updates the panel `column..column + K`. On failure, sets `error` and returns `false`.
     ///
     /// # Safety
-    /// Lengths are those that [`check_lengths`](Self::check_lengths) checks; the columns belong to one
-    /// run on the path that it was called for, and come in order.
+    /// [`check_lengths`](Self::check_lengths) must have been called for this path. The columns must
+    /// lie within one supernode on the path, and panels must be updated in order.
     #[inline(always)]
     unsafe fn update_panel<L: SimdVector, H: SimdVector, const K: usize>(
         &mut self,
         column: usize,
         recurrence: &mut Recurrence,
     ) -> bool {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe {
             let columns: [Column; K] =
                 std::array::from_fn(|k| *self.structure.columns.get_unchecked(column + k));
@@ -288,10 +300,11 @@ impl RankOneUpdate<'_> {
         false
     }
 
-    /// The scalars of a group and its entries within itself. Writes nothing if a pivot is refused.
+    /// Updates the pivots, `y` and the diagonal block of a panel, and fills in `coefficients`.
+    /// Leaves the factor unchanged if a pivot is rejected.
     ///
     /// # Safety
-    /// As [`update_panel`](Self::update_panel).
+    /// The requirements of [`update_panel`](Self::update_panel) apply.
     #[inline(always)]
     unsafe fn update_triangle<const K: usize>(
         &mut self,
@@ -304,9 +317,10 @@ impl RankOneUpdate<'_> {
             *recurrence;
         let mut pivots = [0.0; K];
         let mut y = [0.0; K];
-        // `u` and `v` at the later columns of the group, after each column.
+        // The values of `u` and `v` at the later columns of the panel, after each column is
+        // processed.
         let (mut u_within, mut v_within) = ([[0.0; K]; K], [[0.0; K]; K]);
-        // SAFETY: the caller's promise; the slots are those of rows within the group.
+        // SAFETY: guaranteed by the caller; the slots belong to rows within the panel.
         unsafe {
             let mut u: [f64; K] = std::array::from_fn(|k| *self.u.get_unchecked(column + k));
             let mut v: [f64; K] = std::array::from_fn(|k| *self.v.get_unchecked(column + k));
@@ -318,7 +332,7 @@ impl RankOneUpdate<'_> {
                 let term = p_scaled * q;
                 let next = ratio + term;
                 let pivot_ratio = next.abs() / ratio.abs().max(term.abs());
-                // Written so that a NaN is refused.
+                // Negated so that a NaN is rejected.
                 if !(pivot_ratio >= MIN_PIVOT_RATIO && p.abs().max(q.abs()) <= MAX_MAGNITUDE) {
                     return self.fail(col, FailureReason::VanishingPivot(pivot_ratio));
                 }
@@ -365,11 +379,15 @@ impl RankOneUpdate<'_> {
         true
     }
 
+    /// Stores the new pivot and `y` of column `col`, logs the old values, and zeroes `u` and `v`
+    /// there.
+    ///
     /// # Safety
-    /// As [`update_panel`](Self::update_panel); `own` is its column number `k`.
+    /// The requirements of [`update_panel`](Self::update_panel) apply, and `col` must be column `k`
+    /// of the panel.
     #[inline(always)]
     unsafe fn write_scalars(&mut self, col: usize, k: usize, new_pivot: f64, new_y: f64) {
-        // SAFETY: the caller's promise; the undo scalars have room for the columns of the path.
+        // SAFETY: guaranteed by the caller; `undo.scalars` has a slot for every column on the path.
         unsafe {
             let pivot = self.factor.pivots.get_unchecked_mut(col);
             let y = self.y.get_unchecked_mut(col);
@@ -382,10 +400,10 @@ impl RankOneUpdate<'_> {
         }
     }
 
-    /// The rows below a group. Returns the largest sizes in `u` and `v` afterwards.
+    /// Updates the rows below a panel. Returns the largest resulting magnitudes in `u` and `v`.
     ///
     /// # Safety
-    /// As [`update_panel`](Self::update_panel).
+    /// The requirements of [`update_panel`](Self::update_panel) apply.
     #[inline(always)]
     unsafe fn update_tail<L: SimdVector, H: SimdVector, const K: usize>(
         &mut self,
@@ -394,8 +412,8 @@ impl RankOneUpdate<'_> {
     ) -> [f64; 2] {
         let end = columns[K - 1];
         let len = end.len as usize;
-        // SAFETY: the caller's promise. The lists of the columns end with these rows, `lower`, `upper`
-        // and `undo` are separate arrays, and the undo values have room for the path.
+        // SAFETY: guaranteed by the caller. The row list of every column ends with these rows;
+        // `lower`, `upper` and `undo` do not alias; and `undo.values` is large enough for the path.
         unsafe {
             let offset: [usize; K] =
                 std::array::from_fn(|k| columns[k].start as usize + (K - 1 - k));
@@ -428,7 +446,7 @@ impl RankOneUpdate<'_> {
     }
 }
 
-/// The entries of a group's columns below it, and where they are kept.
+/// Pointers to the entries below a panel and to their slots in the undo log.
 struct PanelTail<const K: usize> {
     rows: *const u32,
     u: *mut f64,
@@ -439,10 +457,12 @@ struct PanelTail<const K: usize> {
 }
 
 impl<const K: usize> PanelTail<K> {
-    /// Updates as many whole lanes as `from..len` holds; returns the largest sizes in `u` and `v`.
+    /// Updates as many full SIMD vectors as fit in `from..len`. Returns the largest resulting
+    /// magnitudes in `u` and `v`.
     ///
     /// # Safety
-    /// Every pointer reaches over `len` entries, `u` and `v` over the rows; the processor has `L`.
+    /// `u` and `v` must be valid at every index in `rows`, and all other pointers for `len`
+    /// elements. The CPU must support `L`.
     #[inline(always)]
     unsafe fn update<L: SimdVector>(
         &self,
@@ -452,7 +472,7 @@ impl<const K: usize> PanelTail<K> {
     ) -> [f64; 2] {
         let mut largest = [L::splat(0.0); 2];
         let mut i = from;
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe {
             while i + L::LANES <= len {
                 let rows = self.rows.add(i);
@@ -481,7 +501,7 @@ impl<const K: usize> PanelTail<K> {
     }
 }
 
-/// What the columns of a group do to the entries below them.
+/// The per-column coefficients with which a panel updates the rows below it.
 #[derive(Debug, Clone, Copy)]
 struct PanelCoefficients<const K: usize> {
     p: [f64; K],
@@ -497,10 +517,10 @@ impl<const K: usize> Default for PanelCoefficients<K> {
     }
 }
 
-/// Why a group is refused.
+/// The reason why a panel update failed.
 #[derive(Debug, Clone, Copy)]
 enum FailureReason {
     Overflow,
-    /// So much of a pivot would be left.
+    /// A pivot would shrink to this fraction of its value.
     VanishingPivot(f64),
 }

@@ -1,28 +1,32 @@
-//! Several numbers that are added and multiplied at once, where the processor can. Each is rounded as
-//! alone, so a result does not depend on how many there are.
+//! A minimal SIMD abstraction over `f64`. Each lane is rounded exactly like a scalar, so results do
+//! not depend on the vector width.
 
-/// `LANES` numbers.
+/// A vector of `LANES` values of type `f64`.
 pub(super) trait SimdVector: Copy {
     const LANES: usize;
 
     fn splat(value: f64) -> Self;
 
     /// # Safety
-    /// `LANES` numbers can be read from `at`. This holds for the processor, too: see the type.
+    /// `ptr` must be valid for reading `LANES` values, and the CPU must support the implementing
+    /// type.
     unsafe fn load(ptr: *const f64) -> Self;
 
     /// # Safety
-    /// As [`load`](Self::load), for writing.
+    /// `ptr` must be valid for writing `LANES` values, and the CPU must support the implementing
+    /// type.
     unsafe fn store(self, ptr: *mut f64);
 
-    /// The numbers of `values` at the next `LANES` rows.
+    /// Loads `values[rows[i]]` into lane `i`.
     ///
     /// # Safety
-    /// Those rows can be read, and `values` there.
+    /// `rows` must be valid for reading `LANES` indices, and `values` for reading at each of them.
     unsafe fn gather(values: *const f64, rows: *const u32) -> Self;
 
+    /// Stores lane `i` in `values[rows[i]]`.
+    ///
     /// # Safety
-    /// As [`gather`](Self::gather), for writing.
+    /// `rows` must be valid for reading `LANES` indices, and `values` for writing at each of them.
     unsafe fn scatter(self, values: *mut f64, rows: *const u32);
 
     fn add(self, other: Self) -> Self;
@@ -31,13 +35,13 @@ pub(super) trait SimdVector: Copy {
 
     fn mul(self, other: Self) -> Self;
 
-    /// Of each lane the larger size. A NaN may be lost.
+    /// Returns `max(self, |other|)` in each lane. May not propagate NaN.
     fn max_abs(self, other: Self) -> Self;
 
     fn reduce_max(self) -> f64;
 }
 
-/// One number, on every processor.
+/// The portable scalar fallback.
 impl SimdVector for f64 {
     const LANES: usize = 1;
 
@@ -48,25 +52,25 @@ impl SimdVector for f64 {
 
     #[inline(always)]
     unsafe fn load(ptr: *const f64) -> Self {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { *ptr }
     }
 
     #[inline(always)]
     unsafe fn store(self, ptr: *mut f64) {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { *ptr = self }
     }
 
     #[inline(always)]
     unsafe fn gather(values: *const f64, rows: *const u32) -> Self {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { *values.add(*rows as usize) }
     }
 
     #[inline(always)]
     unsafe fn scatter(self, values: *mut f64, rows: *const u32) {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { *values.add(*rows as usize) = self }
     }
 
@@ -105,11 +109,11 @@ mod x86 {
 
     use super::SimdVector;
 
-    /// Two numbers; SSE2 is part of x86-64.
+    /// Two lanes, using SSE2, which every x86-64 CPU supports.
     #[derive(Clone, Copy)]
     pub struct F64x2(__m128d);
 
-    /// Four numbers; only to be used where the processor was found to have AVX.
+    /// Four lanes, using AVX. Must be used only after AVX support has been detected.
     #[derive(Clone, Copy)]
     pub struct F64x4(__m256d);
 
@@ -118,25 +122,25 @@ mod x86 {
 
         #[inline(always)]
         fn splat(value: f64) -> Self {
-            // SAFETY: SSE2 is there.
+            // SAFETY: SSE2 is always available on x86-64.
             Self(unsafe { _mm_set1_pd(value) })
         }
 
         #[inline(always)]
         unsafe fn load(ptr: *const f64) -> Self {
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             Self(unsafe { _mm_loadu_pd(ptr) })
         }
 
         #[inline(always)]
         unsafe fn store(self, ptr: *mut f64) {
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             unsafe { _mm_storeu_pd(ptr, self.0) }
         }
 
         #[inline(always)]
         unsafe fn gather(values: *const f64, rows: *const u32) -> Self {
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             unsafe {
                 let [first, second] = *rows.cast::<[u32; 2]>();
                 Self(_mm_set_pd(*values.add(second as usize), *values.add(first as usize)))
@@ -145,7 +149,7 @@ mod x86 {
 
         #[inline(always)]
         unsafe fn scatter(self, values: *mut f64, rows: *const u32) {
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             unsafe {
                 let [first, second] = *rows.cast::<[u32; 2]>();
                 _mm_storel_pd(values.add(first as usize), self.0);
@@ -155,31 +159,31 @@ mod x86 {
 
         #[inline(always)]
         fn add(self, other: Self) -> Self {
-            // SAFETY: SSE2 is there.
+            // SAFETY: SSE2 is always available on x86-64.
             Self(unsafe { _mm_add_pd(self.0, other.0) })
         }
 
         #[inline(always)]
         fn sub(self, other: Self) -> Self {
-            // SAFETY: SSE2 is there.
+            // SAFETY: SSE2 is always available on x86-64.
             Self(unsafe { _mm_sub_pd(self.0, other.0) })
         }
 
         #[inline(always)]
         fn mul(self, other: Self) -> Self {
-            // SAFETY: SSE2 is there.
+            // SAFETY: SSE2 is always available on x86-64.
             Self(unsafe { _mm_mul_pd(self.0, other.0) })
         }
 
         #[inline(always)]
         fn max_abs(self, other: Self) -> Self {
-            // SAFETY: SSE2 is there.
+            // SAFETY: SSE2 is always available on x86-64.
             Self(unsafe { _mm_max_pd(self.0, _mm_andnot_pd(_mm_set1_pd(-0.0), other.0)) })
         }
 
         #[inline(always)]
         fn reduce_max(self) -> f64 {
-            // SAFETY: SSE2 is there.
+            // SAFETY: SSE2 is always available on x86-64.
             unsafe { _mm_cvtsd_f64(self.0).max(_mm_cvtsd_f64(_mm_unpackhi_pd(self.0, self.0))) }
         }
     }
@@ -187,7 +191,7 @@ mod x86 {
     impl F64x4 {
         #[inline(always)]
         fn halves(self) -> [F64x2; 2] {
-            // SAFETY: a value of this type exists only where AVX does.
+            // SAFETY: values of this type exist only if AVX is available.
             unsafe {
                 [F64x2(_mm256_castpd256_pd128(self.0)), F64x2(_mm256_extractf128_pd::<1>(self.0))]
             }
@@ -199,25 +203,25 @@ mod x86 {
 
         #[inline(always)]
         fn splat(value: f64) -> Self {
-            // SAFETY: whoever names this type has found AVX.
+            // SAFETY: this type is used only after AVX has been detected.
             Self(unsafe { _mm256_set1_pd(value) })
         }
 
         #[inline(always)]
         unsafe fn load(ptr: *const f64) -> Self {
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             Self(unsafe { _mm256_loadu_pd(ptr) })
         }
 
         #[inline(always)]
         unsafe fn store(self, ptr: *mut f64) {
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             unsafe { _mm256_storeu_pd(ptr, self.0) }
         }
 
         #[inline(always)]
         unsafe fn gather(values: *const f64, rows: *const u32) -> Self {
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             unsafe {
                 let (low, high) = (F64x2::gather(values, rows), F64x2::gather(values, rows.add(2)));
                 Self(_mm256_set_m128d(high.0, low.0))
@@ -227,7 +231,7 @@ mod x86 {
         #[inline(always)]
         unsafe fn scatter(self, values: *mut f64, rows: *const u32) {
             let [low, high] = self.halves();
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             unsafe {
                 low.scatter(values, rows);
                 high.scatter(values, rows.add(2));
@@ -236,25 +240,25 @@ mod x86 {
 
         #[inline(always)]
         fn add(self, other: Self) -> Self {
-            // SAFETY: a value of this type exists only where AVX does.
+            // SAFETY: values of this type exist only if AVX is available.
             Self(unsafe { _mm256_add_pd(self.0, other.0) })
         }
 
         #[inline(always)]
         fn sub(self, other: Self) -> Self {
-            // SAFETY: as in `plus`.
+            // SAFETY: values of this type exist only if AVX is available.
             Self(unsafe { _mm256_sub_pd(self.0, other.0) })
         }
 
         #[inline(always)]
         fn mul(self, other: Self) -> Self {
-            // SAFETY: as in `plus`.
+            // SAFETY: values of this type exist only if AVX is available.
             Self(unsafe { _mm256_mul_pd(self.0, other.0) })
         }
 
         #[inline(always)]
         fn max_abs(self, other: Self) -> Self {
-            // SAFETY: as in `plus`.
+            // SAFETY: values of this type exist only if AVX is available.
             Self(unsafe { _mm256_max_pd(self.0, _mm256_andnot_pd(_mm256_set1_pd(-0.0), other.0)) })
         }
 
@@ -270,12 +274,12 @@ mod x86 {
 mod tests {
     use super::*;
 
-    /// Every operation on scattered numbers, against the same on one number at a time.
+    /// Compares every operation of `L` with its scalar equivalent.
     fn check<L: SimdVector>() {
         let values: Vec<f64> = (0..16).map(|i| (i as f64 * 0.7).sin() * 3.0).collect();
         let rows: Vec<u32> = vec![3, 11, 4, 15, 9, 2, 6, 5];
         let mut target = values.clone();
-        // SAFETY: there are eight rows and sixteen numbers.
+        // SAFETY: `rows` has 8 indices, all below 16, the length of `values` and `target`.
         unsafe {
             let gathered = L::gather(values.as_ptr(), rows.as_ptr());
             let loaded = L::load(values.as_ptr());

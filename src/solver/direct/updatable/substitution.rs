@@ -1,27 +1,30 @@
-//! The substitutions along paths, in groups of up to four columns of a run: their rows below the group
-//! are the same, so that one pass over them serves all.
+//! Forward and back substitution along elimination tree paths.
 //!
-//! Groups are counted from the end of a run. Whichever column a path enters at, every number is summed
-//! in the same order, so results do not depend on what was asked before.
+//! Columns are processed in panels of up to four columns of one supernode. They share the rows
+//! below the panel, so one pass over those rows serves all of them.
+//!
+//! Panels are aligned to the end of their supernode. Every sum is therefore evaluated in the same
+//! order wherever a path enters the supernode, and results do not depend on earlier queries.
 
 use super::symbolic::{Column, SymbolicFactor};
 
-/// Columns of a group.
+/// Maximum number of columns in a panel.
 const PANEL_WIDTH: usize = 4;
 
-/// The last column of the group that `column` belongs to.
+/// Returns the last column of the panel that contains `column`, where `last` is the last column of
+/// its supernode.
 #[inline(always)]
 pub(super) fn panel_end(column: usize, last: usize) -> usize {
     last - (last - column) / PANEL_WIDTH * PANEL_WIDTH
 }
 
-/// `u ← L⁻¹ u` for a `u` that is zero off the path of `first`; `values` are those of `L`. Touches the
-/// entries of that path.
+/// Computes `u ← L⁻¹ u` for a `u` that is zero outside the path from `first`, touching only that
+/// path. `values` contains the entries of `L`.
 pub(super) fn forward(structure: &SymbolicFactor, values: &[f64], u: &mut [f64], first: usize) {
     forward_until(structure, values, u, first, structure.count());
 }
 
-/// As [`forward`] for the columns of the path that come before `until`.
+/// Applies [`forward`] only to the columns on the path that precede `until`.
 pub(super) fn forward_until(
     structure: &SymbolicFactor,
     values: &[f64],
@@ -34,7 +37,8 @@ pub(super) fn forward_until(
     let mut column = first;
     while column < until {
         let last = structure.columns[column].last as usize;
-        // SAFETY: the lengths were compared; runs and groups lie within the columns.
+        // SAFETY: the lengths were checked above, and all supernodes and panels are within the
+        // column range.
         unsafe { forward_supernode(structure, values, u, column, last, until) };
         match structure.row_indices(last).first() {
             Some(&parent) => column = parent as usize,
@@ -43,23 +47,24 @@ pub(super) fn forward_until(
     }
 }
 
-/// `u ← L⁻¹ u`, all entries.
+/// Computes `u ← L⁻¹ u` for a dense `u`.
 pub(super) fn forward_all(structure: &SymbolicFactor, values: &[f64], u: &mut [f64]) {
     assert!(values.len() == structure.entries() && u.len() == structure.count());
     let mut column = 0;
     while column < structure.count() {
         let last = structure.columns[column].last as usize;
-        // SAFETY: as in `forward`.
+        // SAFETY: the lengths were checked above, and `last` ends the supernode of `column`.
         unsafe { forward_supernode(structure, values, u, column, last, last + 1) };
         column = last + 1;
     }
 }
 
-/// Columns `column..=last`, the end of a run, as far as they come before `until`.
+/// Performs forward substitution with the columns `column..=last` of a supernode that precede
+/// `until`.
 ///
 /// # Safety
-/// `values` has the length of the structure's entries, `u` that of its columns; `column ≤ last`, and
-/// `last` is the last column of the run of `column`.
+/// `values` must have length `structure.entries()`, and `u` length `structure.count()`. `last` must
+/// be the last column of the supernode that contains `column`.
 #[inline(always)]
 unsafe fn forward_supernode(
     structure: &SymbolicFactor,
@@ -72,7 +77,7 @@ unsafe fn forward_supernode(
     let stop = until.min(last + 1);
     while column < stop {
         let end = panel_end(column, last).min(stop - 1);
-        // SAFETY: the caller's promise; `column..=end` is a group of the run.
+        // SAFETY: guaranteed by the caller; `column..=end` is a panel of the supernode.
         unsafe {
             match end - column {
                 0 => forward_panel::<1>(structure, values, u, column),
@@ -86,7 +91,8 @@ unsafe fn forward_supernode(
 }
 
 /// # Safety
-/// As [`forward_supernode`]; `column..column + K` belong to one run.
+/// The requirements of [`forward_supernode`] apply, and `column..column + K` must lie within one
+/// supernode.
 #[inline(always)]
 unsafe fn forward_panel<const K: usize>(
     structure: &SymbolicFactor,
@@ -94,7 +100,8 @@ unsafe fn forward_panel<const K: usize>(
     u: &mut [f64],
     column: usize,
 ) {
-    // SAFETY: columns of the structure name values and rows within their arrays, and rows are columns.
+    // SAFETY: the offsets of every `Column` are within `values` and `structure.rows`, and every row
+    // index is below n.
     unsafe {
         let columns: [Column; K] =
             std::array::from_fn(|k| *structure.columns.get_unchecked(column + k));
@@ -124,18 +131,19 @@ unsafe fn forward_panel<const K: usize>(
     }
 }
 
-/// What a backward substitution reads: `x = D⁻¹ y − (M − I)ᵀ x`.
+/// The inputs of the back substitution `x = D⁻¹ y − (M − I)ᵀ x`.
 #[derive(Clone, Copy)]
 pub(super) struct BackSubstitution<'a> {
     pub structure: &'a SymbolicFactor,
-    /// `M`.
+    /// Entries of `M`.
     pub values: &'a [f64],
     pub inverse_pivots: &'a [f64],
     pub y: &'a [f64],
 }
 
 impl BackSubstitution<'_> {
-    /// Fills in `x` at the columns from `first` to the end of its run; above that run, `x` is known.
+    /// Computes `x` from column `first` to the end of its supernode. `x` must already be known for
+    /// all ancestors of the supernode.
     pub fn solve_supernode(&self, x: &mut [f64], first: usize) {
         let n = self.structure.count();
         assert!(self.values.len() == self.structure.entries());
@@ -143,7 +151,7 @@ impl BackSubstitution<'_> {
         let mut end = self.structure.columns[first].last as usize;
         loop {
             let start = first.max((end + 1).saturating_sub(PANEL_WIDTH));
-            // SAFETY: the lengths were compared; `start..=end` belong to the run.
+            // SAFETY: the lengths were checked above, and `start..=end` lies within the supernode.
             unsafe {
                 match end - start {
                     0 => self.solve_panel::<1>(x, start),
@@ -160,11 +168,12 @@ impl BackSubstitution<'_> {
     }
 
     /// # Safety
-    /// All vectors have the structure's lengths; `column..column + K` belong to one run.
+    /// The lengths of all vectors must match the structure, and `column..column + K` must lie
+    /// within one supernode.
     #[inline(always)]
     unsafe fn solve_panel<const K: usize>(&self, x: &mut [f64], column: usize) {
         let structure = self.structure;
-        // SAFETY: columns of the structure name values and rows within their arrays.
+        // SAFETY: the offsets of every `Column` are within `values` and `structure.rows`.
         unsafe {
             let columns: [Column; K] =
                 std::array::from_fn(|k| *structure.columns.get_unchecked(column + k));

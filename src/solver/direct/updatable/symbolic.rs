@@ -1,44 +1,48 @@
-//! Where the entries of the factors stand. Columns that share their rows form a *run*; the row list of
-//! a run is stored once, and a column of it owns a tail of that list.
+//! The symbolic factor: the sparsity pattern shared by `L` and `M`.
 //!
-//! The columns of a run with columns `f..=e` and `S` the rows below it: column `c` has the rows
-//! `c + 1, …, e, S…`, so that one pass over `S` serves several columns (see `groups`).
+//! Consecutive columns with the same rows form a *supernode*. Its row list is stored once, and each
+//! of its columns uses a suffix of that list. In a supernode with columns `f..=e` and rows `S`
+//! below it, column `c` has the rows `c + 1, …, e, S…`, so one pass over `S` serves several columns
+//! (see `substitution`).
 
 use std::ops::Range;
 
 use super::elimination_tree::NONE;
 use super::graph::Graph;
 
-/// Column of `L` and of `M` below the diagonal.
+/// The storage layout of the subdiagonal part of one column of `L` and `M`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Column {
-    /// Position of its first value.
+    /// Offset of the column's first value.
     pub start: u32,
-    /// Position of its first row in the row lists.
+    /// Offset of the column's first row index in [`SymbolicFactor::rows`].
     pub rows: u32,
-    /// Entries.
+    /// Number of entries.
     pub len: u32,
-    /// The last column of its run.
+    /// Last column of the supernode that contains this column.
     pub last: u32,
 }
 
-/// The filled pattern of `P A Pᵀ` and the way between both numberings.
+/// The filled pattern of `P A Pᵀ`, with the permutation `P` and its inverse.
 ///
-/// Holds for every column `c` below n: `start + len` counts values, `rows + len` lies within the row
-/// lists, rows ascend, exceed `c` and are below n, the first row is the parent of `c` in the
-/// elimination tree, `c ≤ last < n`, and the rows after `last` are those of column `last`.
+/// Unsafe code relies on these invariants for every column `c < n`:
+/// - `start + len` is at most the number of values, and `rows + len` at most the length of the row
+///   lists.
+/// - Row indices are ascending, greater than `c` and less than n. The first is the parent of `c` in
+///   the elimination tree.
+/// - `c ≤ last < n`, and the rows after `last` are those of column `last`.
 #[derive(Debug)]
 pub(super) struct SymbolicFactor {
-    /// The row of `A` that is eliminated k-th, and when each row is.
+    /// The row of `A` that is eliminated at each step. `position` is the inverse permutation.
     pub order: Vec<u32>,
     pub position: Vec<u32>,
     pub columns: Vec<Column>,
     pub rows: Vec<u32>,
-    /// Entries of all columns from a column to its root.
+    /// For each column, the total number of entries on its path to the root.
     pub path_entries: Vec<u32>,
 }
 
-/// Columns `first..=last` that get the same rows, `below` of them after `last`.
+/// The columns `first..=last`, which share the same `below` rows after row `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Supernode {
     pub first: u32,
@@ -51,32 +55,34 @@ impl Supernode {
         u64::from(self.last - self.first) + 1
     }
 
-    /// Values of `L` that its columns take.
+    /// Returns the number of values that the supernode occupies in `L`.
     pub fn entries(self) -> u64 {
         self.width() * (self.width() - 1) / 2 + self.width() * u64::from(self.below)
     }
 
-    /// Positions its row list takes.
+    /// Returns the length of the supernode's row list.
     pub fn row_list_len(self) -> u64 {
         self.width() - 1 + u64::from(self.below)
     }
 }
 
-/// Joins a run to the one after it where the zeros that this stores are at most this part of the
-/// entries, or the joined run is narrow.
+/// Maximum fraction of explicit zeros in a merged supernode. Supernodes of up to [`NARROW_WIDTH`]
+/// columns use [`MAX_NARROW_ZERO_FRACTION`] instead.
 const MAX_ZERO_FRACTION: f64 = 0.25;
 const NARROW_WIDTH: u64 = 4;
 const MAX_NARROW_ZERO_FRACTION: f64 = 0.5;
 
-/// The runs of a postordered tree with the given column counts. Neighbours are joined where sharing
-/// their rows costs few stored zeros: a pass over four columns is hardly dearer than over one.
+/// Partitions a postordered elimination tree with the given column counts into relaxed supernodes.
+///
+/// Adjacent supernodes are merged if that adds few explicit zeros, because a pass over four columns
+/// costs little more than a pass over one.
 pub(super) fn supernodes(parents: &[u32], counts: &[u32]) -> Vec<Supernode> {
     let mut supernodes: Vec<(Supernode, u64)> = vec![];
     for column in 0..parents.len() as u32 {
         let below = counts[column as usize];
         let mut supernode = Supernode { first: column, last: column, below };
         let mut true_entries = u64::from(below);
-        // From the right: a run that grew may take in the one before it.
+        // Merge leftward: after growing, a supernode may absorb its predecessor too.
         while let Some(&(previous, previous_entries)) = supernodes.last() {
             if parents[previous.last as usize] != supernode.first {
                 break;
@@ -108,8 +114,8 @@ fn should_merge(merged: Supernode, true_entries: u64, exact: bool) -> bool {
 }
 
 impl SymbolicFactor {
-    /// Fills in the pattern. `graph` is postordered and named by elimination; O(entries of the row
-    /// lists).
+    /// Computes the filled pattern. The nodes of `graph` must be numbered in elimination order,
+    /// which must be a postorder. O(total length of the row lists).
     pub fn new(
         order: Vec<u32>,
         position: Vec<u32>,
@@ -120,7 +126,7 @@ impl SymbolicFactor {
         let mut columns = Vec::with_capacity(n);
         let total_rows: u64 = supernodes.iter().map(|supernode| supernode.row_list_len()).sum();
         let mut rows: Vec<u32> = Vec::with_capacity(total_rows as usize);
-        // The runs whose parent is a column of the run with this last column.
+        // Linked lists of the children of each supernode, indexed by its last column.
         let mut first_child = vec![NONE; n];
         let mut next_child = vec![NONE; n];
         let mut supernode_of = vec![0; n];
@@ -151,7 +157,7 @@ impl SymbolicFactor {
             rows[below_start..].sort_unstable();
             assert!(
                 rows.len() - below_start == supernode.below as usize,
-                "counts foretell the rows"
+                "the row list must match the predicted column count"
             );
             if let Some(&parent) = rows.get(below_start) {
                 let head = &mut first_child[supernode_of[parent as usize] as usize];
@@ -172,18 +178,19 @@ impl SymbolicFactor {
         self.columns.len()
     }
 
-    /// Values of `L`, stored zeros included.
+    /// Returns the number of values in `L`, including explicit zeros.
     pub fn entries(&self) -> usize {
         self.columns.last().map_or(0, |column| (column.start + column.len) as usize)
     }
 
-    /// Rows of a column, its parent first.
+    /// Returns the row indices of `column`. The first is its parent.
     pub fn row_indices(&self, column: usize) -> &[u32] {
         let Column { rows, len, .. } = self.columns[column];
         &self.rows[rows as usize..(rows + len) as usize]
     }
 
-    /// Where column `column` keeps the value of `row > column`, none outside the fill. O(log rows).
+    /// Returns the offset of the value at (`row`, `column`) for `row > column`, or `None` if it is
+    /// outside the pattern. O(log rows).
     pub fn slot(&self, column: u32, row: u32) -> Option<usize> {
         let Column { start, last, .. } = self.columns[column as usize];
         let offset = if row <= last {
@@ -194,19 +201,22 @@ impl SymbolicFactor {
         Some((start + offset) as usize)
     }
 
-    /// Of a part of a path, the columns before `row`, and the offset of `row` in them: column `c` keeps it
-    /// at `start + offset − c`. `row` is in the fill of the part's first column.
+    /// Returns the columns of a path segment that precede `row`, and an `offset` such that column
+    /// `c` stores that row at `start + offset − c`. `row` must be in the pattern of the segment's
+    /// first column.
     pub fn locate_row(&self, segment: Range<usize>, row: usize) -> (Range<usize>, usize) {
         let last = segment.end - 1;
         if row <= last {
             return (segment.start..row, row - 1);
         }
         let index = self.row_indices(last).binary_search(&(row as u32));
-        let index = index.expect("an entry in the fill stays in it along its path");
+        let index =
+            index.expect("a row of a column is also a row of its ancestors that precede it");
         (segment, last + index)
     }
 
-    /// The path of a column to its root, from below: of each run on it, the columns that belong to it.
+    /// Iterates over the path from `column` to its root, yielding one range of columns per
+    /// supernode.
     #[inline]
     pub fn path(&self, column: usize) -> impl Iterator<Item = Range<usize>> + '_ {
         let mut next = Some(column);
@@ -218,7 +228,7 @@ impl SymbolicFactor {
         })
     }
 
-    /// The first column of the run that ends at `last`.
+    /// Returns the first column of the supernode that ends at `last`.
     pub fn supernode_start(&self, last: usize) -> usize {
         let mut first = last;
         while first > 0 && self.columns[first - 1].last as usize == last {
@@ -232,7 +242,7 @@ impl SymbolicFactor {
     }
 }
 
-/// Bytes of a [`SymbolicFactor`] of n columns.
+/// Returns the size of a [`SymbolicFactor`] with `n` columns.
 pub(super) fn memory_bytes(n: usize, row_list_len: u64) -> u64 {
     (size_of::<Column>() as u64 + 3 * 4) * n as u64 + 4 * row_list_len
 }

@@ -1,29 +1,28 @@
-//! What a change of `A` has overwritten, until it is certain that it is kept: a refused change leaves every
-//! bit as it was.
+//! The undo log of a rank-one update, which restores the factor bit for bit if the update fails.
 
 use super::numeric::NumericFactor;
 use super::plan::FactorUpdateForecast;
 use super::symbolic::{Column, SymbolicFactor};
 
-/// Which of the two vectors of an update comes first on the path.
+/// Whether the row or the column of an updated entry comes first on the path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
-    /// `u`: `L` is walked, entries of `M` change.
+    /// The row comes first: `u` is propagated through `L`, and entries of `M` change.
     Row,
-    /// `v`: `M` is walked, entries of `L` change.
+    /// The column comes first: `v` is propagated through `M`, and entries of `L` change.
     Column,
 }
 
-/// What a refused change must put back: old values, column by column along the path.
+/// The values overwritten by the current update, in the order of the columns on its path.
 #[derive(Debug)]
 pub(super) struct UndoLog {
-    /// For each column its `L` and then its `M`.
+    /// For each column, the old values of `L` followed by those of `M`.
     pub values: Vec<f64>,
-    /// For each column its pivot and `y`.
+    /// For each column, the old pivot and the old entry of `y`.
     pub scalars: Vec<[f64; 2]>,
-    /// Columns that were rewritten.
+    /// Number of columns overwritten.
     pub columns: usize,
-    /// Single entries that were rewritten before: their triangle, place and old value.
+    /// Individual entries overwritten in the one-sided phase, as (side, slot, old value).
     pub entries: Vec<(Side, u32, f64)>,
 }
 
@@ -42,7 +41,7 @@ impl UndoLog {
         self.entries.clear();
     }
 
-    /// Restores the columns rewritten on the path of `second`, then the single entries.
+    /// Restores the overwritten columns on the path from `second`, then the individual entries.
     pub fn restore(
         &self,
         structure: &SymbolicFactor,

@@ -1,8 +1,8 @@
-//! The engine: the factor, `y = L⁻¹ P b`, and what is known of `x`. Changes of `b` and reads; what
-//! changes `A` stands in `rank_one`.
+//! [`UpdatableFactor`]: the factor, `y = L⁻¹ P b` and a cache of `x`. This module handles updates of `b` and reads of `x`; updates of `A` are in `rank_one`.
 //!
-//! `x` is worked out where it is asked for, from the root down to the entry, and kept until something
-//! changes. Rows are those of `A` outside and positions of the elimination inside.
+//! `x` is computed lazily, from the root down to the requested entry, and cached until the next
+//! update. The public methods take row indices of `A`, whereas the internal vectors are in
+//! elimination order.
 
 use super::error::{FactorUpdateError, FactorizationError};
 use super::numeric::NumericFactor;
@@ -12,46 +12,40 @@ use super::symbolic::SymbolicFactor;
 use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 
-/// Keeps `A x = b` solvable entry by entry while `A` and `b` change.
+/// A factorization of `A` that supports updates of single entries of `A` and `b`.
 ///
-/// Every result is exact up to rounding: there is no tolerance. Memory is the plan's forecast.
+/// Results are exact up to rounding, so there is no tolerance. Memory use is as predicted by the
+/// plan.
 #[derive(Debug)]
 pub struct UpdatableFactor {
     pub(super) structure: SymbolicFactor,
     pub(super) factor: NumericFactor,
-    /// `L⁻¹ P b`, plus the corrections of [`refine`](Self::refine).
+    /// `L⁻¹ P b`, plus any corrections from iterative refinement.
     pub(super) y: Vec<f64>,
-    /// `P x` where `stamps` says so.
+    /// Cached `P x`. Entry `k` is valid if `stamps[k] == stamp`.
     pub(super) x: Vec<f64>,
     stamps: Vec<u32>,
     stamp: u32,
-    /// Zero between calls.
+    /// Work vector. `u` and `v` are all zero between calls.
     pub(super) u: Vec<f64>,
     pub(super) v: Vec<f64>,
     pub(super) undo: super::undo::UndoLog,
-    /// First columns of the runs on a path that is being read.
+    /// Scratch stack: the first column of each segment of the path being read.
     path_stack: Vec<u32>,
     pub(super) estimated_error: f64,
 }
 
-/// One entry of `x`.
+/// The result of reading one entry of `x`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg(test)]
 pub struct SolutionEntry {
     pub value: f64,
-    /// Entries of the factor that were read.
+    /// Number of factor entries read.
     pub touched_entries: u64,
 }
 
 impl UpdatableFactor {
-    /// Factorises `A` on the plan and works `b` in. Costs the plan's flops, then about four passes over
-    /// the factor, which measure it on a known solution.
-    ///
-    /// # Errors
-    /// [`FactorizationError::VanishingPivot`] where elimination without pivoting breaks down,
-    /// [`Inaccurate`](FactorizationError::Inaccurate) where its result does not represent `A`,
-    /// [`OutsideFill`](FactorizationError::OutsideFill) and [`DimensionMismatch`](FactorizationError::DimensionMismatch) where the
-    /// plan is that of another matrix.
+    /// Calls [`factorize_cancellable`](Self::factorize_cancellable) without cancellation.
     #[cfg(test)]
     pub fn factorize(
         plan: FactorUpdatePlan,
@@ -61,10 +55,20 @@ impl UpdatableFactor {
         Self::factorize_cancellable(plan, rows, rhs, &CancelToken::new())
     }
 
-    /// As [`factor`](Self::factor), and looks at `unwanted` before every run of columns.
+    /// Factorizes `A` according to `plan` and sets the right-hand side, checking `cancel` before
+    /// each supernode.
+    ///
+    /// Costs the operations predicted by the plan, plus about four passes over the factor to verify
+    /// it on a known solution.
     ///
     /// # Errors
-    /// Those, and [`FactorizationError::Cancelled`].
+    /// - [`FactorizationError::VanishingPivot`] if elimination without pivoting breaks down.
+    /// - [`Inaccurate`](FactorizationError::Inaccurate) if the backward error of the factor is too
+    ///   large.
+    /// - [`OutsideFill`](FactorizationError::OutsideFill) or
+    ///   [`DimensionMismatch`](FactorizationError::DimensionMismatch) if the plan does not match
+    ///   the system.
+    /// - [`Cancelled`](FactorizationError::Cancelled) if `cancel` is triggered.
     pub fn factorize_cancellable(
         plan: FactorUpdatePlan,
         rows: Rows,
@@ -92,24 +96,23 @@ impl UpdatableFactor {
         Ok(updatable)
     }
 
-    /// n.
+    /// Returns n, the number of unknowns.
     pub fn order(&self) -> usize {
         self.structure.count()
     }
 
-    /// Factorises a changed `A` on the same structure. Takes the forecast's peak for a moment.
-    ///
-    /// # Errors
-    /// As [`factor`](Self::factor); the engine then keeps the factor, `b` and `x` that it had.
+    /// Calls [`refactorize_cancellable`](Self::refactorize_cancellable) without cancellation.
     #[cfg(test)]
     pub fn refactorize(&mut self, rows: Rows, rhs: &[f64]) -> Result<(), FactorizationError> {
         self.refactorize_cancellable(rows, rhs, &CancelToken::new())
     }
 
-    /// As [`refactorize`](Self::refactorize), and looks at `unwanted` before every run of columns.
+    /// Factorizes an updated `A` with the existing symbolic factor. Memory use temporarily rises to
+    /// the predicted peak.
     ///
     /// # Errors
-    /// Those, and [`FactorizationError::Cancelled`].
+    /// Fails like [`factorize_cancellable`](Self::factorize_cancellable), leaving the factor, `b`
+    /// and `x` unchanged.
     pub fn refactorize_cancellable(
         &mut self,
         rows: Rows,
@@ -127,10 +130,10 @@ impl UpdatableFactor {
         self.replace_rhs(rhs)
     }
 
-    /// Another `b`, all of it. One pass over `L`.
+    /// Replaces all of `b`. Costs one pass over `L`.
     ///
     /// # Errors
-    /// [`FactorizationError::DimensionMismatch`].
+    /// Returns [`FactorizationError::DimensionMismatch`] unless `rhs` has length n.
     pub fn replace_rhs(&mut self, rhs: &[f64]) -> Result<(), FactorizationError> {
         self.check_order(rhs.len())?;
         for (y, &row) in self.y.iter_mut().zip(&self.structure.order) {
@@ -150,11 +153,12 @@ impl UpdatableFactor {
         }
     }
 
-    /// `bᵢ += delta`. Returns the entries touched, those of the path of `row`.
+    /// Adds `delta` to `b[row]`. Returns the number of factor entries touched, which are those on
+    /// the path from `row`.
     ///
     /// # Errors
-    /// [`FactorUpdateError::OutOfBounds`], [`NotFinite`](FactorUpdateError::NotFinite), and
-    /// [`Overflow`](FactorUpdateError::Overflow) where `y` would leave the range of numbers.
+    /// Returns [`FactorUpdateError::OutOfBounds`] or [`NotFinite`](FactorUpdateError::NotFinite)
+    /// for invalid arguments, and [`Overflow`](FactorUpdateError::Overflow) if `y` would overflow.
     pub fn update_rhs(&mut self, row: usize, delta: f64) -> Result<u64, FactorUpdateError> {
         let column = self.checked_position(row, row)?;
         if !delta.is_finite() {
@@ -173,7 +177,8 @@ impl UpdatableFactor {
         Ok(u64::from(self.structure.path_entries[column]))
     }
 
-    /// `y += u` along a path, unless a sum is not finite; leaves numbers in `u`.
+    /// Adds `u` to `y` along the path from `column`, clobbering `u`. If any sum is not finite,
+    /// restores `y` and returns `false`.
     fn add_to_y(&mut self, column: usize) -> bool {
         let mut is_finite = true;
         for segment in self.structure.path(column) {
@@ -191,12 +196,12 @@ impl UpdatableFactor {
         is_finite
     }
 
-    /// `xᵢ`, by backward substitution from the root; only what no earlier read has worked out since the
-    /// last change. Equal states give equal bits, whatever was read before.
+    /// Returns `x[row]` by back substitution from the root, reusing entries computed since the last
+    /// update. The result does not depend on earlier reads.
     ///
     /// # Errors
-    /// [`FactorUpdateError::OutOfBounds`]; [`Overflow`](FactorUpdateError::Overflow) where `xᵢ` is outside the
-    /// range of numbers.
+    /// Returns [`FactorUpdateError::OutOfBounds`] for an invalid `row`, and
+    /// [`Overflow`](FactorUpdateError::Overflow) if the value is not finite.
     #[cfg(test)]
     pub fn read(&mut self, row: usize) -> Result<SolutionEntry, FactorUpdateError> {
         let column = self.checked_position(row, row)?;
@@ -224,14 +229,14 @@ impl UpdatableFactor {
         Ok(SolutionEntry { value, touched_entries })
     }
 
-    /// All of `x`, by one pass over `M`.
+    /// Writes all of `x` to `solution`. Costs one pass over `M`.
     ///
     /// # Errors
-    /// [`FactorUpdateError::Overflow`] where an entry is outside the range of numbers; `solution` is then
-    /// not to be used.
+    /// Returns [`FactorUpdateError::Overflow`] if an entry is not finite. The contents of
+    /// `solution` are then unspecified.
     ///
     /// # Panics
-    /// Unless `solution` has length n.
+    /// Panics unless `solution` has length n.
     pub fn solution(&mut self, solution: &mut [f64]) -> Result<(), FactorUpdateError> {
         assert!(solution.len() == self.order());
         self.solve_all();
@@ -244,7 +249,7 @@ impl UpdatableFactor {
         Ok(())
     }
 
-    /// Works out every entry of `x`.
+    /// Computes and caches every entry of `x`.
     pub(super) fn solve_all(&mut self) {
         let Self { structure, factor, y, x, .. } = self;
         let NumericFactor { upper: values, inverse_pivots, .. } = factor;
@@ -258,7 +263,7 @@ impl UpdatableFactor {
         self.stamps.fill(self.stamp);
     }
 
-    /// Nothing of `x` is known any more.
+    /// Invalidates the cached entries of `x`.
     pub(super) fn invalidate_solution(&mut self) {
         self.stamp = self.stamp.wrapping_add(1);
         if self.stamp == 0 {
@@ -267,7 +272,8 @@ impl UpdatableFactor {
         }
     }
 
-    /// The position of a row of an entry that is named by a caller.
+    /// Checks that (`row`, `col`) is within the matrix and returns the position of `row` in the
+    /// elimination order.
     pub(super) fn checked_position(
         &self,
         row: usize,
@@ -280,18 +286,18 @@ impl UpdatableFactor {
         Ok(self.structure.position[row] as usize)
     }
 
-    /// Pivots below zero: for symmetric `A` its negative eigenvalues, by Sylvester's law.
+    /// Counts the negative pivots. If `A` is symmetric, this is its number of negative eigenvalues,
+    /// by Sylvester's law of inertia.
     pub fn negative_pivots(&self) -> usize {
         self.factor.pivots.iter().filter(|pivot| **pivot < 0.0).count()
     }
 
-    /// An estimate of the relative error that changes of `A` since the last factorisation have left in
-    /// the factor: each adds the rounding of its worst pivot.
+    /// Returns the estimated relative error that updates of `A` have accumulated in the factor
+    /// since the last factorization. Each update adds the rounding error of its worst pivot.
     pub fn estimated_error(&self) -> f64 {
         self.estimated_error
     }
 
-    /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
         let vectors = 8 * (self.y.len() + self.x.len() + self.u.len() + self.v.len());
         let factor = 8 * (2 * self.factor.lower.len() + 2 * self.factor.pivots.len());

@@ -1,5 +1,8 @@
-//! The set-ups of a path: its plan, its factor, and the factor made anew. Pure functions of a matrix, run
-//! on the live one or, in the background, on a snapshot of it.
+//! The setup steps of the factor update strategy: symbolic planning, factorization and
+//! refactorization.
+//!
+//! They are pure functions of a matrix, so they can run on the live matrix or, in the background,
+//! on a snapshot.
 
 use super::{MAX_FLOPS, entry_work};
 use crate::direct::separator;
@@ -11,26 +14,27 @@ use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, Work};
 
-/// Operations that take as long as touching one entry.
+/// Floating-point operations that take as long as touching one matrix entry.
 pub(super) const FLOPS_PER_ENTRY: f64 = 4.0;
 
-/// Entries touched, in passes over `A`, by ordering and counting.
+/// The cost of the ordering and the symbolic analysis, in passes over `A`.
 pub(super) const PLAN_PASSES: u64 = 60;
 
-/// Bytes that ordering and counting take for each entry of `A` and for each row, about.
+/// Approximate memory for the ordering and the symbolic analysis, in bytes per entry of `A` and per
+/// row.
 const ORDERING_ENTRY_BYTES: u64 = 36;
 const ORDERING_ROW_BYTES: u64 = 64;
 
-/// What is to be set up next.
+/// The next setup step of the factor update strategy.
 #[derive(Debug)]
 pub(crate) enum FactorUpdateTask {
     Plan(FactorUpdateLimits),
     Factor(Box<FactorUpdatePlan>),
-    /// The same structure, other values. The factor that it had is outdated.
+    /// Refactorizes an outdated factor: same sparsity pattern, new values.
     Refactor(Box<UpdatableFactor>, FactorUpdateForecast),
 }
 
-/// What was set up.
+/// The result of a [`FactorUpdateTask`].
 #[derive(Debug)]
 pub(crate) enum FactorUpdateOutput {
     Plan(Box<FactorUpdatePlan>),
@@ -38,11 +42,11 @@ pub(crate) enum FactorUpdateOutput {
 }
 
 impl FactorUpdateTask {
-    /// Sets up for the matrix `rows` and the right-hand side `rhs`.
+    /// Runs the setup step for the matrix `rows` and the right-hand side `rhs`.
     ///
     /// # Errors
-    /// See [`FactorizationError`]; `Unwanted` as soon as the flag is set during a factorisation. An ordering
-    /// cannot be left off.
+    /// See [`FactorizationError`]. A factorization stops as soon as `cancel` is set. An ordering
+    /// cannot be cancelled.
     pub fn run(
         self,
         rows: Rows,
@@ -56,15 +60,16 @@ impl FactorUpdateTask {
                 let factor = UpdatableFactor::factorize_cancellable(*plan, rows, rhs, cancel)?;
                 let negative = factor.negative_pivots();
                 let entries = forecast.entries;
-                let description =
-                    format!("path engine: {entries} entries, {negative} negative pivots");
+                let description = format!(
+                    "updatable factorization (entries: {entries}, negative pivots: {negative})"
+                );
                 let work = factorization_work(&forecast);
                 let output = FactorUpdateOutput::Factor(Box::new(factor), forecast);
                 Ok((output, Preparation { description, work }))
             }
             Self::Refactor(mut factor, forecast) => {
                 factor.refactorize_cancellable(rows, rhs, cancel)?;
-                let description = "path engine: factorised anew".to_owned();
+                let description = "updatable factorization recomputed".to_owned();
                 let work = factorization_work(&forecast);
                 Ok((
                     FactorUpdateOutput::Factor(factor, forecast),
@@ -74,7 +79,7 @@ impl FactorUpdateTask {
         }
     }
 
-    /// What it is foreseen to take.
+    /// Returns the predicted work for a matrix with `nonzeros` entries.
     pub fn work(&self, nonzeros: u64) -> Work {
         match self {
             Self::Plan(_) => entry_work(PLAN_PASSES * nonzeros),
@@ -83,7 +88,7 @@ impl FactorUpdateTask {
         }
     }
 
-    /// Bytes that it holds at its peak, what it has been given included.
+    /// Returns the task's peak memory in bytes, including its inputs.
     pub fn peak_bytes(&self, order: usize, nonzeros: usize) -> u64 {
         match self {
             Self::Plan(_) => ordering_bytes(order, nonzeros),
@@ -109,18 +114,20 @@ fn plan(
     reject_wide(rows)?;
     let plan = FactorUpdatePlan::new(rows, limits)?;
     let FactorUpdateForecast { entries, mean_path_entries, .. } = plan.forecast();
-    let description =
-        format!("plan of a path engine: {entries} entries, {mean_path_entries:.0} on a path");
+    let description = format!(
+        "plan for an updatable factorization (entries: {entries}, mean per update: \
+             {mean_path_entries:.0})"
+    );
     let work = entry_work(PLAN_PASSES * rows.values.len() as u64);
     Ok((FactorUpdateOutput::Plan(Box::new(plan)), Preparation { description, work }))
 }
 
-/// Bytes that a plan takes while it is made.
+/// Returns the approximate peak memory of computing a plan, in bytes.
 pub(super) fn ordering_bytes(order: usize, nonzeros: usize) -> u64 {
     ORDERING_ENTRY_BYTES * nonzeros as u64 + ORDERING_ROW_BYTES * order as u64
 }
 
-/// Bytes of a plan that has no factor yet.
+/// Returns the approximate size in bytes of a plan that has not been factorized yet.
 pub(super) fn plan_bytes(forecast: &FactorUpdateForecast) -> u64 {
     forecast.memory_bytes / 2
 }
@@ -130,7 +137,7 @@ pub(super) fn factorization_work(forecast: &FactorUpdateForecast) -> Work {
     Work { nonzeros, flops: forecast.flops as u64 }
 }
 
-/// Refuses a graph that is so wide that the ordering alone would take long.
+/// Rejects a matrix whose graph has separators so large that even the ordering would be slow.
 fn reject_wide(rows: Rows) -> Result<(), FactorizationError> {
     let order = rows.count();
     let flops = match Diameter::estimate(rows) {

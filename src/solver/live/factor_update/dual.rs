@@ -1,12 +1,13 @@
-//! Solves with the factor beside the session's own: for what one entry is worth to another. `x` and what
-//! is settled are not touched.
+//! Auxiliary solves with the updatable factor, which give the sensitivity of one entry of `x` to
+//! the residual. They change neither `x` nor whether the system is settled.
 
 use crate::direct::updatable::FactorUpdateError;
 use crate::live::factor_update::{CatchUp, FactorUpdate, LiveFactor, Stage};
 use crate::live::system::LiveSystem;
 
 impl FactorUpdate {
-    /// Entries that [`solve_in_place`](Self::solve_in_place) would touch; none where no factor is ready for it.
+    /// Returns the number of entries that [`solve_in_place`](Self::solve_in_place) would touch, or
+    /// `None` if no factor is ready.
     pub fn solve_entries(&self) -> Option<u64> {
         match &self.stage {
             Stage::Ready(ready) if !ready.needs_refactor() => {
@@ -18,8 +19,10 @@ impl FactorUpdate {
         }
     }
 
-    /// `z ← A⁻¹ z` up to rounding, by the factor, into which the changes that wait are worked first.
-    /// `z` has length n. Returns the entries touched; none where the factor does not serve.
+    /// Applies pending updates to the factor, then computes `z ← A⁻¹ z` up to rounding. `z` has
+    /// length n.
+    ///
+    /// Returns the predicted number of entries touched, or `None` if the factor is unusable.
     pub fn solve_in_place(&mut self, system: &LiveSystem, z: &mut [f64]) -> Option<u64> {
         let predicted = self.solve_entries()?;
         let Stage::Ready(ready) = &mut self.stage else { return None };
@@ -40,7 +43,6 @@ impl FactorUpdate {
 }
 
 impl LiveFactor {
-    /// Works in all that waits.
     fn apply_all_pending(&mut self, system: &LiveSystem) -> Result<(), FactorUpdateError> {
         loop {
             match self.apply_pending(system, u64::MAX) {

@@ -1,4 +1,5 @@
-//! A path that is set up: works in what waits along its paths, solves, and measures what came of it.
+//! A factorization that follows the live system: applies pending updates along elimination tree
+//! paths, solves, and checks the residual.
 
 use super::build::FLOPS_PER_ENTRY;
 use super::{FactorUpdateGoal, entry_work, prepared};
@@ -9,27 +10,29 @@ use crate::live::system::change_log::ChangeLog;
 use crate::sparse::kernel;
 use crate::types::outcome::Work;
 
-/// A changed entry of `A` costs this many times its path: both triangles, read and written.
+/// The cost of one changed entry of `A`, in passes over its elimination tree path: both triangles
+/// are read and written.
 const CHANGE_PASSES: f64 = 4.0;
 
-/// A factor that has lost so many digits is made anew.
+/// The estimated relative error of the factor above which it is refactorized.
 const MAX_ERROR_GROWTH: f64 = 1e-7;
 
-/// Steps of refinement in one call.
+/// Maximum number of iterative refinement steps per call.
 const MAX_CORRECTIONS: u32 = 6;
 
-/// A factor and what has changed since it was last true.
+/// A factor, with the updates that have not been applied to it yet.
 #[derive(Debug)]
 pub(super) struct LiveFactor {
     pub factor: Box<UpdatableFactor>,
     pub forecast: FactorUpdateForecast,
     pub pending: ChangeLog,
-    /// Whether it has settled the system since it was made.
+    /// Whether this factor has settled the system at least once.
     pub has_solved: bool,
 }
 
-/// What changes from here on, for a factor. When working the places in would take longer than factorising anew, they
-/// are forgotten; those of `b` when a pass over all of `L` is shorter.
+/// Creates the log of pending updates for a factor. The log stops tracking entries of `A` once
+/// refactorizing is cheaper than applying them, and entries of `b` once a full pass over `L` is
+/// cheaper.
 pub(super) fn new_change_log(forecast: &FactorUpdateForecast) -> ChangeLog {
     let path_entries = forecast.mean_path_entries;
     let max_entries = (forecast.flops + 1e5) / (FLOPS_PER_ENTRY * CHANGE_PASSES * path_entries);
@@ -37,10 +40,10 @@ pub(super) fn new_change_log(forecast: &FactorUpdateForecast) -> ChangeLog {
     ChangeLog::with_limits(max_entries as usize, max_rhs as usize)
 }
 
-/// What became of changes that waited.
+/// The result of applying pending updates to a factor.
 pub(super) enum CatchUp {
     Complete(Work),
-    /// Not all of them yet.
+    /// The work limit was reached. Updates may still be pending.
     Partial(Work),
     Rejected(FactorUpdateError, Work),
 }
@@ -50,7 +53,8 @@ impl LiveFactor {
         self.pending.is_invalid || self.factor.estimated_error() > MAX_ERROR_GROWTH
     }
 
-    /// Entries until settled: what waits, and one pass over the factor.
+    /// Returns the predicted number of entries touched until the system is settled: the pending
+    /// updates plus one pass over the factor.
     pub fn work(&self) -> u64 {
         let ChangeLog { entries, rhs, is_rhs_invalid, .. } = &self.pending;
         let changes = CHANGE_PASSES * entries.len() as f64 + rhs.len() as f64;
@@ -62,7 +66,7 @@ impl LiveFactor {
         self.factor.memory_bytes() + self.pending.memory_bytes()
     }
 
-    /// Works changes in until none waits or `max_entries` is used up.
+    /// Applies pending updates until none is left or `max_entries` entries have been touched.
     pub fn apply_pending(&mut self, system: &LiveSystem, max_entries: u64) -> CatchUp {
         let mut touched = 0;
         while let Some(((row, col), old)) = self.pending.entries.pop_first() {
@@ -77,7 +81,7 @@ impl LiveFactor {
         }
         if self.pending.is_rhs_invalid {
             if self.factor.replace_rhs(system.rhs()).is_err() {
-                unreachable!("the system keeps its order");
+                unreachable!("the order of a live system never changes");
             }
             touched += self.forecast.entries;
             self.pending.is_rhs_invalid = false;
@@ -91,7 +95,8 @@ impl LiveFactor {
         CatchUp::Complete(entry_work(touched))
     }
 
-    /// Solves, and refines `x` until it is backward stable and meets the goal, or is accurate to its last digits.
+    /// Solves, then refines `x` until it is backward stable and meets the goal, or is accurate to
+    /// working precision. Returns the report and the final residual norm.
     pub fn settle(
         &mut self,
         system: &mut LiveSystem,
@@ -108,8 +113,11 @@ impl LiveFactor {
         };
         let mut is_done = is_finite && !goal.is_near_floor && is_accurate(system, &x);
         if is_finite && !is_done {
-            // Incremental updates of b leave rounding errors in the forward solve. Start the next solve without them.
-            self.factor.replace_rhs(system.rhs()).expect("the system keeps its order");
+            // Incremental updates of b leave rounding errors in the forward solve. Start the next
+            // solve without them.
+            self.factor
+                .replace_rhs(system.rhs())
+                .expect("the order of a live system never changes");
             for _ in 0..MAX_CORRECTIONS {
                 work += entry_work(2 * self.forecast.entries + 2 * measure_entries);
                 let Some(correction) = self.refine(system, &mut x) else { break };
@@ -130,18 +138,18 @@ impl LiveFactor {
         }
         let final_norm = Some(system.residual_norm());
         if self.factor.estimated_error() > 0.0 {
-            // The factor has been changed since it was made: it may be what is wrong.
+            // Rounding errors from updating the factor may be the cause, so refactorize before
+            // giving up.
             self.pending.invalidate();
-            let description = "the factor has worn: the path is to be factorised anew";
+            let description = "the updated factor has lost accuracy; refactorization is needed";
             return Ok((prepared(description.to_owned(), work), final_norm));
         }
-        let reason =
-            format!("refinement does not converge, and leaves a residual of {reached:.3e}");
+        let reason = format!("iterative refinement did not converge (residual norm {reached:.3e})");
         Err(StrategyError::NoFactorUpdate { reason })
     }
 
-    /// Makes one step of refinement with an extra-precise residual. Returns the size of the correction, or `None` if it
-    /// is not finite.
+    /// Performs one step of iterative refinement with an extended-precision residual. Returns the
+    /// ∞-norm of the correction, or `None` if it is not finite.
     fn refine(&mut self, system: &mut LiveSystem, x: &mut [f64]) -> Option<f64> {
         let mut correction = system.accurate_residual(x);
         self.factor.solve_correction(&mut correction).ok()?;

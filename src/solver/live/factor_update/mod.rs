@@ -1,6 +1,8 @@
-//! The path engine of a live system: planned and factorised when asked, then kept true by working each
-//! change into the factor along its path, just before `x` is wanted. Owns where it stands, when a set-up
-//! is next and when no further one is tried; the factor itself is `solver::updatable_factor`'s.
+//! The factor update strategy: factorizes `A` on demand, then keeps the factor current by applying
+//! each update along its elimination tree path, just before `x` is needed.
+//!
+//! This module tracks the setup stage and the backoff after a failed setup. The factor itself is in
+//! `direct::updatable`.
 
 mod build;
 mod dual;
@@ -19,23 +21,24 @@ use crate::types::outcome::{Preparation, Work};
 pub(crate) use build::{FactorUpdateOutput, FactorUpdateTask};
 use live_factor::{CatchUp, LiveFactor, new_change_log};
 
-/// Operations of a factorisation that a live system may ask for: some ten seconds.
+/// Maximum floating-point operations for one factorization of a live system: about ten seconds.
 const MAX_FLOPS: f64 = 3e10;
 
-/// After a set-up that was refused or served nothing, entries that must change before another attempt;
-/// twice as many after each, up to as many as `A` has, and this many again when a path has served.
+/// The base number of entries that must change before a rejected or useless setup is retried. The
+/// wait doubles with each failure, up to the number of entries of `A`, and is reset when a factor
+/// settles the system.
 const MIN_RETRY_CHANGES: u64 = 64;
 
-/// The upper limit is at least this.
+/// The smallest cap on the retry backoff, in changed entries.
 const MIN_RETRY_CAP: u64 = 1_024;
 
-/// Where the path engine stands. While it is set up in the background nothing is planned.
+/// The setup stage of the strategy. It is `Unplanned` while a setup runs in the background.
 #[derive(Debug)]
 enum Stage {
     Unplanned,
     Planned(Box<FactorUpdatePlan>),
     Ready(Box<LiveFactor>),
-    /// Not to be tried again before so many entries have changed.
+    /// A setup failed. `changed` counts the entries changed since then, up to `retry_after`.
     BackedOff {
         changed: u64,
     },
@@ -50,7 +53,7 @@ pub(crate) struct FactorUpdateGoal {
     pub is_near_floor: bool,
 }
 
-/// The path engine of a live system, or what became of it.
+/// The state of the factor update strategy for one live system.
 #[derive(Debug)]
 pub(crate) struct FactorUpdate {
     stage: Stage,
@@ -60,7 +63,7 @@ pub(crate) struct FactorUpdate {
 }
 
 impl FactorUpdate {
-    /// For a matrix of so many entries.
+    /// Creates the strategy, without a factor, for a matrix with `nonzeros` entries.
     pub fn new(max_memory_bytes: u64, nonzeros: usize) -> Self {
         let limits = FactorUpdateLimits { max_memory_bytes, max_flops: MAX_FLOPS };
         let max_retry_after = MIN_RETRY_CAP.max(nonzeros as u64);
@@ -112,21 +115,22 @@ impl FactorUpdate {
         }
     }
 
-    /// A set-up came to nothing. Each doubles what must change before the next, so that a storm which
-    /// outruns them all pays for one as often as it has changed all of `A`.
+    /// Records a failed or useless setup, and doubles the number of entries that must change before
+    /// the next attempt. An update storm that outpaces every setup thus pays for only one per nnz
+    /// changed entries.
     pub fn back_off(&mut self) {
         self.stage = Stage::BackedOff { changed: 0 };
         self.retry_after = self.retry_after.saturating_mul(2).min(self.max_retry_after);
     }
 
-    /// Foreseen work and set-up; none where a path is refused.
+    /// Returns the predicted work of solving and of the setup, or `None` during a backoff.
     pub fn predicted_work(&self, system: &LiveSystem) -> Option<(Work, Work)> {
         let (n, nonzeros) = (system.order() as u64, system.matrix().nonzeros() as u64);
         let measure_entries = nonzeros + 4 * n;
         match &self.stage {
             Stage::BackedOff { .. } => None,
             Stage::Unplanned => {
-                // About what nested dissection leaves of a plane.
+                // Roughly the size of the factor of a planar graph under nested dissection.
                 let entries = n * (2 + 2 * u64::from(n.max(2).ilog2()));
                 let setup = entry_work(build::PLAN_PASSES * nonzeros);
                 Some((entry_work(entries + measure_entries), setup))
@@ -148,7 +152,7 @@ impl FactorUpdate {
         }
     }
 
-    /// What a set-up takes at its peak beyond what is held.
+    /// Returns the additional memory that the next setup step needs at its peak, in bytes.
     pub fn next_step_bytes(&self) -> u64 {
         match &self.stage {
             Stage::Planned(plan) => plan.forecast().peak_bytes,
@@ -167,8 +171,8 @@ impl FactorUpdate {
         }
     }
 
-    /// Sets up what is missing, or works in what waits and solves; returns the residual norm where `x`
-    /// moved.
+    /// Runs the next setup step if one is needed. Otherwise applies pending updates and solves.
+    /// Also returns the residual norm if `x` was recomputed.
     pub fn work(
         &mut self,
         system: &mut LiveSystem,
@@ -184,7 +188,7 @@ impl FactorUpdate {
         let outcome = match &mut self.stage {
             Stage::Ready(ready) => Self::solve(ready, system, goal, max_entries),
             Stage::BackedOff { .. } | Stage::Planned(_) | Stage::Unplanned => {
-                let reason = "an attempt was refused".to_owned();
+                let reason = "a recent factorization attempt failed".to_owned();
                 let end = WorkEnd::Failed(StrategyError::NoFactorUpdate { reason });
                 return (WorkReport { work: Work::default(), end }, None);
             }
@@ -196,7 +200,7 @@ impl FactorUpdate {
             }
             Ok(SolveOutcome::OutsideFill(work)) => {
                 let has_solved = matches!(&self.stage, Stage::Ready(ready) if ready.has_solved);
-                let description = "an entry outside the fill: the path is to be planned anew";
+                let description = "a new entry lies outside the factor's sparsity pattern; a new ordering is needed";
                 match has_solved {
                     true => self.stage = Stage::Unplanned,
                     false => self.back_off(),
@@ -240,13 +244,15 @@ impl FactorUpdate {
             }
             CatchUp::Rejected(_, work) => {
                 ready.pending.invalidate();
-                let description = "a change was refused: the path is to be factorised anew";
+                let description =
+                    "the factor could not absorb an update; refactorization is needed";
                 Ok(SolveOutcome::Valid(prepared(description.to_owned(), work), None))
             }
         }
     }
 
-    /// Whether something is to be set up that fits into the memory beside a snapshot.
+    /// Returns whether a setup step is needed and fits in the memory limit together with a
+    /// snapshot.
     pub fn can_detach(&self, system: &LiveSystem, snapshot_bytes: u64) -> bool {
         let needed_bytes = match &self.stage {
             Stage::Unplanned => build::ordering_bytes(system.order(), system.matrix().nonzeros()),
@@ -257,8 +263,8 @@ impl FactorUpdate {
         needed_bytes.saturating_add(snapshot_bytes) <= self.limits.max_memory_bytes
     }
 
-    /// The set-up that is next, to be made on a snapshot, and what it has to be told of changes meanwhile. None where
-    /// nothing is to be set up.
+    /// Takes the next setup step, to run on a snapshot, and returns it with an empty log for the
+    /// updates that arrive meanwhile. Returns `None` if no setup is needed.
     pub fn detach(&mut self, nonzeros: usize) -> Option<(FactorUpdateTask, ChangeLog)> {
         let task = self.take_task()?;
         let change_log = match &task {
@@ -269,8 +275,8 @@ impl FactorUpdate {
         Some((task, change_log))
     }
 
-    /// Takes over what was set up in the background. A factor that is behind catches up when it works;
-    /// one that so much has outrun that a new factor is shorter is dropped.
+    /// Installs the result of a background setup. A factor catches up with `change_log` on its next
+    /// use, or is dropped if refactorizing would be cheaper.
     pub fn install_setup(
         &mut self,
         built: Result<(FactorUpdateOutput, Preparation), FactorizationError>,
@@ -296,7 +302,7 @@ impl FactorUpdate {
         match built {
             Ok((_, preparation)) if is_outdated => {
                 self.back_off();
-                let description = "path: more has changed meanwhile than its set-up can take in";
+                let description = "updatable factorization discarded: the system changed too much during its setup";
                 prepared(description.to_owned(), preparation.work)
             }
             built => self.install(built, Some(change_log)),
@@ -344,10 +350,10 @@ impl FactorUpdate {
     }
 }
 
-/// What became of a path that was to solve.
+/// The result of an attempt to solve with the factor.
 enum SolveOutcome {
     Valid(WorkReport, Option<f64>),
-    /// An entry does not fit into the fill.
+    /// A new entry of `A` lies outside the sparsity pattern of the factor.
     OutsideFill(Work),
 }
 

@@ -1,12 +1,12 @@
-//! The time that each strategy has spent since the system was last settled, and which strategies were abandoned.
-//! Budgets grow with the updates that arrive during a run.
+//! The time that each strategy has spent since the system was last settled, and which strategies
+//! were abandoned. Budgets grow with the updates that arrive during a run.
 
 use std::time::Duration;
 
 use crate::live::report::Strategy;
 
-/// An abandoned strategy may run again once the others have spent this multiple of the predicted time of the best of
-/// them.
+/// The cooldown of an abandoned strategy: the time that the others must spend before it runs again,
+/// as a multiple of the predicted time of the best alternative.
 const COOLDOWN_FACTOR: u32 = 4;
 
 #[derive(Debug, Clone, Default)]
@@ -16,17 +16,18 @@ pub(super) struct TimeBudgets {
     abandoned: Vec<(Strategy, Duration)>,
 }
 
-/// The account of one strategy.
+/// The time accounting of one strategy.
 #[derive(Debug, Clone, Copy, Default)]
 struct Account {
     spent: Duration,
-    /// The predicted seconds that updates have added to its work. The budget grows by this amount instead of
-    /// restarting.
+    /// The predicted seconds that updates have added to its work. The budget grows by this amount
+    /// instead of restarting.
     extra_seconds: f64,
     latest: Option<Call>,
 }
 
-/// One call of a strategy: the version at its start, its predicted seconds until settled, and the seconds it took.
+/// One call of a strategy: the version at its start, the predicted seconds until settled, and the
+/// seconds that it took.
 #[derive(Debug, Clone, Copy)]
 struct Call {
     version: u64,
@@ -35,7 +36,8 @@ struct Call {
 }
 
 impl TimeBudgets {
-    /// Records a call of a strategy that was predicted to need `foreseen` seconds until settled.
+    /// Records a call of a strategy that was predicted to need `predicted` seconds to settle the
+    /// system.
     pub fn spend(&mut self, strategy: Strategy, version: u64, predicted: f64, elapsed: Duration) {
         let account = self.account_mut(strategy);
         account.spent += elapsed;
@@ -66,7 +68,8 @@ impl TimeBudgets {
         budget.saturating_add(extra_seconds).saturating_sub(account.spent)
     }
 
-    /// Abandons a strategy for one that is predicted to take `other`. Returns the time that it had spent.
+    /// Abandons `strategy` in favor of one that is predicted to take `alternative`. Returns the
+    /// time that `strategy` had spent.
     pub fn abandon(&mut self, strategy: Strategy, alternative: Duration) -> Duration {
         self.abandoned.push((strategy, alternative.saturating_mul(COOLDOWN_FACTOR)));
         std::mem::take(self.account_mut(strategy)).spent

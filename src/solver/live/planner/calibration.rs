@@ -1,40 +1,43 @@
-//! What the planner has learned about one strategy: the duration of its runs, when to retry it after it lost, and the
-//! time that its setup would have saved.
+//! What the planner has learned about one strategy: the duration of its runs, when to retry it
+//! after it lost, and the time that its setup would have saved.
 
 use crate::types::outcome::Work;
 
 /// Seconds per matrix entry before the first measurement.
 const SECONDS_PER_ENTRY: f64 = 1.5e-9;
 
-/// A call must touch this many entries to measure the speed. Shorter calls are dominated by fixed overhead.
+/// The minimum number of entries that a call must touch to count as a speed sample. Shorter calls
+/// are dominated by fixed overhead.
 const MIN_SAMPLE_ENTRIES: u64 = 1 << 16;
 
 /// The weight of the latest run in the moving average.
 const SMOOTHING: f64 = 0.3;
 
-/// A run counts as at most this multiple of its predicted time. On a busy machine the excess is mostly waiting, and
-/// one such run would penalize a strategy for dozens of runs.
+/// The cap on a run's measured time, as a multiple of its predicted time. On a busy machine the
+/// excess is mostly waiting, and one such outlier would penalize a strategy for dozens of runs.
 const MAX_OUTLIER_FACTOR: f64 = 3.0;
 
-/// Runs are grouped by predicted size, in classes a factor of four apart, because the accuracy of an estimate depends
-/// on the size of the update.
+/// Runs are grouped by predicted size, in classes a factor of four apart, because the accuracy of
+/// an estimate depends on the size of the update.
 const SIZE_CLASSES: usize = 16;
 const SIZE_RATIO_LOG2: u32 = 2;
 
-/// A strategy that lost is retried after this many runs of the same size class, with exponential backoff.
+/// The number of runs in a size class after which a strategy that lost is retried. It backs off
+/// exponentially.
 const RETRY_RUNS: u64 = 64;
 const MAX_RETRY_RUNS: u64 = 2_048;
 
-/// The maximum backoff for a strategy that failed.
+/// The maximum backoff for a strategy that failed, in runs.
 const MAX_RETRY_RUNS_AFTER_FAILURE: u64 = 1 << 20;
 
 /// How accurate a strategy's cost estimates are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EstimateQuality {
-    /// They count the entries that it will touch.
+    /// Estimates count the entries that the strategy will touch.
     Exact,
-    /// They give only the order of magnitude. Within a size class, time grows with their square root: single edits of
-    /// 1,000 rows were estimated at 7,000 to 72,000 entries and took 40 to 130 µs.
+    /// Estimates give only the order of magnitude. Within a size class, time grows with the square
+    /// root of the estimate: single edits of a 1,000-row system were estimated at 7,000 to 72,000
+    /// entries and took 40 to 130 µs.
     Rough,
 }
 
@@ -43,7 +46,8 @@ pub(super) struct Calibration {
     quality: EstimateQuality,
     /// Seconds per estimated entry, by size class. `None` before the first run.
     rates: [Option<Rate>; SIZE_CLASSES],
-    /// By size class: the runs of other strategies since this one's last, and how many it waits for.
+    /// By size class: the runs of other strategies since this one last ran, and how many must pass
+    /// before a retry.
     idle: [u64; SIZE_CLASSES],
     backoff: [u64; SIZE_CLASSES],
     /// Seconds per estimated remaining entry in the middle of a run, by size class.
@@ -57,7 +61,7 @@ pub(super) struct Calibration {
 }
 
 impl Calibration {
-    /// Creates the record of a strategy that has never run.
+    /// Creates the calibration of a strategy that has never run.
     pub fn new(quality: EstimateQuality) -> Self {
         Self {
             quality,
@@ -82,8 +86,8 @@ impl Calibration {
         }
     }
 
-    /// Predicts the seconds for `work` from the nearest size class that has run. The overhead of smaller runs that
-    /// completed is not scaled up.
+    /// Predicts the seconds for `work` from the nearest size class that has been measured. The
+    /// fixed overhead of smaller completed runs is not scaled up.
     pub fn predict(&self, work: Work) -> f64 {
         let class = size_class(work);
         let entries = self.effective_entries(work);
@@ -107,7 +111,8 @@ impl Calibration {
         Some(work.nonzeros as f64 * rate)
     }
 
-    /// Records a completed run as samples of the estimated remaining work and the seconds that it took.
+    /// Records the samples of a completed run. Each pairs the estimated remaining work with the
+    /// seconds that the rest of the run took.
     pub fn record_samples(&mut self, samples: impl Iterator<Item = (Work, f64)>) {
         let mut sums = [(0.0, 0.0); SIZE_CLASSES];
         for (work, seconds) in samples {
@@ -132,13 +137,13 @@ impl Calibration {
         self.seconds_per_entry.unwrap_or(SECONDS_PER_ENTRY)
     }
 
-    /// Whether the strategy has never run at this size.
+    /// Returns whether the strategy has never run in this size class.
     pub fn is_untried(&self, predicted: Work) -> bool {
         self.rates[size_class(predicted)].is_none()
     }
 
-    /// Whether a strategy that lost should be retried at this size: its backoff has expired, or its only completed run
-    /// may have been delayed.
+    /// Returns whether a strategy that lost should be retried in this size class: its backoff has
+    /// expired, or it has only one sample, which may be an outlier.
     pub fn is_due_for_retry(&self, predicted: Work) -> bool {
         let class = size_class(predicted);
         let is_single = self.rates[class].is_some_and(|rate| rate.is_single);
@@ -158,7 +163,8 @@ impl Calibration {
         self.regret = (self.regret - seconds).max(0.0);
     }
 
-    /// Records a run that settled the system. `has_lost` tells whether another strategy would have been faster.
+    /// Records a run that settled the system. `has_lost` is true if another strategy would have
+    /// been faster.
     pub fn record_success(&mut self, predicted: Work, seconds: f64, has_lost: bool) {
         let class = size_class(predicted);
         let rate = seconds / self.effective_entries(predicted);
@@ -199,8 +205,9 @@ impl Calibration {
     }
 }
 
-/// The time of runs of one size class: the minimum of the first two samples, then the median of the latest three. A
-/// single delayed run must not disqualify a strategy, which might then never run again.
+/// Seconds per effective entry in one size class: the minimum of the first two samples, then a
+/// moving average of the median of the latest three. A single delayed run must not disqualify a
+/// strategy, which might then never run again.
 #[derive(Debug, Clone, Copy)]
 struct Rate {
     expected: f64,

@@ -1,17 +1,17 @@
-//! Whether updates wait until the current run has settled the system. Otherwise a continuous stream of updates would
-//! interrupt every run, and no version would ever settle.
+//! Defers updates until the current run has settled the system. Otherwise a continuous stream of
+//! updates would interrupt every run, and no version would ever settle.
 
 use std::time::Duration;
 
-/// Updates wait only for a run that is predicted to be at most this long, and wait at most this long. A longer run can
-/// still solve the version that it started from.
+/// The longest that updates are deferred, and the longest predicted run that they are deferred for.
+/// A longer run can still solve the version that it started from.
 const MAX_DEFERRAL: Duration = Duration::from_millis(50);
 
-/// Updates wait until a run has taken this multiple of its predicted time.
+/// Updates are deferred until a run has taken this multiple of its predicted time.
 const DEFERRAL_FACTOR: u32 = 2;
 
-/// Fewer edits than this join the current run at once. They add little work, and a client that sends one at a time
-/// never waits.
+/// The minimum number of pending edits that are deferred. Smaller batches add little work, and a
+/// client that sends one edit at a time never waits.
 const MIN_EDITS: usize = 8;
 
 /// The run that updates may wait for.
@@ -24,7 +24,8 @@ pub struct Deferral {
 }
 
 impl Deferral {
-    /// Records a piece of work on `version`. `foreseen` is the predicted time until it is settled.
+    /// Records a piece of work on `version`. `predicted` is the predicted time until that version
+    /// is settled.
     pub fn record_work(
         &mut self,
         version: u64,
@@ -47,7 +48,8 @@ impl Deferral {
         self.spent += elapsed;
     }
 
-    /// Whether this many pending edits should keep waiting while `version` is being solved.
+    /// Returns whether a batch of `edits` pending edits should keep waiting while `version` is
+    /// being solved.
     pub fn should_defer(&self, version: u64, edits: usize) -> bool {
         edits >= MIN_EDITS && self.version == version && self.spent < self.limit
     }
@@ -62,7 +64,7 @@ mod tests {
     #[test]
     fn large_batch_waits_until_settled_or_twice_the_predicted_time() {
         let mut deferral = Deferral::default();
-        assert!(!deferral.should_defer(0, 1_000), "no run is under way");
+        assert!(!deferral.should_defer(0, 1_000), "no run is in progress");
         deferral.record_work(7, 2 * MS, MS, false);
         assert!(
             deferral.should_defer(7, 8)
@@ -70,13 +72,13 @@ mod tests {
                 && !deferral.should_defer(8, 1_000)
         );
         deferral.record_work(7, MS, 2 * MS, false);
-        assert!(deferral.should_defer(7, 8), "what was foreseen at first counts");
+        assert!(deferral.should_defer(7, 8), "the first prediction sets the limit");
         deferral.record_work(7, MS, MS, false);
         assert!(!deferral.should_defer(7, 8));
         deferral.record_work(8, MS, MS, false);
         assert!(deferral.should_defer(8, 8));
         deferral.record_work(8, MS, MS, true);
-        assert!(!deferral.should_defer(8, 8), "it is settled");
+        assert!(!deferral.should_defer(8, 8), "the system is settled");
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! The planner: chooses the strategy for each update of a live system, and its time budget.
 //!
-//! It compares the cost estimates of the strategies, corrected by how long their earlier runs took, and starts a setup
-//! once that would have paid for itself. All times are supplied by the caller, so it is deterministic in simulation.
+//! It compares the cost estimates of the strategies, corrected by how long their earlier runs took,
+//! and starts a setup once that would have paid for itself. All times are supplied by the caller,
+//! so it is deterministic in simulation.
 
 mod budget;
 mod calibration;
@@ -15,54 +16,56 @@ use crate::types::outcome::Work;
 use budget::TimeBudgets;
 use calibration::{Calibration, EstimateQuality};
 
-/// The time budget of relaxation, as a multiple of the time of the next best strategy. Beyond `BUDGET_FACTOR` it is abandoned
-/// unless it is predicted to finish sooner than that strategy would. Beyond `MAX_BUDGET_FACTOR` it always is.
+/// The time budget of relaxation, as a multiple of the time of the next best strategy. Beyond
+/// `BUDGET_FACTOR` it is abandoned unless it is predicted to finish sooner than that strategy
+/// would. Beyond `MAX_BUDGET_FACTOR` it always is.
 const BUDGET_FACTOR: f64 = 1.0;
 const MAX_BUDGET_FACTOR: f64 = 3.0;
 
-/// The minimum budget in seconds, still capped by `MAX_BUDGET_FACTOR`. Predictions are unreliable for runs this short, and
-/// switching discards the work done.
+/// The minimum budget in seconds, still capped by `MAX_BUDGET_FACTOR`. Predictions are unreliable
+/// for runs this short, and switching discards the work done.
 const MIN_BUDGET_SECONDS: f64 = 300e-6;
 
-/// Once a run has used `WARMUP_FRACTION` times the time of the next best strategy, its remaining time can be predicted from
-/// earlier runs. It is abandoned if that exceeds `ABANDON_FACTOR` times the same time.
+/// Once a run has used `WARMUP_FRACTION` of the time of the next best strategy, its remaining time
+/// is predicted from earlier runs. The run is abandoned if the prediction exceeds `ABANDON_FACTOR`
+/// times the time of that strategy.
 const WARMUP_FRACTION: f64 = 0.15;
 const ABANDON_FACTOR: f64 = 1.25;
 
 /// Maximum number of predictions that are remembered for one run.
 const MAX_HISTORY: usize = 64;
 
-/// A strategy that has not run at this size is tried if its predicted time is at most this multiple of the best. The
-/// limit is higher for relaxation, whose budget bounds the loss.
+/// A strategy that has not run at this size is tried if its predicted time is at most this multiple
+/// of the best. The limit is higher for relaxation, whose budget bounds the loss.
 const MAX_EXPLORE_FACTOR: f64 = 1.5;
 const MAX_BUDGETED_EXPLORE_FACTOR: f64 = 4.0;
 
 /// A strategy that lost is retried while its predicted time is at most this multiple of the best.
 const MAX_RETRY_FACTOR: f64 = 2.5;
 
-/// If the system stays unsettled for this multiple of the time that a strategy without its setup would need, the time
-/// counts in favor of that setup.
+/// If the system stays unsettled for this multiple of the time that a strategy would need once set
+/// up, the excess is credited to that strategy's setup.
 const UNSETTLED_FACTOR: f64 = 2.0;
 
 /// The target duration of one call of a strategy.
 const SLICE: Duration = Duration::from_millis(4);
 
-/// A setup starts once it would have saved this fraction of its own time, which bounds the loss whether or not more
-/// updates arrive. A smaller fraction suffices while the system is settled.
+/// A setup starts once it would have saved this fraction of its own duration, which bounds the loss
+/// whether or not more updates arrive. A smaller fraction suffices while the system is settled.
 const BUSY_PAYBACK_FRACTION: f64 = 0.5;
 const IDLE_PAYBACK_FRACTION: f64 = 0.1;
 
 /// A setup up to this long always runs when the solver is otherwise idle.
 const MAX_FREE_IDLE_SETUP: Duration = Duration::from_millis(200);
 
-/// A setup that is predicted to take longer runs in the background. Updates wait for a shorter one, which costs less
-/// than detaching it.
+/// The longest predicted setup that runs in the foreground. Up to this length, making updates wait
+/// costs less than detaching the setup.
 const MAX_FOREGROUND_TIME: Duration = Duration::from_millis(1);
 
-/// So does a setup that may touch more entries in the worst case: about 5 ms of work.
+/// The most entries that a foreground setup may touch in the worst case: about 5 ms of work.
 const MAX_FOREGROUND_ENTRIES: u64 = 2_000_000;
 
-/// Returns whether a setup is detached, to run in the background.
+/// Returns whether a setup should run in the background.
 pub fn is_background(predicted: Duration, worst_case: Work) -> bool {
     predicted > MAX_FOREGROUND_TIME || worst_case.nonzeros > MAX_FOREGROUND_ENTRIES
 }
@@ -75,7 +78,8 @@ pub struct Plan {
     pub predicted: Duration,
     /// The predicted time of the setup alone.
     pub setup: Duration,
-    /// The work limit for [`LiveState::work`](crate::live::strategy::LiveState::work).
+    /// The work limit for [`LiveState::work`](crate::live::state::LiveState::work), in matrix
+    /// entries.
     pub max_entries: u64,
     /// The strategy's own cost estimate for this version of the system.
     estimated_work: Work,
@@ -91,7 +95,7 @@ pub struct Plan {
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Forecast {
     strategy: Strategy,
-    /// Seconds.
+    /// Predicted seconds for the work and for the setup.
     work: f64,
     setup: f64,
 }
@@ -115,7 +119,8 @@ pub struct Planner {
     iteration: Calibration,
     run: Option<Run>,
     budgets: TimeBudgets,
-    /// Seconds spent since the system was last settled, or since that time was last credited to a missing setup.
+    /// Seconds spent since the system was last settled, or since that time was last credited to a
+    /// missing setup.
     unsettled_seconds: f64,
 }
 
@@ -133,7 +138,8 @@ impl Default for Planner {
 }
 
 impl Planner {
-    /// Chooses the next strategy. Returns `None` if there is nothing to do or no strategy is available.
+    /// Chooses the next strategy. Returns `None` if there is nothing to do or no strategy is
+    /// available.
     pub fn choose(&self, estimates: &[CostEstimate]) -> Option<Plan> {
         let forecasts: Vec<Forecast> =
             estimates.iter().map(|estimate| self.forecast(estimate)).collect();
@@ -169,7 +175,8 @@ impl Planner {
         Some(Plan { abandons, ..self.plan(estimates, chosen, forecasts, alternative) })
     }
 
-    /// Whether a run of relaxation is far from its end, given that the next best strategy would take `rival` seconds.
+    /// Returns whether a relaxation run should be abandoned for a strategy that would take
+    /// `alternative` seconds.
     fn should_abandon(&self, estimate: &CostEstimate, alternative: f64) -> bool {
         let spent = self.budgets.spent(estimate.strategy).as_secs_f64();
         let remaining = self.calibration(estimate.strategy).predict_remaining(estimate.predicted);
@@ -178,12 +185,12 @@ impl Planner {
             && remaining.is_some_and(|remaining| remaining > ABANDON_FACTOR * alternative)
     }
 
-    /// Returns the predicted time of an offer's setup.
+    /// Returns the predicted duration of the setup in `estimate`.
     pub fn setup_time(&self, estimate: &CostEstimate) -> Duration {
         Duration::from_secs_f64(self.forecast(estimate).setup.min(1e9))
     }
 
-    /// Records the result and the duration of a plan.
+    /// Records the result and the duration of executing a plan.
     pub fn record(&mut self, plan: &Plan, result: &WorkReport, elapsed: Duration) {
         if plan.abandons
             && let Some(run) = self.run.take()
@@ -239,7 +246,8 @@ impl Planner {
         self.calibration_mut(strategy).record_setup(work, elapsed.as_secs_f64());
     }
 
-    /// Credits missing setups during a continuous stream of updates, in which the system may never settle.
+    /// Credits missing setups during a continuous stream of updates, in which the system may never
+    /// settle.
     fn credit_missing_setups(&mut self, plan: &Plan, elapsed: f64) {
         self.unsettled_seconds += elapsed;
         let would_have_settled = |other: &&Forecast| {
@@ -274,7 +282,7 @@ impl Planner {
         }
     }
 
-    /// Abandons a run for a strategy that is predicted to take `other`.
+    /// Abandons a run in favor of a strategy that is predicted to take `alternative`.
     fn abandon(&mut self, run: Run, alternative: Duration) {
         // This includes the time spent before later updates arrived.
         let spent = self.budgets.abandon(run.strategy, alternative);
@@ -358,7 +366,8 @@ impl Planner {
         }
     }
 
-    /// Returns the time budget of a strategy, given that the next best would take `rival` seconds.
+    /// Returns the time budget of a strategy, given that the next best would take `alternative`
+    /// seconds.
     fn budget(&self, estimate: &CostEstimate, alternative: f64) -> Duration {
         let spent = self.budgets.spent(estimate.strategy).as_secs_f64();
         let run = self.run.as_ref().filter(|run| run.strategy == estimate.strategy);
@@ -385,8 +394,8 @@ impl Planner {
         }
     }
 
-    /// Returns the cost of an offer in seconds. Its setup counts in full until it would have paid for itself, and is
-    /// free afterwards.
+    /// Returns the cost of an estimate in seconds. Its setup is charged in full until it would have
+    /// paid for itself, and is free afterwards.
     fn cost(&self, estimate: &CostEstimate, forecast: &Forecast) -> f64 {
         let regret = self.calibration(estimate.strategy).regret;
         let has_paid_off = regret >= BUSY_PAYBACK_FRACTION * forecast.setup;
@@ -420,7 +429,8 @@ impl Plan {
 }
 
 impl Run {
-    /// Samples the predicted remaining work before a call. Drops every other sample when there are too many.
+    /// Samples the predicted remaining work before a call. Drops every other sample when there are
+    /// too many.
     fn record_sample(&mut self, plan: &Plan) {
         if self.history.len() >= MAX_HISTORY {
             let mut index = 0;
@@ -432,8 +442,8 @@ impl Run {
         self.history.push((plan.estimated_work, self.spent));
     }
 
-    /// Extrapolates the remaining seconds from the second half of the run. Infinite if the remaining work is not
-    /// decreasing.
+    /// Extrapolates the remaining seconds from the second half of the run. Infinite if the
+    /// remaining work is not decreasing.
     fn remaining_seconds(&self, remaining: Work) -> f64 {
         let from = self.spent / 2;
         let Some((earlier, sampled_at)) = self.history.iter().find(|(_, spent)| *spent >= from)
@@ -447,7 +457,8 @@ impl Run {
         }
     }
 
-    /// Returns the predicted remaining work at each sample after the start, with the seconds that it actually took.
+    /// Returns the estimated remaining work at each sample after the warm-up, with the seconds that
+    /// the rest of the run took.
     fn samples_after_warmup(&self) -> impl Iterator<Item = (Work, f64)> + '_ {
         let from = self.spent.mul_f64(WARMUP_FRACTION);
         let late = self.history.iter().filter(move |(_, spent)| *spent > from);
@@ -463,20 +474,21 @@ mod tests {
     use super::*;
     use crate::types::outcome::Preparation;
 
-    /// An engine as it is foreseen and as it is, for one kind of change.
+    /// The predicted and the actual cost of a strategy for one update.
     #[derive(Clone, Copy)]
     struct MockStrategy {
         strategy: Strategy,
         predicted: u64,
-        /// Entries that it really touches, and nanoseconds for each.
+        /// Entries actually touched, and nanoseconds per entry.
         entries: u64,
         speed: f64,
-        /// Entries of its set-up, which is needed for every change or once.
+        /// Entries touched by the setup, which is needed once, or for every update if `goes_stale`
+        /// is set.
         setup: u64,
         goes_stale: bool,
-        /// Entries of a set-up that every run turns out to need when it has begun.
+        /// Entries touched by an extra setup that every run needs after it has started.
         rebuild: u64,
-        /// What is left is foreseen as it is once the work has begun.
+        /// Whether the estimate of the remaining work becomes exact once the run has started.
         reveals_remaining: bool,
     }
 
@@ -499,8 +511,9 @@ mod tests {
         }
     }
 
-    /// Plays changes through, the truth of each one given by its number; returns what the governor took
-    /// and what the best fixed engine would have, set-ups included.
+    /// Simulates `updates` updates, with the strategies that `mocks` returns for each version.
+    /// Returns the total seconds with the planner and with the best fixed strategy, including
+    /// setups.
     fn simulate(updates: u64, mocks: impl Fn(u64) -> Vec<MockStrategy>) -> (f64, f64) {
         let mut planner = Planner::default();
         let mut ready = [false; 3];
@@ -518,7 +531,7 @@ mod tests {
             let mut rebuilt = [false; 3];
             let mut remaining: Vec<u64> = mocks.iter().map(|mock| mock.entries).collect();
             for calls in 0.. {
-                assert!(calls < 10_000, "change {version} is never settled");
+                assert!(calls < 10_000, "update {version} never settles");
                 let estimate = |(mock, remaining): (&MockStrategy, &u64)| {
                     let fraction = *remaining as f64 / mock.entries as f64;
                     let is_due = fraction < 1.0 && !rebuilt[index_of(mock.strategy)];
@@ -541,7 +554,7 @@ mod tests {
                 };
                 let estimates: Vec<CostEstimate> =
                     mocks.iter().zip(&remaining).map(estimate).collect();
-                let plan = planner.choose(&estimates).expect("somebody can work");
+                let plan = planner.choose(&estimates).expect("a strategy is available");
                 let chosen = mocks.iter().position(|t| t.strategy == plan.strategy).unwrap();
                 let mock = &mocks[chosen];
                 let (work, end, seconds) = if estimates[chosen].setup.nonzeros > 0 {
@@ -577,10 +590,10 @@ mod tests {
 
     fn check(updates: u64, max_ratio: f64, mocks: impl Fn(u64) -> Vec<MockStrategy>) {
         let (elapsed, best) = simulate(updates, mocks);
-        assert!(elapsed <= max_ratio * best, "{elapsed} s, the best fixed choice {best} s");
+        assert!(elapsed <= max_ratio * best, "planner: {elapsed} s, best fixed strategy: {best} s");
     }
 
-    /// An offer of an engine that is set up.
+    /// Returns the cost estimate of a strategy that needs no setup.
     fn ready(strategy: Strategy, estimated: u64, version: u64) -> CostEstimate {
         let (predicted, step) = (entries(estimated), entries(1_000));
         CostEstimate { strategy, predicted, setup: Work::default(), step, version }
@@ -605,8 +618,8 @@ mod tests {
         let mut planner = Planner::default();
         let (mut relaxed, mut iterated) = (Duration::ZERO, Duration::ZERO);
         let elapsed = Duration::from_micros(200);
-        // Relaxation is foreseen to take a hundredth of the other, and is never done before the next
-        // change.
+        // Relaxation is predicted to be 100 times faster than iteration, but never finishes before
+        // the next update.
         for version in 0..2_000 {
             let estimates =
                 [ready(RELAXATION, 10_000, version), ready(ITERATION, 1_000_000, version)];
@@ -616,14 +629,15 @@ mod tests {
             *(if is_relaxed { &mut relaxed } else { &mut iterated }) += elapsed;
             planner.record(&plan, &WorkReport { work: entries(100_000), end }, elapsed);
         }
-        assert!(relaxed < iterated / 10, "{relaxed:?} against {iterated:?}");
+        assert!(relaxed < iterated / 10, "relaxation: {relaxed:?}, iteration: {iterated:?}");
     }
 
     #[test]
     fn strategy_that_keeps_up_with_updates_is_not_abandoned() {
         let mut planner = Planner::default();
         let mut iterated = 0;
-        // Each call does what was foreseen, and as much comes anew: settled never, behind never.
+        // Each call does the predicted work and each update adds as much, so relaxation neither
+        // settles nor falls behind.
         for version in 0..2_000 {
             let estimates =
                 [ready(RELAXATION, 100_000, version), ready(ITERATION, 1_000_000, version)];
@@ -650,8 +664,9 @@ mod tests {
             }
             plan.strategy == FACTOR_UPDATE
         });
-        // Its set-up is foreseen to take 1.6 s: at half of that spent in vain, and not at once.
-        let spent = elapsed * chosen_at.expect("the set-up is asked for") as u32;
+        // The setup is predicted to take 1.6 s. It should start only after half of that time has
+        // been wasted.
+        let spent = elapsed * chosen_at.expect("the setup is eventually chosen") as u32;
         assert!(spent > Duration::from_millis(800) && spent < Duration::from_millis(3_200));
     }
 
@@ -668,8 +683,9 @@ mod tests {
         }
     }
 
-    /// Entries that relaxation was foreseen to touch, and the microseconds that it took: single changes of a random
-    /// dominant system of 1,000 rows, each after 500 others like it had been at work. Iteration took 100.
+    /// Predicted entries and measured microseconds for relaxation: single edits of a random
+    /// diagonally dominant system of 1,000 rows, each measured after 500 similar systems had run.
+    /// Iteration took 100 µs.
     const SCATTERED: [(u64, u64); 48] = [
         (28807, 101),
         (36008, 155),
@@ -731,7 +747,7 @@ mod tests {
             ]
         };
         let (elapsed, best) = simulate(480, mocks);
-        assert!(elapsed < 1.08 * best, "{elapsed:e} against {best:e}");
+        assert!(elapsed < 1.08 * best, "planner: {elapsed:e} s, best fixed strategy: {best:e} s");
     }
 
     #[test]
@@ -743,7 +759,7 @@ mod tests {
             ]
         };
         let (elapsed, best) = simulate(100, mocks);
-        assert!(elapsed < 1.1 * best, "{elapsed:e} against {best:e}");
+        assert!(elapsed < 1.1 * best, "planner: {elapsed:e} s, best fixed strategy: {best:e} s");
     }
 
     #[test]
@@ -756,7 +772,7 @@ mod tests {
             ]
         };
         let (elapsed, best) = simulate(40, mocks);
-        assert!(elapsed < 1.01 * best, "{elapsed:e} against {best:e}");
+        assert!(elapsed < 1.01 * best, "planner: {elapsed:e} s, best fixed strategy: {best:e} s");
     }
 
     #[test]
@@ -789,12 +805,12 @@ mod tests {
             ]
         };
         let (elapsed, best) = simulate(40, mocks);
-        assert!(elapsed < 1.01 * best, "{elapsed:e} against {best:e}");
+        assert!(elapsed < 1.01 * best, "planner: {elapsed:e} s, best fixed strategy: {best:e} s");
     }
 
     #[test]
     fn size_classes_are_calibrated_independently() {
-        // Single changes are for relaxation, floods for iteration.
+        // Relaxation is faster for single edits, iteration for large batches.
         check(2_000, 1.3, |version| match version % 2 {
             0 => vec![
                 MockStrategy::new(RELAXATION, 2_000, 2_000, 2.0),
@@ -817,7 +833,7 @@ mod tests {
             ]
         };
         let (elapsed, best) = simulate(100, mocks);
-        assert!(elapsed < 1.1 * best, "{elapsed:e} against {best:e}");
+        assert!(elapsed < 1.1 * best, "planner: {elapsed:e} s, best fixed strategy: {best:e} s");
     }
 
     #[test]
@@ -844,12 +860,12 @@ mod tests {
             ]
         };
         let (elapsed, best) = simulate(1_000, mocks);
-        assert!(elapsed < 1.05 * best, "{elapsed:e} against {best:e}");
+        assert!(elapsed < 1.05 * best, "planner: {elapsed:e} s, best fixed strategy: {best:e} s");
     }
 
     #[test]
     fn slow_push_is_abandoned_before_its_budget_is_spent() {
-        // Nobody foresees beforehand which ones blow up.
+        // The initial estimate does not reveal which runs blow up.
         let mocks = |version: u64| {
             let blowup = if version % 3 == 2 { 200 } else { 1 };
             vec![
@@ -861,7 +877,7 @@ mod tests {
             ]
         };
         let (elapsed, best) = simulate(1_000, mocks);
-        assert!(elapsed < 0.55 * best, "{elapsed:e} against {best:e}");
+        assert!(elapsed < 0.55 * best, "planner: {elapsed:e} s, best fixed strategy: {best:e} s");
     }
 
     #[test]
@@ -917,8 +933,11 @@ mod tests {
         let (few, best_few) = simulate(300, mocks);
         let (many, best_many) = simulate(6_000, mocks);
         let (lost_first, lost_later) = (few - best_few, (many - few) - (best_many - best_few));
-        assert!(lost_first > 1e-6, "it is tried: {lost_first:e}");
-        assert!(lost_later < 2.0 * lost_first, "{lost_later:e} against {lost_first:e}");
+        assert!(lost_first > 1e-6, "the slower strategy is never tried: {lost_first:e} s lost");
+        assert!(
+            lost_later < 2.0 * lost_first,
+            "lost {lost_later:e} s later, {lost_first:e} s at first"
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! What is proven of a live system: the witness that `A` is an H-matrix, followed under changes, the
-//! proof for relaxation that it founds, and the error bound that follows from it and the residual.
+//! The proof that a live matrix is an H-matrix: a scaling vector that is maintained under updates.
+//! It guarantees that relaxation converges, and turns the residual into a proven error bound.
 
 pub(crate) mod scaling_search;
 mod tracked_scaling;
@@ -19,31 +19,34 @@ use crate::types::outcome::{Preparation, Work};
 
 use tracked_scaling::{ROUND_UP, TrackedScaling};
 
-/// A search that found nothing is not repeated before so many entries have changed; twice as many
-/// after each further one.
+/// The minimum number of entries that must change before a failed search is repeated. The wait
+/// doubles with each further failure.
 const MIN_RETRY_CHANGES: u64 = 16;
 
-/// Witnesses that may come home sunk, one after the other, and be mended at once.
+/// The number of consecutive searches that may return an already violated scaling vector before
+/// backoff starts.
 const FREE_REPAIRS: u32 = 3;
 
-/// The witness under change, or why there is none.
+/// The scaling vector of a live matrix, or the reason that there is none.
 #[derive(Debug)]
 pub(crate) struct ProofState {
     tracked: Option<TrackedScaling>,
-    /// Why the last search found none.
+    /// Why the last search failed.
     error: Option<ScalingVectorError>,
-    /// Entries changed since, and how many are to be waited for.
+    /// Entries changed since the last search, and how many must change before the next one.
     changed_entries: u64,
     retry_after: u64,
     limits: SearchLimits,
-    /// The witness that has sunk could not be mended.
+    /// Whether an attempt to repair the violated scaling vector has failed.
     is_unrepairable: bool,
-    /// Witnesses that came home sunk since the last that held.
+    /// Searches since the last valid scaling vector whose result was already violated when it was
+    /// installed.
     consecutive_violations: u32,
 }
 
 impl ProofState {
-    /// With `v = 1` at once where the rows are strictly dominant. O(nnz) then.
+    /// Creates the state. If the rows are strictly diagonally dominant, verifies `v = 1`
+    /// immediately, in O(nnz).
     pub fn new(analysis: &Analysis, rows: Rows, limits: SearchLimits) -> Self {
         let is_strict = analysis.row_dominance.kind == DominanceKind::Strict;
         let ones = is_strict.then(|| ScalingVector::verify(rows, vec![1.0; rows.count()]).ok());
@@ -65,42 +68,42 @@ impl ProofState {
         }
     }
 
-    /// Whether `A` is proven to be an H-matrix.
+    /// Returns whether `A` is proven to be an H-matrix.
     pub fn holds(&self) -> bool {
         self.tracked.as_ref().is_some_and(|tracked| tracked.scaling().is_valid())
     }
 
-    /// Whether a search may find what is missing.
+    /// Returns whether the proof is missing and the search backoff has expired.
     pub fn should_search(&self) -> bool {
         !self.holds() && self.changed_entries >= self.retry_after
     }
 
-    /// Whether another search may find what the last one did not.
+    /// Returns whether `A` has changed since the last search, so that another one might succeed.
     pub fn has_changed_since_search(&self) -> bool {
         self.changed_entries > 0
     }
 
-    /// Foreseen for a search: some sweeps.
+    /// Returns the predicted work of a search.
     pub fn search_work(&self, rows: Rows) -> Work {
         let nonzeros = SEARCH_PASSES * rows.values.len() as u64;
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
-    /// Why nothing is proven.
+    /// Describes why `A` is not proven to be an H-matrix.
     pub fn failure_reason(&self) -> String {
         match (&self.tracked, &self.error) {
             (_, Some(error)) => error.to_string(),
             (Some(tracked), None) => {
                 format!(
-                    "{} rows have lost what their witness needs",
+                    "updates have invalidated the H-matrix proof (violated rows: {})",
                     tracked.scaling().violated_rows()
                 )
             }
-            (None, None) => "no witness has been looked for".to_owned(),
+            (None, None) => "no search for an H-matrix proof has run".to_owned(),
         }
     }
 
-    /// The most that a search on the spot can take.
+    /// Returns the worst-case work of a foreground search.
     pub fn max_search_work(&self, nonzeros: u64) -> Work {
         let nonzeros = match self.is_repairable() {
             true => TOTAL_REPAIR_PASSES * nonzeros,
@@ -114,8 +117,8 @@ impl ProofState {
             && self.tracked.as_ref().is_some_and(|tracked| !tracked.scaling().is_valid())
     }
 
-    /// Searches a witness on the spot: mends the one that has sunk; where that fails, the next call looks
-    /// for another.
+    /// Searches for a scaling vector in the foreground. A violated vector is repaired instead; if
+    /// the repair fails, the next call searches from scratch.
     pub fn search(&mut self, system: &mut LiveSystem, cancel: &CancelToken) -> Preparation {
         system.merge();
         let rows = system.matrix().stored_rows();
@@ -125,7 +128,7 @@ impl ProofState {
             let (repaired, work) = repair(tracked.scaling(), rows);
             let (found, description) = match repaired {
                 Some((scaling, description)) => (Some(scaling), description),
-                None => (None, "the witness could not be mended".to_owned()),
+                None => (None, "the H-matrix proof could not be repaired".to_owned()),
             };
             self.is_unrepairable = found.is_none();
             found.into_iter().for_each(|scaling| self.set_scaling(scaling));
@@ -135,14 +138,14 @@ impl ProofState {
         self.install(search, &ChangeLog::default(), system)
     }
 
-    /// Whether a search on a snapshot fits into the memory beside it.
+    /// Returns whether a search fits in the memory limit together with a snapshot.
     pub fn can_detach(&self, system: &LiveSystem, snapshot_bytes: u64) -> bool {
         let (order, nonzeros) = (system.order() as u64, system.matrix().nonzeros() as u64);
         let search_bytes = ScalingTask::peak_bytes(order, nonzeros);
         search_bytes.saturating_add(snapshot_bytes) <= self.limits.max_memory_bytes
     }
 
-    /// A search to be made on a snapshot.
+    /// Returns a search task to run on a snapshot.
     pub fn detach(&self) -> ScalingTask {
         let tracked = self.tracked.as_ref().filter(|_| self.is_repairable());
         ScalingTask {
@@ -151,9 +154,10 @@ impl ProofState {
         }
     }
 
-    /// A witness came home with rows that had sunk. Once or twice it is mended at once; then ever more
-    /// changes are waited for, at most as many as `A` has entries: a storm that outruns every search pays
-    /// for it no more than some dozens of entries a change.
+    /// Records that a search returned a scaling vector that later updates had already violated. The
+    /// first two are repaired immediately. After that, the number of changed entries to wait for
+    /// doubles, up to `nonzeros`, so an update storm that outpaces every search pays only a few
+    /// dozen entries per change.
     fn record_violation(&mut self, nonzeros: usize) {
         self.consecutive_violations = (self.consecutive_violations + 1).min(40);
         if let Some(doublings) = self.consecutive_violations.checked_sub(FREE_REPAIRS) {
@@ -162,7 +166,7 @@ impl ProofState {
         }
     }
 
-    /// Another search has to wait for more changes than the last one.
+    /// At least doubles the number of entries that must change before the next search.
     pub fn back_off(&mut self) {
         let changed_entries = std::mem::take(&mut self.changed_entries);
         self.retry_after =
@@ -180,7 +184,7 @@ impl ProofState {
         }
     }
 
-    /// Takes over what a search has found: what has changed since is worked into it.
+    /// Installs the result of a search, and replays on it the updates that arrived meanwhile.
     pub fn install(
         &mut self,
         search: ScalingResult,
@@ -195,28 +199,31 @@ impl ProofState {
                 self.set_scaling(scaling);
                 if violated_rows > 0 {
                     self.record_violation(system.matrix().nonzeros());
-                    description += &format!("; {violated_rows} rows have sunk meanwhile");
+                    description += &format!("; rows violated by later updates: {violated_rows}");
                 }
             }
             Err(error) => {
                 self.back_off();
-                description = format!("no witness: {error}");
-                // A witness that has sunk stays: its rows may rise again.
+                description = format!("no H-matrix proof: {error}");
+                // Keep a violated scaling vector: later updates may make it valid again.
                 self.error = Some(error);
             }
         }
         Preparation { description, work }
     }
 
-    /// Allows relaxation of `A` as it is now. O(1), O(n) after a row sank and rose again.
+    /// Returns the proof that relaxation converges on the current `A`, if there is one. O(1), or
+    /// O(n) after a violated row became valid again.
     pub fn relaxation_proof(&mut self, version: u64) -> Option<RelaxationProof> {
         let tracked = self.tracked.as_mut().filter(|tracked| tracked.scaling().is_valid())?;
         RelaxationProof::new(ProofBasis::HMatrix { margin: tracked.margin() }, version).ok()
     }
 
-    /// Bounds `‖x* − x‖∞`. O(n), and a product the first time after `x` has moved; one more where rounding may
-    /// make up much of the bound. `max_residual` is at least every `|rᵢ|` as kept; large systems are bounded by it
-    /// alone.
+    /// Bounds `‖x* − x‖∞`. `max_residual` is an upper bound on every tracked `|rᵢ|`; large systems
+    /// use it instead of scanning the residual.
+    ///
+    /// Costs O(n), plus one matrix-vector product on the first call after `x` has changed, and
+    /// another if rounding may be a large part of the bound.
     pub fn error_bound(&mut self, system: &mut LiveSystem, max_residual: f64) -> ErrorBound {
         match (self.quotient(system, max_residual), self.scaling()) {
             (Some(quotient), Some(scaling)) => {
@@ -226,7 +233,7 @@ impl ProofState {
         }
     }
 
-    /// Bounds `|x* − x|` of one row.
+    /// Bounds the error `|x* − x|` of one entry.
     pub fn row_error_bound(
         &mut self,
         system: &mut LiveSystem,
@@ -239,7 +246,8 @@ impl ProofState {
         }
     }
 
-    /// Bounds `|x* − x|` of one row by the [quotient](Self::quotient) that bounds them all.
+    /// Bounds the error `|x* − x|` of one entry, given the [quotient](Self::quotient), which is
+    /// common to all rows.
     pub fn row_error(&self, quotient: f64, row: usize) -> f64 {
         quotient * self.scaling().map_or(f64::INFINITY, |scaling| scaling.v()[row]) * ROUND_UP
     }
@@ -251,13 +259,14 @@ impl ProofState {
         }
     }
 
-    /// At least `maxᵢ |b − A x|ᵢ / wᵢ`; none without a witness that holds, or where it is not finite.
+    /// Returns an upper bound on `maxᵢ |b − A x|ᵢ / wᵢ`, or `None` if there is no valid scaling
+    /// vector or the bound is not finite.
     pub fn quotient(&mut self, system: &mut LiveSystem, max_residual: f64) -> Option<f64> {
         let tracked = self.tracked.as_mut().filter(|tracked| tracked.scaling().is_valid())?;
         Some(tracked.quotient(system, max_residual)).filter(|quotient| quotient.is_finite())
     }
 
-    /// The witness, where it holds.
+    /// Returns the scaling vector if it is valid.
     pub fn scaling(&self) -> Option<&ScalingVector> {
         self.tracked.as_ref().map(|tracked| tracked.scaling()).filter(|scaling| scaling.is_valid())
     }
@@ -290,10 +299,13 @@ mod tests {
         proof.entry_changed(&applied.entries[0]);
         assert!(proof.relaxation_proof(live.matrix().version()).is_none() && proof.should_search());
         let result = proof.search(&mut live, &CancelToken::new());
-        assert!(result.description.contains("mended"), "{}", result.description);
-        let relaxation_proof =
-            proof.relaxation_proof(live.matrix().version()).expect("still an H-matrix");
-        let ProofBasis::HMatrix { margin } = relaxation_proof.basis() else { panic!("no witness") };
+        assert!(result.description.contains("proof repaired"), "{}", result.description);
+        let relaxation_proof = proof
+            .relaxation_proof(live.matrix().version())
+            .expect("the matrix is still an H-matrix");
+        let ProofBasis::HMatrix { margin } = relaxation_proof.basis() else {
+            panic!("expected an H-matrix proof")
+        };
         assert!(margin > 0.0);
         let proven_bound = proof.error_bound(&mut live, f64::INFINITY);
         assert!(proven_bound.absolute.is_finite() && proven_bound.absolute > 0.0);

@@ -1,6 +1,8 @@
-//! The search for a witness as a set-up of its own: mends the one that has sunk where that takes little,
-//! else looks for another. Pure functions of a matrix, run on the live one or, in the background, on a
-//! snapshot; what has changed since is worked into the find when it is taken over.
+//! The search for a scaling vector, as a setup task: repairs a violated vector if that is cheap,
+//! and otherwise searches from scratch.
+//!
+//! The search is a pure function of a matrix, so it can run on the live matrix or, in the
+//! background, on a snapshot. Later updates are replayed when the result is installed.
 
 use crate::bounds::{ScalingVector, ScalingVectorError, SearchLimits, search_cancellable};
 use crate::live::system::change_log::ChangeLog;
@@ -10,24 +12,24 @@ use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::Work;
 
-/// Passes over `A` that mending a witness may take before another is searched for.
+/// Maximum passes over `A` for repairing a scaling vector before searching from scratch.
 const REPAIR_PASSES: u64 = 8;
 
-/// Passes over `A` of mending in all: what it may push, and turning `A` into columns.
+/// The total cost of a repair in passes over `A`: its pushes plus the transposition of `A`.
 pub(crate) const TOTAL_REPAIR_PASSES: u64 = REPAIR_PASSES + 4;
 
-/// Passes over `A` that a search is foreseen to take.
+/// The predicted cost of a search, in passes over `A`.
 pub(crate) const SEARCH_PASSES: u64 = 40;
 
-/// What is to be searched.
+/// A search for a scaling vector.
 #[derive(Debug)]
 pub(crate) struct ScalingTask {
-    /// To be mended before another is looked for.
+    /// A violated scaling vector to try repairing first.
     pub violated: Option<ScalingVector>,
     pub limits: SearchLimits,
 }
 
-/// What a search led to.
+/// The result of a [`ScalingTask`].
 #[derive(Debug)]
 pub(crate) struct ScalingResult {
     pub found: Result<ScalingVector, ScalingVectorError>,
@@ -36,7 +38,7 @@ pub(crate) struct ScalingResult {
 }
 
 impl ScalingTask {
-    /// Looks for a witness of `rows`, which are all of `A`.
+    /// Searches for a scaling vector. `rows` must contain every entry of `A`.
     pub fn run(self, rows: Rows, cancel: &CancelToken) -> ScalingResult {
         let mut touched_entries = 0;
         if let Some(violated) = self.violated {
@@ -49,18 +51,19 @@ impl ScalingTask {
         let search = search_cancellable(rows, self.limits, cancel);
         touched_entries += search.touched_entries;
         let description = match &search.result {
-            Ok(_) => "witness of an H-matrix".to_owned(),
-            Err(error) => format!("no witness: {error}"),
+            Ok(_) => "H-matrix proof".to_owned(),
+            Err(error) => format!("no H-matrix proof: {error}"),
         };
         ScalingResult { found: search.result, description, work: entry_work(touched_entries) }
     }
 
-    /// What it is foreseen to take: some sweeps.
+    /// Returns the predicted work for a matrix with `nonzeros` entries.
     pub fn work(&self, nonzeros: u64) -> Work {
         entry_work(SEARCH_PASSES * nonzeros)
     }
 
-    /// Bytes that it holds at its peak: the witnesses, and the engine's copy of `A` with what it takes.
+    /// Returns the peak memory of a search in bytes: the scaling vectors, and the inner solve with
+    /// its copy of `A`.
     pub fn peak_bytes(order: u64, nonzeros: u64) -> u64 {
         (24 + 24 + 40) * order + 2 * 12 * nonzeros
     }
@@ -72,8 +75,10 @@ impl ScalingResult {
     }
 }
 
-/// Raises `v` around the rows that have sunk, on a copy: a repair that fails leaves a `v` that is larger
-/// for nothing. The witness with what was done, and what that took.
+/// Increases `v` around the violated rows. Works on a copy, because a failed repair would leave `v`
+/// needlessly large.
+///
+/// Returns the repaired vector with a description, if the repair succeeded, and the work done.
 pub(crate) fn repair(
     violated: &ScalingVector,
     rows: Rows,
@@ -87,18 +92,18 @@ pub(crate) fn repair(
     let result = scaling.repair(Rows::from_matrix(&columns), &from, REPAIR_PASSES * entries);
     match result {
         Ok(result) if scaling.is_valid() => {
-            let description = format!("witness mended by {} pushes", result.pushes);
+            let description = format!("H-matrix proof repaired (pushes: {})", result.pushes);
             (Some((scaling, description)), entry_work(4 * entries + result.touched_entries))
         }
         Ok(_) | Err(_) => (None, entry_work(TOTAL_REPAIR_PASSES * entries)),
     }
 }
 
-/// Makes of a witness of a matrix one of `A` as it is now, whose rows may have sunk; O(1) for each place that has
-/// changed since, or one pass over `A` where they were too many.
+/// Updates a scaling vector that was found for a snapshot to the current `A`. The result may have
+/// violated rows. Costs O(1) per changed entry, or one pass over `A` if the log has overflowed.
 ///
 /// # Errors
-/// The pass found it to be none.
+/// The pass over `A` found that the vector is no longer valid.
 pub(crate) fn replay_changes(
     mut scaling: ScalingVector,
     change_log: &ChangeLog,

@@ -1,41 +1,44 @@
-//! The witness that is held, with what is known of its smallest row and of the rounding of the last
-//! measurement. Owns how both are kept under changes in O(1), and when a pass over `A` is worth its cost.
+//! A scaling vector with cached bounds on its minima and on the rounding error of the last residual
+//! measurement. The bounds are maintained in O(1) per update, and tightened by a pass over `A` only
+//! when that is worth its cost.
 
 use crate::bounds::ScalingVector;
 use crate::live::system::slack::slack;
 use crate::live::system::{EntryChange, LiveSystem};
 
-/// Up to this order the bound is always taken over all rows.
+/// The largest order for which the error bound always scans all rows.
 const MAX_EXACT_ORDER: usize = 1 << 15;
 
-/// Rounding of a measurement that is at most this part of the bound is not looked at more closely.
+/// A rounding bound of at most this fraction of the error bound is not tightened further.
 const NEGLIGIBLE_ROUNDING: f64 = 1.0 / 64.0;
 
-/// Bounds are rounded up by this, which is more than the few operations behind them round.
+/// The factor by which bounds are rounded up. It exceeds the rounding error of the few operations
+/// that compute them.
 pub(super) const ROUND_UP: f64 = 1.0 + 16.0 * f64::EPSILON;
 
-/// The witness with what is known of its smallest row.
+/// A scaling vector with lower bounds on its smallest entries.
 #[derive(Debug)]
 pub(super) struct TrackedScaling {
     scaling: ScalingVector,
     min_v: f64,
-    /// At most `minᵢ wᵢ` and `minᵢ wᵢ / vᵢ`.
+    /// Lower bounds on `minᵢ wᵢ` and `minᵢ wᵢ / vᵢ`.
     min_w: f64,
     min_margin: f64,
-    /// Whether the least may have risen since.
+    /// Whether the true minimum may have increased since it was computed.
     is_loose: bool,
-    /// At least `maxᵢ Σⱼ |aᵢⱼ| vⱼ / wᵢ`, where it is known for `A` as it is.
+    /// An upper bound on `maxᵢ Σⱼ |aᵢⱼ| vⱼ / wᵢ`, if known for the current `A`.
     max_product_ratio: Option<f64>,
-    /// What rounding of the last measurement can come to.
+    /// The bound on the rounding error of the last residual measurement.
     rounding: Option<RoundingBound>,
 }
 
-/// At least `maxᵢ sᵢ / wᵢ`, `sᵢ` being the rounding of the measurement that this is of.
+/// An upper bound on `maxᵢ sᵢ / wᵢ`, where `sᵢ` bounds the rounding error of row `i` in one
+/// residual measurement.
 #[derive(Debug, Clone, Copy)]
 struct RoundingBound {
     measurement: u64,
     quotient: f64,
-    /// By a pass over `A`, so that none would find less.
+    /// Whether the bound comes from a pass over `A`, so that another pass would not improve it.
     is_tight: bool,
 }
 
@@ -70,7 +73,7 @@ impl TrackedScaling {
         self.min_margin = self.min_margin.min(after / self.scaling.v()[change.row]);
         self.max_product_ratio = None;
         if after < before {
-            // The row's quotient grows, if it was the largest: by this much.
+            // The row's quotient grows by `before / after`, and it may have been the largest.
             self.rounding = self.rounding.filter(|_| after > 0.0).map(|rounding| RoundingBound {
                 quotient: rounding.quotient * (before / after) * ROUND_UP,
                 ..rounding
@@ -82,7 +85,8 @@ impl TrackedScaling {
         &self.scaling
     }
 
-    /// At most `minᵢ wᵢ / vᵢ`. O(1), O(n) after a row sank and rose again.
+    /// Returns a lower bound on `minᵢ wᵢ / vᵢ`. O(1), or O(n) after a violated row became valid
+    /// again.
     pub fn margin(&mut self) -> f64 {
         if self.min_margin <= 0.0 {
             self.recompute_minima();
@@ -90,13 +94,14 @@ impl TrackedScaling {
         self.min_margin
     }
 
-    /// At least `maxᵢ |b − A x|ᵢ / wᵢ`, of a witness that holds; `max_residual` is at least every `|rᵢ|` as kept.
-    /// O(n), and a product where the residual is measured.
+    /// Returns an upper bound on `maxᵢ |b − A x|ᵢ / wᵢ`. The scaling vector must be valid, and
+    /// `max_residual` must bound every tracked `|rᵢ|`. O(n), plus a matrix-vector product if the
+    /// residual has to be measured.
     pub fn quotient(&mut self, live: &mut LiveSystem, max_residual: f64) -> f64 {
         if self.is_loose {
             self.recompute_minima();
         }
-        // What is measured now may be larger by what the kept one had drifted.
+        // A measured residual may exceed the tracked one by the drift.
         let max_residual = max_residual + live.drift();
         if self.cached_rounding(live).is_none() && !live.is_fresh() {
             live.measure();
@@ -111,12 +116,13 @@ impl TrackedScaling {
         (tracked_quotient + live.drift() / self.min_w + rounding + underflow) * ROUND_UP
     }
 
-    /// `maxᵢ |rᵢ| / wᵢ` of the residual as kept. O(n).
+    /// Returns `maxᵢ |rᵢ| / wᵢ` for the tracked residual, rounded up. O(n).
     fn exact_tracked_quotient(&self, live: &LiveSystem) -> f64 {
         max_quotient(&live.nodes, self.scaling.w(), |node| node.r) * ROUND_UP
     }
 
-    /// The same, by the largest alone where the system is large.
+    /// Returns an upper bound on `maxᵢ |rᵢ| / wᵢ` for the tracked residual. Large systems use only
+    /// `max_residual`.
     fn tracked_quotient(&self, live: &LiveSystem, max_residual: f64) -> f64 {
         match live.order() <= MAX_EXACT_ORDER || !max_residual.is_finite() {
             true => self.exact_tracked_quotient(live),
@@ -124,14 +130,16 @@ impl TrackedScaling {
         }
     }
 
-    /// What is known of the rounding of the last measurement.
+    /// Returns the cached rounding bound if it belongs to the last measurement.
     fn cached_rounding(&self, live: &LiveSystem) -> Option<RoundingBound> {
         self.rounding.filter(|rounding| rounding.measurement == live.measurements())
     }
 
-    /// What rounding of the last measurement can come to: a guess from above where that is next to nothing
-    /// beside `durable`, O(n) for a residual that is fresh; else with a pass over `A`, by which a residual that
-    /// is not fresh is measured. Once for each measurement, then O(1).
+    /// Returns a bound on the rounding error of the last measurement, relative to `w`.
+    ///
+    /// If the residual is fresh, an O(n) overestimate is used as long as it is negligible compared
+    /// with `tracked_quotient`. Otherwise the residual is measured in a pass over `A`. The result
+    /// is cached until the next measurement.
     fn rounding_bound(&mut self, tracked_quotient: f64, live: &mut LiveSystem) -> f64 {
         if self.cached_rounding(live).is_none() && live.is_fresh() {
             let coarse = self.rounding_from_maxima(live);
@@ -155,8 +163,9 @@ impl TrackedScaling {
         }
     }
 
-    /// At least `maxᵢ sᵢ / wᵢ` for a measurement of the `x` that is kept, without a look at `A`: a row's products
-    /// sum up to at most `Σⱼ |aᵢⱼ| vⱼ` times `maxⱼ |xⱼ| / vⱼ`. O(n).
+    /// Returns an upper bound on `maxᵢ sᵢ / wᵢ` for a measurement at the current `x`, without
+    /// reading `A`: the products of a row sum to at most `Σⱼ |aᵢⱼ| vⱼ` times `maxⱼ |xⱼ| / vⱼ`.
+    /// O(n).
     fn rounding_from_vectors(&mut self, live: &LiveSystem) -> f64 {
         let (v, w) = (self.scaling.v(), self.scaling.w());
         let x_over_v = max_quotient(&live.nodes, v, |node| node.x);
@@ -164,21 +173,23 @@ impl TrackedScaling {
         self.rounding_from_ratios(live, x_over_v, b_over_w)
     }
 
-    /// The same, looser, by the greatest entries alone. O(1) for a residual that is fresh.
+    /// Returns a looser bound than `rounding_from_vectors`, from the largest entries only. O(1) if
+    /// the residual is fresh.
     fn rounding_from_maxima(&mut self, live: &LiveSystem) -> f64 {
         let x_over_v = live.x_max() / self.min_v * ROUND_UP;
         self.rounding_from_ratios(live, x_over_v, live.rhs_max_bound() / self.min_w * ROUND_UP)
     }
 
-    /// With at least `maxᵢ |xᵢ| / vᵢ` and `maxᵢ |bᵢ| / wᵢ`.
+    /// Returns the rounding bound, given upper bounds on `maxᵢ |xᵢ| / vᵢ` and `maxᵢ |bᵢ| / wᵢ`.
     fn rounding_from_ratios(&mut self, live: &LiveSystem, x_over_v: f64, b_over_w: f64) -> f64 {
         let size_over_w = (x_over_v * self.max_product_ratio(live) + b_over_w) * ROUND_UP;
         let terms = live.max_row_entries;
-        // What vanishes is no part of the size.
+        // The second term covers underflow, which does not scale with the size of the row.
         (slack(terms, size_over_w) + slack(terms, 0.0) / self.min_w) * ROUND_UP
     }
 
-    /// At least `maxᵢ Σⱼ |aᵢⱼ| vⱼ / wᵢ`, as `wᵢ = 2 |aᵢᵢ| vᵢ − Σⱼ |aᵢⱼ| vⱼ`. O(n) after a change of `A`, else O(1).
+    /// Returns an upper bound on `maxᵢ Σⱼ |aᵢⱼ| vⱼ / wᵢ`, using `wᵢ = 2 |aᵢᵢ| vᵢ − Σⱼ |aᵢⱼ| vⱼ`.
+    /// O(n) after `A` has changed, otherwise O(1).
     fn max_product_ratio(&mut self, live: &LiveSystem) -> f64 {
         let (v, w) = (self.scaling.v(), self.scaling.w());
         *self.max_product_ratio.get_or_insert_with(|| {
@@ -195,8 +206,9 @@ impl TrackedScaling {
     }
 }
 
-/// The greatest `|over(row)| / under` for positive `under`, up to rounding; infinite if one is not a number. In
-/// lanes that the compiler can put side by side.
+/// Returns the largest `|numerator(row)| / denominator` up to rounding, or infinity if any quotient
+/// is not finite. Denominators must be positive. Uses independent lanes so that the compiler can
+/// vectorize the loop.
 fn max_quotient<T>(rows: &[T], denominators: &[f64], numerator: impl Fn(&T) -> f64) -> f64 {
     const LANES: usize = 4;
     assert!(rows.len() == denominators.len());
@@ -204,7 +216,7 @@ fn max_quotient<T>(rows: &[T], denominators: &[f64], numerator: impl Fn(&T) -> f
     let mut accumulate = |lane: usize, row: &T, denominators: f64| {
         let quotient = (numerator(row) / denominators).abs();
         max[lane] = if quotient > max[lane] { quotient } else { max[lane] };
-        // 0 but for what is not finite.
+        // Stays 0 unless a quotient is NaN or infinite.
         non_finite[lane] += 0.0 * quotient;
     };
     let (chunks, rest) = rows.as_chunks::<LANES>();
@@ -262,19 +274,26 @@ mod tests {
         ];
         for (system, v) in systems {
             let system = system.expect("the size is in range");
-            let mut tracked =
-                TrackedScaling::new(ScalingVector::verify(system.rows(), v).expect("an H-matrix"));
+            let mut tracked = TrackedScaling::new(
+                ScalingVector::verify(system.rows(), v).expect("the matrix is an H-matrix"),
+            );
             let x: Vec<f64> = (0..400).map(|row| ((row % 9) as f64 - 4.0) * 1e3).collect();
             let threshold = 1e-8;
             let mut live = LiveSystem::new(system, &x, threshold, 10_000).unwrap();
             let slacks = live.measure_with_slacks();
             let bound = tracked.rounding_from_vectors(&live);
             let by_rows = tracked.record_measurement(live.measurements(), &slacks);
-            assert!(by_rows <= bound && bound <= 1e4 * by_rows, "{by_rows:e} and {bound:e}");
+            assert!(
+                by_rows <= bound && bound <= 1e4 * by_rows,
+                "by rows: {by_rows:e}, from vectors: {bound:e}"
+            );
             let coarse = tracked.rounding_from_maxima(&live);
-            assert!(bound <= coarse && coarse <= 1e4 * bound, "{bound:e} and {coarse:e}");
+            assert!(
+                bound <= coarse && coarse <= 1e4 * bound,
+                "from vectors: {bound:e}, from maxima: {coarse:e}"
+            );
 
-            // A row that has next to nothing left of its witness is moved the most by what its rounding does.
+            // Rounding matters most in a row whose `w` has shrunk almost to zero.
             let (row, margin) = (7, 1e-6 * tracked.scaling().w()[7]);
             let increment = (tracked.scaling().w()[row] - margin) / tracked.scaling().v()[0];
             let mut update = Update::default();
@@ -290,8 +309,11 @@ mod tests {
             let slacks = live.measure_with_slacks();
             let bound = tracked.rounding_from_vectors(&live);
             let by_rows = tracked.record_measurement(live.measurements(), &slacks);
-            assert!(by_rows <= bound, "{by_rows:e} and {bound:e} after a change");
-            assert!(bound <= tracked.rounding_from_maxima(&live), "after a change");
+            assert!(
+                by_rows <= bound,
+                "after an update, by rows: {by_rows:e}, from vectors: {bound:e}"
+            );
+            assert!(bound <= tracked.rounding_from_maxima(&live), "after an update");
         }
     }
 }

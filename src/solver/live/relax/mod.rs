@@ -1,5 +1,5 @@
-//! Relaxation as an engine: foreseen from the rows that are to be relaxed, run on the relaxation proof that the
-//! proof gives, measured where rounding leaves doubt.
+//! The relaxation strategy: predicts its cost from the active rows, relaxes them under a
+//! [`RelaxationProof`], and measures the residual when rounding makes the result uncertain.
 
 pub(crate) mod push;
 pub(crate) mod refinement;
@@ -13,31 +13,34 @@ use crate::live::system::LiveSystem;
 use crate::live::tolerance::Tolerance;
 use crate::types::outcome::Work;
 
-/// Pushes grow with the residual over the threshold to this power: what a push leaves is shared out,
-/// and much of it ends below the threshold (fitted to changes of random dominant systems).
+/// The number of pushes grows with this power of residual / threshold. A push spreads its residual
+/// over the neighbors, and much of it ends up below the threshold. Fitted to updates of random
+/// diagonally dominant systems.
 const PUSH_EXPONENT: f64 = 0.9;
 
-/// Rows that are looked at to foresee the work.
+/// Maximum number of active rows sampled to predict the work.
 const MAX_SAMPLED_ROWS: usize = 256;
 
-/// Sweeps that bring a residual down by half, where more are active than push is good for.
+/// Sweeps needed to halve the residual when too many rows are active for push.
 const SWEEPS_PER_HALVING: f64 = 1.5;
 
-/// Sweeps aim at this part of the norm that is enough.
+/// Sweeps aim for this fraction of the residual norm threshold.
 const TARGET_FRACTION: f64 = 0.3;
 
-/// Passes over `A` that a call may make at least where most rows are to be relaxed: a measurement is one,
-/// and worth some sweeps. It may make as many as a whole run is foreseen to take, and of a small `A` as
-/// many as any run takes.
+/// The passes over `A` that a call is always allowed when most rows are active. A measurement costs
+/// one pass, so it should be amortized over several sweeps. A call gets the predicted passes of the
+/// whole run, between `MIN_PASSES` and `PASSES_PER_RUN`. On a small `A` it gets the maximum, up to
+/// `SMALL_RUN_ENTRIES` entries.
 const MIN_PASSES: u64 = 8;
 const PASSES_PER_RUN: u64 = 16;
 const SMALL_RUN_ENTRIES: u64 = 1 << 20;
 
-/// Measurements in one call after which rounding is taken for the reason that rows stay active.
+/// The number of measurements in one call after which rows that stay active are attributed to
+/// rounding.
 const MAX_MEASUREMENTS: u32 = 3;
 
-/// Foreseen for making every row fall below its threshold: the sum over active rows of
-/// `(|rᵢ| / threshold)^0.9` times the entries of their columns, at most that of sweeps over all.
+/// Predicts the work to bring every row below its threshold: the sum over active rows of
+/// `(|rᵢ| / threshold)^0.9` times the length of column `i`, capped by the cost of full sweeps.
 pub(crate) fn predicted_work(system: &LiveSystem, threshold: f64) -> Work {
     let (mut pushes, mut largest) = (0.0, 0.0_f64);
     system.sample_active(MAX_SAMPLED_ROWS, |node, weight| {
@@ -47,13 +50,13 @@ pub(crate) fn predicted_work(system: &LiveSystem, threshold: f64) -> Work {
     });
     let entries = system.matrix().nonzeros() as f64;
     let sweeps = entries * (3.0 + SWEEPS_PER_HALVING * largest.max(1.0).log2());
-    // Beside a threshold of nearly 0 the sum knows no bound.
+    // The sum is unbounded when the threshold is close to 0.
     let nonzeros = pushes.min(sweeps).ceil().min(1e18) as u64;
     Work { nonzeros, flops: 2 * nonzeros }
 }
 
-/// `over ^ PUSH_EXPONENT` for a positive `over`, within 7 parts in a hundred: on the bits of a number, which are nearly
-/// its logarithm.
+/// Approximates `ratio ^ PUSH_EXPONENT` within 7% for a positive `ratio`, using the fact that the
+/// bits of a float approximate its logarithm.
 ///
 /// Source: J. N. Mitchell 1962.
 fn approx_pow(ratio: f64) -> f64 {
@@ -62,7 +65,7 @@ fn approx_pow(ratio: f64) -> f64 {
     f64::from_bits(bits.max(0) as u64)
 }
 
-/// The least that a call may use up.
+/// Returns the work that one call is always allowed, whatever its limit.
 pub(crate) fn step_work(system: &LiveSystem, tolerance: &Tolerance) -> Work {
     let nonzeros = min_entries(system, norm_goal(tolerance));
     Work { nonzeros, flops: 2 * nonzeros }
@@ -82,8 +85,9 @@ fn min_entries(system: &LiveSystem, goal: NormGoal) -> u64 {
     (PASSES_PER_RUN * product).min(SMALL_RUN_ENTRIES).max(passes * product)
 }
 
-/// Relaxes until settled or until `max_entries` is used up; the longest column is always allowed, and some
-/// sweeps where most rows are to be relaxed.
+/// Relaxes until the system is settled or `max_entries` entries have been touched. The limit is
+/// raised to fit the longest column, or several sweeps if most rows are active. Also returns the
+/// residual norm if it was measured at the end.
 pub(crate) fn work(
     system: &mut LiveSystem,
     proof: &RelaxationProof,

@@ -1,6 +1,6 @@
-//! Residual push: rows at or above their threshold are relaxed one at a time, each at the cost of its
-//! column, until none is left. Owns the order of the rows and when to stop; that it converges is the
-//! relaxation proof's word.
+//! Residual push: relaxes the rows at or above their threshold one at a time, each at the cost of
+//! its column, until none is left. This module decides the row order and when to stop. The
+//! relaxation proof guarantees convergence.
 
 #[cfg(test)]
 use crate::live::relax::relaxation_proof::{RelaxationError, RelaxationProof};
@@ -13,52 +13,53 @@ use crate::live::system::overlay::Overlay;
 use crate::live::system::resume_point::{PushCursor, ResumePoint};
 use crate::sparse::kernel;
 
-/// A residual that has grown by this much over all there was to push is not converging, whatever the
-/// relaxation proof says: the weighted sum of an H-matrix never grows, and its weights do not differ by so much.
+/// A residual that exceeds the initial total by this factor is diverging, despite the relaxation
+/// proof. For an H-matrix the weighted sum of the residuals never grows, and its weights are
+/// assumed to differ by less than this factor.
 const MAX_GROWTH: f64 = 1_048_576.0;
 
-/// Rows that are looked at ahead, so that what they need is on its way when their turn comes.
+/// The number of rows whose data is prefetched before they are relaxed.
 const PREFETCH_WINDOW: usize = 16;
 
-/// Below this many entries everything stays in the second-level cache and looking ahead costs more than
-/// it brings.
+/// The minimum number of matrix entries for prefetching. A smaller matrix stays in the L2 cache,
+/// where prefetching costs more than it saves.
 const MIN_PREFETCH_ENTRIES: usize = 1 << 17;
 
-/// What was done, and why it ended.
+/// The work done by one call of relaxation, and why it ended.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RelaxationReport {
     /// Rows relaxed.
     pub steps: u64,
-    /// Stored entries of `A` touched; never more than were allowed.
+    /// Stored entries of `A` touched. Never exceeds the limit of the call.
     pub entries: u64,
     pub end: RelaxationEnd,
 }
 
-/// How a run of push ended inside.
+/// Why a sequence of pushes ended.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum PushEnd {
     Ended(RelaxationEnd),
-    /// So many rows were relaxed in one round that ordered sweeps are cheaper.
+    /// One round relaxed so many rows that ordered sweeps are cheaper.
     Dense,
 }
 
 impl LiveSystem {
-    /// Relaxes rows at or above their threshold in ascending order, round after round: with
-    /// `t = rᵢ / aᵢᵢ`, `xᵢ += t` and `r −= t A eᵢ`. A row that a step raises above its threshold is served
-    /// in the same round if it comes later.
+    /// Relaxes the rows at or above their threshold in ascending order, in repeated rounds: with
+    /// `t = rᵢ / aᵢᵢ`, `xᵢ += t` and `r −= t A eᵢ`. A later row that a step activates is relaxed in
+    /// the same round.
     ///
-    /// A call that ends over its budget is taken up by the next at the row where it stopped: a wave that
-    /// always began at the first row would never get to the last.
-    /// Pushes of a few milliseconds that did so took twice as long as one long push.
+    /// If a call runs out of budget, the next one resumes at the same row. Always restarting at the
+    /// first row would starve the last ones: calls of a few milliseconds that did so took twice as
+    /// long as one long call.
     ///
-    /// One step costs the entries of column i. The step taken is the difference of `xᵢ` after and
-    /// before, so that rounding of `x` is in `r`. Near the rounding limit steps can go on for long:
-    /// `max_entries` is what bounds them.
+    /// One step costs the entries of column i. The step applied to `r` is the actual change of
+    /// `xᵢ`, so `r` accounts for the rounding of `x`. Near the rounding floor, steps can continue
+    /// for a long time; only `max_entries` bounds them.
     ///
     /// Source: Andersen, Chung and Lang 2006 (the threshold rule); Southwell 1946 (relaxation).
     ///
     /// # Errors
-    /// `relaxation_proof` is for another version of `A`; nothing was done.
+    /// `proof` is for another version of `A`. Nothing is changed.
     #[cfg(test)]
     pub fn push(
         &mut self,
@@ -69,11 +70,12 @@ impl LiveSystem {
         let (steps, entries, end) = self.push_until(max_entries, usize::MAX);
         match end {
             PushEnd::Ended(end) => Ok(RelaxationReport { steps, entries, end }),
-            PushEnd::Dense => unreachable!("no round has more rows than there are"),
+            PushEnd::Dense => unreachable!("a round cannot relax `usize::MAX` rows"),
         }
     }
 
-    /// Pushes until the end, or until one round has relaxed `crowd` rows; returns steps, entries and why.
+    /// Pushes until relaxation ends or one round has relaxed `dense_rows` rows. Returns the steps,
+    /// the entries touched and the reason for stopping.
     pub(crate) fn push_until(
         &mut self,
         max_entries: u64,
@@ -106,7 +108,8 @@ impl LiveSystem {
             false => push.run_rounds(dense_rows),
         };
         let Push { rounds, steps, entries, stuck, largest, resume_row, relaxed_rows, .. } = push;
-        // The upper half rounds down by less than 2⁻²⁰.
+        // `largest` holds the upper 32 bits of a float, which round down by less than 2⁻²⁰. Round
+        // up instead.
         let largest = f64::from_bits((u64::from(largest) + 1) << 32);
         self.peak_magnitude = self.peak_magnitude.max(largest);
         let size = residual_bound + (2 * self.max_row_entries + 1) as f64 * self.growth * largest;
@@ -123,7 +126,7 @@ impl LiveSystem {
         let end = match result {
             Err(end) => {
                 if stuck > 0 {
-                    // The next call must not take them for settled.
+                    // Reactivate the stuck rows, or the next call would treat them as settled.
                     self.rebuild_active();
                 }
                 end
@@ -134,31 +137,32 @@ impl LiveSystem {
         (steps, entries, end)
     }
 
-    /// Above this a residual is out of hand.
+    /// Returns the magnitude above which a row's residual is considered diverging.
     pub(crate) fn divergence_limit(&self) -> f64 {
         let mut sum = self.threshold_sum();
         let mut from = 0;
         while let Some(row) = self.active.next_from(from) {
             let size = self.nodes[row].r.abs();
-            // An infinite one is for the relaxation to report.
+            // Skip non-finite residuals: relaxing the row reports them.
             sum += if size.is_finite() { size } else { 0.0 };
             from = row + 1;
         }
         MAX_GROWTH * sum
     }
 
-    /// What rounding can have done to the residual of a row in `rounds` rounds of push: each takes at
-    /// most one step from every entry of the row, and a step rounds its product and its difference.
+    /// Bounds the rounding error that `rounds` rounds of push add to the residual of a row. Each
+    /// round applies at most one step per entry of the row, and each step rounds one product and
+    /// one difference.
     ///
-    /// `size` is at least any residual on the way: the largest there was before, and what the steps of
-    /// two rounds add to it, as a row that is passed over meets two rounds of steps at most before it is
+    /// `size` must bound every intermediate residual. The largest initial residual plus the steps
+    /// of two rounds suffices, because a row receives at most two rounds of steps before it is
     /// relaxed itself.
     fn push_drift(&self, rounds: u64, size: f64) -> f64 {
         let steps = rounds as f64 * self.max_row_entries as f64;
         2.0 * f64::EPSILON * steps * size
     }
 
-    /// The end when no row is left.
+    /// Returns how relaxation ends when no active row is left.
     pub(crate) fn settled_end(&self) -> RelaxationEnd {
         match self.needs_measurement() {
             true => RelaxationEnd::NeedsMeasurement,
@@ -166,7 +170,8 @@ impl LiveSystem {
         }
     }
 
-    /// Rows that could not be moved were taken out of the set to get on; they belong into it.
+    /// Returns how relaxation ends when only stuck rows are left. They were deactivated so that the
+    /// loop could finish, and are reactivated here.
     fn stuck_end(&mut self) -> RelaxationEnd {
         self.rebuild_active();
         match self.active_rows() {
@@ -187,7 +192,7 @@ impl PushCursor {
     }
 }
 
-/// A call of push over one system.
+/// The state of one call of push.
 struct Push<'a> {
     nodes: &'a mut [Node],
     columns: &'a [ColumnEntry],
@@ -195,22 +200,22 @@ struct Push<'a> {
     active: &'a mut ActiveRows,
     threshold: Threshold,
     divergence_limit: f64,
-    /// The largest magnitude relaxed.
+    /// The largest `Node::magnitude` among the relaxed rows.
     largest: u32,
     rounds: u64,
     steps: u64,
     entries: u64,
     max_entries: u64,
-    /// The row that the first round begins with, then that for which the budget did not suffice.
+    /// The row at which the first round starts. On return, the row at which the budget ran out.
     resume_row: usize,
-    /// Rows relaxed in the round under way.
+    /// Rows relaxed in the current round.
     relaxed_rows: usize,
-    /// Steps that would have been lost in the rounding of `x`.
+    /// Steps skipped because they would be lost in the rounding of `x`.
     stuck: u64,
 }
 
 impl Push<'_> {
-    /// Rounds over a system that is near.
+    /// Runs rounds without prefetching, for a system that fits in the cache.
     fn run_rounds(&mut self, dense_rows: usize) -> Result<(), PushEnd> {
         while !self.active.is_empty() {
             self.rounds += 1;
@@ -227,8 +232,8 @@ impl Push<'_> {
         Ok(())
     }
 
-    /// Rounds over a system that is far: rows are taken from the set some at a time, and what they need
-    /// is asked for in stages before the first of them is relaxed.
+    /// Runs rounds for a system that does not fit in the cache. Active rows are taken in batches,
+    /// and their data is prefetched in stages before the first is relaxed.
     fn run_rounds_prefetched(&mut self, dense_rows: usize) -> Result<(), PushEnd> {
         let mut window = [0_u32; PREFETCH_WINDOW];
         while !self.active.is_empty() {
@@ -259,7 +264,7 @@ impl Push<'_> {
         Ok(())
     }
 
-    /// Asks for the columns of rows, and then for what their first entries point to.
+    /// Prefetches the columns of `rows`, then the nodes that their first entries refer to.
     #[inline(always)]
     fn prefetch_columns(&self, rows: &[u32]) {
         const PREFETCH_ENTRIES: usize = 8;
@@ -277,7 +282,7 @@ impl Push<'_> {
         }
     }
 
-    /// Relaxes one row of the set, or takes it out if there is nothing to relax.
+    /// Relaxes one row of the active set, or only removes it if it is already below its threshold.
     #[inline(always)]
     fn relax(&mut self, row: usize) -> Result<(), PushEnd> {
         let node = &mut self.nodes[row];
@@ -312,7 +317,8 @@ impl Push<'_> {
         let (step, threshold) = (after - before, self.threshold);
         for entry in &self.columns[column] {
             let (row, value) = (entry.row, entry.value);
-            // SAFETY: rows of a column are below n, the length of `nodes` and the size of `active`.
+            // SAFETY: the row indices of a column are below n, the length of `nodes` and the size
+            // of `active`.
             unsafe { subtract_residual(self.nodes, self.active, threshold, row, value * step) };
         }
         if is_overlaid {
@@ -321,18 +327,19 @@ impl Push<'_> {
         Ok(())
     }
 
-    /// Entries of a column that wait in the overlay. Kept out of the loop over columns without any.
+    /// Returns the number of overlay entries in a column. Not inlined, to keep the hot loop small.
     #[inline(never)]
     fn overlay_len(&self, col: usize) -> u64 {
         self.overlay.column(col).count() as u64
     }
 
-    /// What a step does by way of them.
+    /// Applies a step to the residual through the overlay entries of a column.
     #[inline(never)]
     fn subtract_overlay(&mut self, col: usize, step: f64) {
         for entry in self.overlay.column(col) {
             let amount = entry.value * step;
-            // SAFETY: entries are checked before they are held: rows are below n.
+            // SAFETY: entries are validated before they are stored, so their row indices are below
+            // n.
             unsafe {
                 subtract_residual(self.nodes, self.active, self.threshold, entry.row, amount)
             };
@@ -362,10 +369,10 @@ impl Push<'_> {
     }
 }
 
-/// `r[row] −= by`, and the row into the set if that makes it active.
+/// Computes `r[row] −= amount`, and adds the row to `active` if it reaches the threshold.
 ///
 /// # Safety
-/// `row` is below the length of `nodes`, which is the size of `active`.
+/// `row` must be below the length of `nodes`, which must equal the size of `active`.
 #[inline(always)]
 unsafe fn subtract_residual(
     nodes: &mut [Node],
@@ -374,7 +381,7 @@ unsafe fn subtract_residual(
     row: u32,
     amount: f64,
 ) {
-    // SAFETY: the caller's promise; what a node says of its activity is 0 or 1.
+    // SAFETY: the caller guarantees that `row` is in range, and `is_active` returns 0 or 1.
     unsafe {
         let node = nodes.get_unchecked_mut(row as usize);
         node.r -= amount;
@@ -389,7 +396,8 @@ mod tests {
     use crate::live::relax::relaxation_proof::ProofBasis;
     use crate::sparse::system::{LinearSystem, MatrixArrays};
 
-    /// Entries touched until settled, by calls of so many at most.
+    /// Returns the total entries touched until the system is settled, with at most `max_entries`
+    /// per call.
     fn entries_to_settle(max_entries: u64) -> u64 {
         const SIDE: usize = 60;
         let system = gallery::poisson_2d(SIDE, 1).unwrap();
@@ -416,7 +424,7 @@ mod tests {
         let mut values = vec![0.0; ORDER * ORDER];
         (0..ORDER).for_each(|row| values[row * (ORDER + 1)] = 1.0);
         let (mut b, mut x) = ([1.0; ORDER], [0.0; ORDER]);
-        // Row 0 is off by 2, which is the spacing of the numbers near x₀.
+        // The residual of row 0 is 2, which is the spacing of floats near x₀.
         (b[0], x[0]) = (1e16 + 2.0, 1e16);
         let arrays = MatrixArrays::Dense { values };
         let system = LinearSystem::assemble(ORDER, ORDER, arrays, b.to_vec()).unwrap();

@@ -1,7 +1,8 @@
-//! Iterative refinement: a correction of `x` is found by sweeps in single precision, and what it leaves is
-//! measured in double. Owns when there is a copy of `A` for it, and when sweeps over `A` itself have to do.
+//! Mixed-precision iterative refinement: sweeps over a single-precision copy of `A` compute a
+//! correction of `x`, and the new residual is measured in double precision. This module decides
+//! when to maintain the copy and when to fall back to sweeps over `A` itself.
 //!
-//! This halved the time that a change takes in each of a thousand small systems.
+//! With 1,000 small systems, it halved the time per update.
 //!
 //! Source: Wilkinson 1963; Higham, *Accuracy and Stability of Numerical Algorithms*, ch. 12.
 
@@ -11,35 +12,41 @@ use crate::live::relax::sweep::{NormGoal, SweepEnd};
 use crate::live::system::LiveSystem;
 use crate::live::system::sliced::{CorrectionWorkspace, SlicedCopy, SlicedCorrection, SlicedRows};
 
-/// With more entries the copy leaves the second-level cache, and what sweeps take is memory.
+/// The most entries for which a copy is made. A larger copy exceeds the L2 cache, and sweeps become
+/// memory bound.
 const MAX_COPIED_ENTRIES: usize = 1 << 17;
 
-/// Sweeps over the copy that take as long as one over `A`.
+/// The number of sweeps over the copy that take as long as one pass over `A`.
 const SWEEPS_PER_PASS: u64 = 3;
 
-/// A correction is not made better than to this part of the residual, which single precision is good for.
+/// The best relative residual that one correction aims for, which is what single precision can
+/// deliver.
 const PRECISION: f64 = 1e-5;
 
-/// From this part on, sweeps that leave nearly all that they met have come to the end of it.
+/// Below this relative residual, a sweep that leaves more than `STALL_RATIO` of the residual has
+/// reached the limit of single precision.
 const NEAR_PRECISION: f64 = 1e-3;
 const STALL_RATIO: f64 = 0.99;
 
-/// Above this, in units of the goal, squares of residuals leave the range of single precision.
+/// The largest residual norm, in units of the target, whose squares are safely within the range of
+/// `f32`.
 const MAX_NORM: f64 = 1e15;
 
-/// The least that a correction must take off the residual.
+/// A correction is accepted only if it reduces the residual norm to at most this fraction.
 const MAX_RESIDUAL_RATIO: f64 = 0.5;
 
-/// Requests before the single-precision copy is rebuilt, after `A` outgrew it and after it proved useless.
+/// The number of requests to skip before the single-precision copy is rebuilt: after `A` outgrew
+/// it, and after it proved useless.
 const BACKOFF_OUTGROWN: u32 = 16;
 const BACKOFF_USELESS: u32 = 512;
 
 thread_local! {
-    /// For all systems that a thread corrects by turns, so that it is in the caches: 24 to 48 bytes a row of the largest.
+    /// Scratch space shared by all systems on a thread, so that it stays in the cache. 24 to 48
+    /// bytes per row of the largest system.
     static WORKSPACE: RefCell<Workspace> = RefCell::default();
 }
 
-/// What a correction is made and measured in.
+/// Scratch vectors for computing a correction and measuring its residual.
 #[derive(Debug, Default)]
 struct Workspace {
     correction: CorrectionWorkspace,
@@ -48,9 +55,11 @@ struct Workspace {
 }
 
 impl LiveSystem {
-    /// Corrects `x` until `‖r‖₂` is as small as the goal has it: rows relaxed, what that cost in entries of `A`, and the
-    /// end. Without one where there is no copy of `A` to do it with, or where it did not get there; `x` is then as it
-    /// was, or nearer.
+    /// Corrects `x` until `‖r‖₂` meets the goal. Returns the rows relaxed, the cost in entries of
+    /// `A`, and how it ended.
+    ///
+    /// The end is `None` if there is no single-precision copy of `A` or refinement stopped making
+    /// progress. `x` is then unchanged or improved.
     pub(crate) fn refine_until(
         &mut self,
         max_entries: u64,
@@ -85,7 +94,8 @@ impl LiveSystem {
         (sweeps * self.order() as u64, entries, end)
     }
 
-    /// Whether there is a copy of `A` as it is. O(1), O(entries) for rows that have changed, O(nnz) where it is made.
+    /// Updates or builds the single-precision copy of `A`, and returns whether it is available.
+    /// O(entries of the changed rows), or O(nnz) if it is built.
     pub(crate) fn ensure_sliced_copy(&mut self) -> bool {
         if self.matrix.nonzeros() > MAX_COPIED_ENTRIES {
             self.sliced = SlicedCopy::NONE;
@@ -111,8 +121,9 @@ impl LiveSystem {
         matches!(self.sliced, SlicedCopy::Built { .. })
     }
 
-    /// One correction: its sweeps, 0 where the residual is beyond it, and the norm that it leaves. None where it takes too
-    /// little off; then `(x, r)` is what it was.
+    /// Computes and applies one correction. Returns the number of sweeps, which is 0 if the
+    /// residual is out of range, and the new residual norm. The norm is `None` if the correction
+    /// helps too little; `(x, r)` is then unchanged.
     fn correct(&mut self, max_sweeps: u64, goal: NormGoal) -> (u64, Option<f64>) {
         let mut workspace = WORKSPACE.take();
         let corrected = self.correct_with(&mut workspace, max_sweeps, goal);
@@ -138,8 +149,8 @@ impl LiveSystem {
         }
         let (mut sweeps, mut sweep_norm) = (1, correction.sweep());
         let reduction = self.sweep_reduction.unwrap_or(MAX_RESIDUAL_RATIO);
-        // Sweeps are busy with what is in the caches: what the measurement reads can come meanwhile. Of a thousand systems
-        // in turns that takes 3 µs off 53.
+        // The sweeps work on cached data, so prefetch what the measurement will read. With 1,000
+        // interleaved systems, this saves 3 µs out of 53.
         let stored = self.matrix.stored_rows();
         while sweep_norm * reduction > 1.0
             && sweep_norm > PRECISION * norm_before
@@ -163,12 +174,12 @@ impl LiveSystem {
         let corrected = self.nodes.iter().zip(correction.solution());
         x.clear();
         x.extend(corrected.map(|(node, error)| node.x + unit * error));
-        // All of it is written.
+        // Stale contents are harmless: every entry is overwritten.
         measured.resize(x.len(), 0.0);
         let norm = self.matrix.residual(x, &self.rhs, measured);
-        // What the budget has cut short is worth what it is.
+        // If the budget cut the sweeps short, accept any improvement.
         let max_ratio = if sweeps == max_sweeps { 1.0 } else { MAX_RESIDUAL_RATIO };
-        // Not so where it is no number.
+        // False if `norm` is NaN.
         let helps = norm <= max_ratio * norm_before * unit;
         if !helps {
             return (sweeps, None);
@@ -209,7 +220,7 @@ mod tests {
                 .unwrap();
         let report = system.relax_to(&proof, 1 << 40, Some(GOAL)).unwrap();
         assert!(matches!(report.end, RelaxationEnd::NormReached { .. } | RelaxationEnd::Settled));
-        // By a dense product that shares nothing with what was measured.
+        // Check with a residual computed independently of the solver's own measurement.
         let residual = |row: usize| {
             let products =
                 system.matrix().row(row).map(|(col, value)| value * system.x(col as usize));
@@ -227,7 +238,7 @@ mod tests {
     fn repeated_sweeps_build_and_maintain_sliced_copy() {
         let mut system = live_system();
         relax(&mut system);
-        assert!(!has_sliced_copy(&system), "there may be no second time");
+        assert!(!has_sliced_copy(&system), "the first run must not build the copy");
         for round in 0..200 {
             apply_update(&mut system, |update| {
                 update.edit_rhs(round, Change::Set(1.0 + round as f64), None);
@@ -262,7 +273,7 @@ mod tests {
         apply_update(&mut system, |update| update.edit_rhs(5, Change::Set(3.0), None));
         relax(&mut system);
         assert!(has_sliced_copy(&system));
-        // A system of which the copy knows nothing.
+        // Attach the copy to an unrelated system.
         let other = gallery::diagonally_dominant(ORDER, 5 * ORDER, 4).unwrap();
         let mut other = LiveSystem::new(other, &[0.0; ORDER], 1e-10, 1 << 20).unwrap();
         other.sliced = system.sliced;
@@ -271,7 +282,7 @@ mod tests {
         relax(&mut other);
     }
 
-    /// Systems that sweeps come to an end with slowly and at once.
+    /// Covers one system on which sweeps converge slowly and one on which they converge quickly.
     #[test]
     fn work_stays_within_budget() {
         for system in [

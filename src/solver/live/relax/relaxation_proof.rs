@@ -1,46 +1,49 @@
-//! What allows relaxation, and for how long. Push and ordered sweeps diverge on matrices of the
-//! wrong class, so they run on a relaxation proof alone; what it is founded on is found out elsewhere.
+//! The proof that relaxation converges on one version of a matrix. Push and ordered sweeps can
+//! diverge on other matrices, so they require a [`RelaxationProof`]. The `proof` module establishes
+//! it.
 
 /// Why relaxation converges.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum ProofBasis {
-    /// `v > 0` with `⟨A⟩ v > 0`: `Σ wᵢ |rᵢ|` falls with every push, for `w > 0` with `wᵀ ⟨A⟩ > 0`.
+    /// There is a `v > 0` with `⟨A⟩ v > 0`. Every push then decreases `Σ wᵢ |rᵢ|`, for any `w > 0`
+    /// with `wᵀ ⟨A⟩ > 0`.
     HMatrix {
-        /// `min (⟨A⟩ v)ᵢ / vᵢ`, which the witness still has to lose.
+        /// `min (⟨A⟩ v)ᵢ / vᵢ`: how much dominance a row can lose before the proof fails.
         margin: f64,
     },
-    /// The `A`-norm of the error falls with every push.
+    /// Every push decreases the `A`-norm of the error.
     #[cfg(test)]
     SymmetricPositiveDefinite,
 }
 
-/// Says that relaxation converges on one version of a matrix.
+/// A token that certifies that relaxation converges on one version of a matrix.
 ///
-/// Only whoever has checked may issue one. A change of an entry makes it stale: what was true of the
-/// version before need not be true any more, and whoever keeps the ground issues the next one.
+/// Only code that has verified the basis may create one. Changing any entry of the matrix makes it
+/// stale, and a new one must be issued.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RelaxationProof {
     basis: ProofBasis,
     version: u64,
 }
 
-/// Why nothing was relaxed.
+/// Why a relaxation proof is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 pub enum RelaxationError {
-    #[error("the witness has no margin: min (<A>v)_i / v_i is {margin}, it must be above 0")]
+    #[error("expected a positive H-matrix margin min (<A>v)_i / v_i, found {margin}")]
     NoMargin { margin: f64 },
-    /// `A` has changed since the relaxation proof was issued, and nobody has said that it still holds.
+    /// `A` has changed since the proof was issued.
     #[error(
-        "the relaxation_proof is for version {proven} of the matrix, which is at version {current}"
+        "the relaxation proof is for matrix version {proven}, but the current version is {current}"
     )]
     Stale { proven: u64, current: u64 },
 }
 
 impl RelaxationProof {
-    /// Founds a relaxation proof for [`LiveMatrix::version`](super::LiveMatrix::version) `version`.
+    /// Creates a proof for the given [matrix
+    /// version](crate::live::system::matrix::LiveMatrix::version).
     ///
     /// # Errors
-    /// A witness without margin is no witness.
+    /// Returns [`RelaxationError::NoMargin`] unless the margin is positive.
     pub fn new(basis: ProofBasis, version: u64) -> Result<Self, RelaxationError> {
         match basis {
             ProofBasis::HMatrix { margin } if margin > 0.0 => Ok(Self { basis, version }),

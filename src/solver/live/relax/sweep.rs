@@ -1,5 +1,5 @@
-//! Ordered sweeps, for when so many rows are active that picking them costs more than passing over
-//! all, and the relaxation that changes between push and sweeps.
+//! Ordered (Gauss-Seidel) sweeps, and the logic that switches between push and sweeps. Sweeps are
+//! used when so many rows are active that selecting them costs more than a pass over all rows.
 
 use crate::live::relax::push::{PushEnd, RelaxationReport};
 use crate::live::relax::relaxation_proof::{RelaxationError, RelaxationProof};
@@ -9,63 +9,67 @@ use crate::live::system::resume_point::ResumePoint;
 use crate::sparse::huge_pages;
 use crate::sparse::kernel::{AccessPattern, truncated};
 
-/// When one round of push relaxes more than this part of the rows, sweeps take over: they read `x`
-/// where push writes `r`, and need no set. On a random dominant matrix a row of a sweep costs a third
-/// of a row of push, but a sweep takes every row: take-overs at a sixteenth, a quarter, a third and a
-/// half of 10,000 rows made a single change cost 292, 147, 125 and 113 µs.
+/// Sweeps take over when one round of push relaxes at least n / `DENSE_DIVISOR` rows. They read `x`
+/// where push writes `r`, and need no active set.
+///
+/// On a random diagonally dominant matrix, a row costs a third as much in a sweep as in push, but a
+/// sweep visits every row. With 10,000 rows, switching at 1/16, 1/4, 1/3 and 1/2 of the rows made a
+/// single edit cost 292, 147, 125 and 113 µs.
 const DENSE_DIVISOR: usize = 2;
 
-/// Sweeps stop when they find fewer than this part of the rows at or above their threshold: push ends it.
+/// Sweeps hand over to push when at most n / `SPARSE_DIVISOR` rows are active.
 const SPARSE_DIVISOR: usize = 8;
 
-/// Fewer rows than this are no crowd.
+/// The minimum number of active rows that counts as dense.
 const MIN_DENSE_ROWS: usize = 64;
 
-/// Rows are a crowd as well when their residuals over their thresholds add up to this many times the
-/// entries of `A`: push would spread them over all rows first. A single change of a thousandth on the
-/// matrix above comes to 2, a hundred to 200.
+/// Active rows also count as dense if the sum of their residual / threshold ratios reaches this
+/// multiple of nnz, because push would spread the residual over all rows. On a random diagonally
+/// dominant matrix of 10,000 rows, one edit by 0.1% gives 2, and 100 such edits give 200.
 const DENSE_MASS: f64 = 16.0;
 
-/// Of an `A` with at most so many entries, of which there is a copy for sweeps, this is enough: passing over all of
-/// it takes less than fetching what push picks. Less than this push brings down with few steps.
+/// If `A` has at most `MAX_SPREADING_ENTRIES` entries and a single-precision copy, `SPREADING_MASS`
+/// is enough to prefer sweeps: a full pass is faster than the scattered reads of push. Below that
+/// mass, push finishes in a few steps.
 const MAX_SPREADING_ENTRIES: usize = 1 << 13;
 const SPREADING_MASS: f64 = 0.5;
 
-/// Rows that are looked at for it.
+/// Maximum number of active rows sampled to estimate the density.
 const DENSITY_SAMPLE_ROWS: usize = 1_024;
 
-/// With a norm to be reached, rows at or above their threshold are left to push when they are fewer than
-/// this part.
+/// Replaces `SPARSE_DIVISOR` when there is a norm goal.
 const SPARSE_DIVISOR_WITH_GOAL: usize = 64;
 
-/// Sweeps that leave more than this part of what they met may have come to the rounding of `x`.
+/// A sweep that leaves more than this fraction of the residual norm may be limited by the rounding
+/// of `x`.
 const SLOW_RATIO: f64 = 0.5;
 
-/// Where relaxation may stop before every row is below its threshold.
+/// The residual norm at which relaxation may stop, even if some rows are still active.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NormGoal {
-    /// `‖r‖₂` as measured that is small enough.
+    /// The largest acceptable measured `‖r‖₂`.
     pub threshold: f64,
-    /// What sweeps aim at, below it: a little that changes afterwards then costs no sweep.
+    /// The norm that sweeps aim for. It is below `threshold`, so that a small later update needs no
+    /// sweep.
     pub target: f64,
 }
 
-/// What there is to be relaxed.
+/// How much of the system needs relaxing, which decides between push and sweeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ActiveDensity {
-    /// Few rows, or hardly anything: push does it.
+    /// Few active rows or a small residual: use push.
     Sparse,
-    /// Few rows that push would spread over many: sweeps do it sooner where they are cheap.
+    /// Few active rows, whose residual push would spread over many: use sweeps if they are cheap.
     Spreading,
-    /// Many rows, or much: sweeps do it.
+    /// Many active rows or a large residual: use sweeps.
     Dense,
 }
 
-/// How a run of sweeps ended inside.
+/// Why a sequence of sweeps ended.
 pub(crate) enum SweepEnd {
-    /// Few rows are left.
+    /// Few active rows are left.
     Sparse,
-    /// `‖r‖₂` as measured is small enough.
+    /// The measured `‖r‖₂` meets the goal.
     NormReached {
         norm: f64,
     },
@@ -73,20 +77,21 @@ pub(crate) enum SweepEnd {
     Failed(RelaxationEnd),
 }
 
-/// What a sweep has met, each row just before it was relaxed.
+/// Statistics of the residuals that a sweep saw, each taken just before its row was relaxed.
 struct SweepStats {
     /// `Σ rᵢ²`.
     sum_of_squares: f64,
-    /// Rows at or above their threshold; where sweeps are slow those that could be moved.
+    /// Rows at or above their threshold. In slow sweeps, rows whose step is lost to rounding are
+    /// excluded.
     active_rows: usize,
 }
 
 impl LiveSystem {
-    /// Makes every row fall below its threshold, by push while few rows are active and by ordered
+    /// Brings every row below its threshold, using push while few rows are active and ordered
     /// sweeps while many are.
     ///
     /// # Errors
-    /// `relaxation_proof` is for another version of `A`; nothing was done.
+    /// `proof` is for another version of `A`. Nothing is changed.
     #[cfg(test)]
     pub fn relax(
         &mut self,
@@ -96,10 +101,11 @@ impl LiveSystem {
         self.relax_to(proof, max_entries, None)
     }
 
-    /// The same, but sweeps end as soon as `‖r‖₂` is as small as the goal has it.
+    /// Brings every row below its threshold, using push while few rows are active and ordered
+    /// sweeps while many are. With a `goal`, sweeps stop as soon as `‖r‖₂` meets it.
     ///
     /// # Errors
-    /// As for [`relax`](Self::relax).
+    /// `proof` is for another version of `A`. Nothing is changed.
     pub(crate) fn relax_to(
         &mut self,
         proof: &RelaxationProof,
@@ -111,7 +117,7 @@ impl LiveSystem {
         let mut report = RelaxationReport { steps: 0, entries: 0, end: RelaxationEnd::OverBudget };
         let mut density = self.density();
         loop {
-            // What is too little for a sweep and its measurement is enough for some pushes.
+            // A budget too small for a sweep and its measurement still allows some pushes.
             let has_passes = max_entries - report.entries >= 2 * self.matrix.nonzeros() as u64;
             let should_sweep = has_passes
                 && match density {
@@ -128,14 +134,14 @@ impl LiveSystem {
                     return Ok(RelaxationReport { end, ..report });
                 }
             }
-            // What sweeps leave is for push.
+            // Push handles whatever the sweeps leave.
             density = ActiveDensity::Sparse;
             let (steps, entries, end) = self.refine_or_sweep(max_entries - report.entries, goal);
             report.steps += steps;
             report.entries += entries;
             match end {
                 SweepEnd::Sparse => {}
-                // What is left of the budget may be enough for push.
+                // The remaining budget may be enough for push.
                 SweepEnd::OverBudget if entries > 0 && !self.is_dense() => {}
                 SweepEnd::OverBudget => {
                     if entries == 0 {
@@ -154,7 +160,7 @@ impl LiveSystem {
         }
     }
 
-    /// By corrections where they get to the goal, else by sweeps over `A` itself.
+    /// Tries mixed-precision refinement, and falls back to sweeps over `A` itself.
     fn refine_or_sweep(
         &mut self,
         max_entries: u64,
@@ -169,12 +175,13 @@ impl LiveSystem {
         (steps_before + steps, entries_before + entries, end)
     }
 
-    /// Whether so much is to be relaxed that sweeps do it sooner.
+    /// Returns whether sweeps are predicted to be faster than push.
     pub(crate) fn is_dense(&self) -> bool {
         self.density() == ActiveDensity::Dense
     }
 
-    /// By a thousand of the rows. A push that was interrupted goes on: what it serves in a round will tell.
+    /// Estimates the density from a sample of the active rows. An interrupted push always resumes,
+    /// because the size of its next round will reveal the density.
     fn density(&self) -> ActiveDensity {
         match self.resume_point {
             Some(ResumePoint::Push(_)) => return ActiveDensity::Sparse,
@@ -191,7 +198,8 @@ impl LiveSystem {
         }
     }
 
-    /// Rows that are to be relaxed, and their residuals over their thresholds for each entry of `A`; at about.
+    /// Estimates the number of active rows and their mass: the sum of residual / threshold, divided
+    /// by nnz.
     fn active_load(&self) -> (f64, f64) {
         let (mut rows, mut residuals) = (0.0, 0.0);
         self.sample_active(DENSITY_SAMPLE_ROWS, |node, weight| {
@@ -201,20 +209,21 @@ impl LiveSystem {
         (rows, residuals / self.threshold.value() / self.matrix.nonzeros() as f64)
     }
 
-    /// Passes over `A` that sweeps and their measurement are foreseen to take to the goal; 0 where no sweep has
-    /// told yet.
+    /// Predicts the passes over `A` that sweeps and their measurement need to reach the goal.
+    /// Returns 0 until a sweep has measured the contraction rate.
     pub(crate) fn predicted_passes(&self, goal: NormGoal) -> u64 {
         let Some(contraction) = self.contraction else { return 0 };
         let sweeps = (goal.target / self.approx_active_norm()).ln() / contraction.ln();
         (sweeps.ceil().max(0.0) as u64).saturating_add(2)
     }
 
-    /// Gauss-Seidel sweeps until few rows are left at or above their threshold or the goal is reached, and
-    /// a measurement of what they leave; each costs one pass over `A`. After a failure `(x, r)` is what
-    /// it was before, or what was measured last.
+    /// Runs Gauss-Seidel sweeps until few rows are active or the goal is reached, then measures the
+    /// residual. Each sweep and each measurement costs one pass over `A`. After a failure, `(x, r)`
+    /// is as it was at the start or at the last measurement.
     ///
-    /// What a sweep leaves is not what it has met: it is foreseen to be smaller by as much as when that was
-    /// measured last, in this run or one before; until then by what the last sweep brought.
+    /// A sweep sees each residual only before relaxing the row. The norm after the sweep is
+    /// predicted from the reduction at the last measurement, possibly in an earlier run, or else
+    /// from the ratio of the last two sweeps.
     fn sweep_until(&mut self, max_entries: u64, goal: Option<NormGoal>) -> (u64, u64, SweepEnd) {
         let product = self.matrix.nonzeros() as u64;
         let max_passes = max_entries / product.max(1);
@@ -263,7 +272,7 @@ impl LiveSystem {
             let end = match goal {
                 Some(goal) if norm <= goal.threshold => SweepEnd::NormReached { norm },
                 _ if is_sparse => SweepEnd::Sparse,
-                // A sweep without its measurement would be lost.
+                // There is no budget for another sweep and its measurement.
                 _ if passes + 2 > max_passes => SweepEnd::OverBudget,
                 _ => continue,
             };
@@ -271,7 +280,8 @@ impl LiveSystem {
         }
     }
 
-    /// The upper halves of `1 / aᵢᵢ`, lying closer than in the nodes. O(n).
+    /// Copies the upper 32 bits of every `1 / aᵢᵢ` into a vector, which is more compact than the
+    /// nodes. O(n).
     fn inverse_diagonals(&self) -> Vec<u32> {
         let mut inverses = huge_pages::filled(0, self.order());
         inverses
@@ -281,7 +291,8 @@ impl LiveSystem {
         inverses
     }
 
-    /// One sweep over all rows; `is_slow` where rounding of `x` is to be looked at.
+    /// Runs one sweep over all rows and checks for divergence. If `is_slow`, rows whose step is
+    /// lost to rounding do not count as active.
     fn sweep_all(
         &self,
         inverses: &[u32],
@@ -309,7 +320,7 @@ impl LiveSystem {
                 self.sweep::<{ AccessPattern::SCATTERED }, true>(inverses, x)
             }
         };
-        // At least the largest residual met; not a number where one was not.
+        // The sum bounds every squared residual of the sweep, and is NaN if any of them was.
         match stats.sum_of_squares <= divergence_limit * divergence_limit
             && stats.sum_of_squares.is_finite()
         {
@@ -318,8 +329,9 @@ impl LiveSystem {
         }
     }
 
-    /// One sweep over all rows, `xᵢ += (bᵢ − aᵢ · x) / aᵢᵢ`. Whether rows can be moved is counted where
-    /// `CHECK_ROUNDING`: it takes a quarter of the time of a sweep in cache.
+    /// Runs one sweep over all rows: `xᵢ += (bᵢ − aᵢ · x) / aᵢᵢ`. Steps lost to rounding are
+    /// detected only if `CHECK_ROUNDING` is set, because the check takes a quarter of the time of
+    /// an in-cache sweep.
     fn sweep<const ACCESS_PATTERN: u8, const CHECK_ROUNDING: bool>(
         &self,
         inverses: &[u32],
@@ -351,7 +363,8 @@ impl LiveSystem {
         stats
     }
 
-    /// What has gone wrong in a sweep that left `x`, by the residuals now.
+    /// Recomputes the residual of `x` after a suspicious sweep, and reports the first row that
+    /// diverged or is not finite.
     #[cold]
     fn diagnose_failure(&self, x: &[f64], divergence_limit: f64) -> Option<RelaxationEnd> {
         let mut measured = vec![0.0; self.order()];

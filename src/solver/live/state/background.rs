@@ -1,5 +1,7 @@
-//! Set-ups that leave the engine and come home: which one may go, and that only one is out at a time. Nobody else keeps
-//! a record of it: engines are told what is [pending](Pending), and get what has changed since when it comes home.
+//! Background setups: decides which setups can be detached, and installs their results.
+//!
+//! At most one runs at a time, and [`PendingSetup`] is its only record. Strategies are told what is
+//! pending, and receive the intervening updates when it completes.
 
 use super::LiveState;
 use super::setup::{PendingSetup, SetupJob, SetupOutput, SetupResult, SetupTask};
@@ -9,9 +11,9 @@ use crate::live::system::change_log::ChangeLog;
 use crate::types::outcome::Work;
 
 impl LiveState {
-    /// Whether the set-up that an engine [offers](Self::offers) can be made apart from it. Not while one
-    /// is out, and not where it can only be made on the spot: it is a pass over a vector, or does not fit
-    /// into the memory beside a snapshot.
+    /// Returns whether the next setup of `strategy` can run in the background. It cannot if another
+    /// setup is pending, if it is only a pass over a vector, or if it does not fit in the memory
+    /// limit together with a snapshot.
     pub fn can_detach(&self, strategy: Strategy) -> bool {
         let snapshot_bytes = self.system.snapshot_bytes();
         self.pending.is_none()
@@ -38,9 +40,9 @@ impl LiveState {
             }
     }
 
-    /// Gives the set-up of an engine out, to be made apart from this one, which goes on: changes are
-    /// followed, other engines work, and this one too where it can do without. None where it
-    /// [cannot be](Self::can_detach). O(nnz + n).
+    /// Detaches the next setup of `strategy` as a background job. Meanwhile, updates are applied
+    /// and any strategy that does not need the result keeps working. Returns `None` unless
+    /// [`can_detach`](Self::can_detach) holds. O(nnz + n).
     pub fn detach(&mut self, strategy: Strategy) -> Option<SetupJob> {
         if !self.can_detach(strategy) {
             return None;
@@ -78,46 +80,49 @@ impl LiveState {
         Some(SetupJob { strategy, task, cancel: self.cancel.clone() })
     }
 
-    /// Whether the system is settled and a search for a witness, made apart, may prove its bound.
+    /// Returns whether the system is settled and a background search for a scaling vector might
+    /// prove its error bound.
     pub fn wants_proof(&self) -> bool {
         self.is_settled()
             && self.tolerance.rhs_norm() > 0.0
             && self.can_detach(Strategy::Relaxation)
     }
 
-    /// Gives that search out, as [`detach`](Self::detach); none unless it is
-    /// [wanted](Self::wants_proof).
+    /// Detaches the search for a scaling vector, like [`detach`](Self::detach). Returns `None`
+    /// unless [`wants_proof`](Self::wants_proof) holds.
     pub fn detach_proof_search(&mut self) -> Option<SetupJob> {
         self.wants_proof().then(|| self.detach(Strategy::Relaxation))?
     }
 
-    /// Whose set-up is out.
+    /// Returns the strategy whose setup is running in the background.
     pub fn pending_strategy(&self) -> Option<Strategy> {
         self.pending.as_ref().map(|pending| pending.strategy)
     }
 
-    /// Whether this is being set up elsewhere.
+    /// Returns whether a setup of this kind is running in the background.
     pub(super) fn is_pending(&self, kind: SetupKind) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.kind == kind)
     }
 
-    /// Takes over what a job has made, for the system as it is now. What has changed since the snapshot is
-    /// worked into a witness here (O(1) for each place, or one pass over `A`) and into a factor of the path
-    /// when it works; a method's factor or preconditioner is taken as it is. Says what was set up, with
-    /// the work of the job.
+    /// Installs the result of a background job, and reports what was set up and the work of the
+    /// job.
+    ///
+    /// Updates since the snapshot are replayed on a scaling vector immediately (O(1) per changed
+    /// entry, or one pass over `A`), and on an updatable factor at its next use. A method's factor
+    /// or preconditioner is installed unchanged.
     ///
     /// # Panics
-    /// Unless the job is the one that is out.
+    /// Panics if `setup` does not belong to the pending job.
     pub fn install_setup(&mut self, setup: SetupResult) -> WorkReport {
         let pending = self.pending.take().filter(|pending| pending.strategy == setup.strategy);
         let PendingSetup { version, change_log, .. } =
-            pending.expect("what is taken over was given out");
+            pending.expect("the result belongs to the pending setup");
         let mut result = self.install_output(setup.output, change_log);
         self.check_progress(&result);
         if let WorkEnd::Prepared(preparation) = &mut result.end {
             preparation.description += &match self.version - version {
                 0 => "; in the background".to_owned(),
-                changes => format!("; in the background, {changes} changes ago"),
+                changes => format!("; in the background (updates since: {changes})"),
             };
         }
         result
@@ -126,12 +131,14 @@ impl LiveState {
     fn install_output(&mut self, output: SetupOutput, change_log: ChangeLog) -> WorkReport {
         match output {
             SetupOutput::FactorUpdate(built) => {
-                let factor_update =
-                    self.factor_update.as_mut().expect("a path that was given out is there");
+                let factor_update = self
+                    .factor_update
+                    .as_mut()
+                    .expect("the strategy that detached this setup still exists");
                 let result = factor_update.install_setup(built, change_log, &self.system);
                 if factor_update.is_ready() {
                     self.warm.abandon();
-                    // Two factors of one matrix would be one too many.
+                    // Avoid holding two factorizations of the same matrix.
                     self.warm.release_factor();
                 }
                 result
@@ -157,8 +164,8 @@ impl LiveState {
         }
     }
 
-    /// The job that is out will not come home, for this reason. Its engine goes on with what it has; it
-    /// waits for changes before it asks again, or counts as failed where it has nothing.
+    /// Records that the pending job will never complete. Its strategy continues with what it has
+    /// and backs off before the next setup, or fails if it has nothing to continue with.
     pub fn fail_setup(&mut self, reason: &str) {
         match self.pending.take().map(|pending| pending.kind) {
             None => {}
@@ -171,7 +178,8 @@ impl LiveState {
         }
     }
 
-    /// The most that an engine's set-up can take on the spot, which may be far more than what is foreseen.
+    /// Returns the worst-case work of running the setup of `strategy` in the foreground, which may
+    /// far exceed `predicted`.
     pub fn max_setup_work(&self, strategy: Strategy, predicted: Work) -> Work {
         match strategy {
             Strategy::Relaxation => {
@@ -184,9 +192,9 @@ impl LiveState {
         }
     }
 
-    /// Bytes that the next step is predicted to take beyond [`memory_bytes`](Self::memory_bytes): those of
-    /// a factorisation or a hierarchy, with the snapshot that it is made of. None of it counts twice: what
-    /// is out counts with its job.
+    /// Predicts the bytes that the next step needs beyond [`memory_bytes`](Self::memory_bytes): a
+    /// factorization or multigrid hierarchy, plus its snapshot. A pending setup is excluded,
+    /// because its job accounts for it.
     pub fn next_step_bytes(&self) -> u64 {
         if self.needs_cold_solve() {
             return self.next_cold_bytes();

@@ -1,12 +1,14 @@
-//! New solves of a live system as a whole, for systems that the engines of changes are not made for: singular
-//! ones, rows of very different scales, and whatever those engines have not settled. What a live session says of
-//! such a system is then what a new session says of it.
+//! The fallback to a cold solve, for systems that the incremental strategies cannot handle:
+//! singular systems, badly scaled rows, and anything that they fail to settle. A live session then
+//! reports the same diagnosis as a new session would.
 //!
-//! The solve works on a copy, from zero, so that nothing of an `x` that solved nothing stays. Changes on the way
-//! are for the next one. While only `b` changes, the next one has the factor of the last.
+//! The cold solve works on a copy and starts from zero, so a meaningless earlier `x` leaves no
+//! trace. Updates that arrive meanwhile wait for the next cold solve, which reuses the
+//! factorization if only `b` has changed.
 //!
-//! The same machinery resolves updates near the rounding floor when no factorization is in use. A correction solve
-//! computes `r = b − A x` in twice the working precision, solves `A d = r`, and rounds `x + d` once.
+//! The same machinery resolves updates near the rounding floor when no factorization is in use. A
+//! correction solve computes `r = b − A x` in twice the working precision, solves `A d = r`, and
+//! rounds `x + d` once.
 
 use super::LiveState;
 use super::norm_estimate::InverseNormEstimate;
@@ -21,28 +23,30 @@ use crate::types::options::Options;
 use crate::types::outcome::{MethodError, Outcome, Preparation, Step, StopReason, Work};
 use crate::types::undetermined::Undetermined;
 
-/// The range of tolerances for a correction solve. Below it, the correction has a rounding floor of its own.
+/// The range of tolerances for a correction solve. Below it, the correction has a rounding floor of
+/// its own.
 const CORRECTION_TOLERANCES: (f64, f64) = (1e-12, 1e-2);
 
-/// Correction solves for one version. Each gains up to 12 digits, and live values span 60.
+/// Maximum number of correction solves for one version. Each gains up to 12 digits, and live values
+/// span 60.
 const MAX_CORRECTIONS: u32 = 8;
 
-/// Who solves the whole system, and what was found out so.
+/// The state of the cold-solve fallback and its latest result.
 #[derive(Debug, Default)]
 pub(super) struct ColdFallback {
-    /// Only a new solve may call the system settled.
+    /// Whether only a cold solve may declare the system settled.
     is_required: bool,
     running: Option<RunningSolve>,
     /// A finished solve with a factorization or preconditioner of the current matrix.
     reusable: Option<Box<ColdSolve>>,
-    /// The version that changed the matrix last.
+    /// The last version that changed the matrix.
     matrix_version: u64,
     result: Option<ColdResult>,
-    /// The version that was corrected last, and how many times.
+    /// The last version that was corrected, and how many times.
     corrections: (u64, u32),
 }
 
-/// A solve that is under way.
+/// A cold solve in progress.
 #[derive(Debug)]
 struct RunningSolve {
     solve: Box<ColdSolve>,
@@ -50,7 +54,7 @@ struct RunningSolve {
     target: SolveTarget,
 }
 
-/// What a solve solves for.
+/// What a cold solve computes.
 #[derive(Debug, Clone, Copy)]
 enum SolveTarget {
     Solution,
@@ -60,7 +64,7 @@ enum SolveTarget {
     },
 }
 
-/// What a solve came to.
+/// The result of a cold solve for one version.
 #[derive(Debug)]
 struct ColdResult {
     version: u64,
@@ -69,24 +73,24 @@ struct ColdResult {
     accuracy: Accuracy,
 }
 
-/// What one piece of a new solve came to.
+/// The result of one piece of work on a cold solve.
 #[derive(Debug)]
 pub enum FallbackStep {
     Advanced(Work),
     Prepared(Preparation),
-    /// `x` solves the system of the present version, or of an earlier one.
+    /// `x` solves the current version or an earlier one.
     Settled(Work),
     Stopped(StopReason),
     Rejected(MethodError),
 }
 
 impl LiveState {
-    /// Whether the whole system is to be solved before anybody else works.
+    /// Returns whether a cold solve is running or due. It takes precedence over all strategies.
     pub fn needs_cold_solve(&self) -> bool {
         self.fallback.running.is_some() || self.next_cold_target().is_some()
     }
 
-    /// What the next solve would solve for, if one is due.
+    /// Returns the target of the next cold solve, if one is due.
     fn next_cold_target(&self) -> Option<SolveTarget> {
         let may_correct = match self.cold_result() {
             None if self.fallback.is_required => return Some(SolveTarget::Solution),
@@ -98,14 +102,16 @@ impl LiveState {
             .then_some(SolveTarget::Correction { residual_threshold })
     }
 
-    /// Has the whole system solved, because nobody settles it. Once for each version; whether it will be.
+    /// Requests a cold solve of the current version. Returns `false` if this version has already
+    /// had one.
     pub fn request_cold_solve(&mut self) -> bool {
         let is_new = self.cold_result().is_none();
         self.fallback.is_required |= is_new;
         is_new
     }
 
-    /// What the next piece of a new solve is expected to take, and whether that is a set-up.
+    /// Returns the predicted work of the next piece of the cold solve, and whether that piece is a
+    /// setup.
     pub fn next_cold_work(&self) -> (Work, bool) {
         match &self.fallback.running {
             Some(RunningSolve { solve, .. }) => (solve.next_step_work(), !solve.is_ready()),
@@ -113,13 +119,13 @@ impl LiveState {
         }
     }
 
-    /// A copy of the system, and its analysis.
+    /// Returns the work of copying and analyzing the system.
     fn copy_work(&self) -> Work {
         let nonzeros = 8 * self.system.matrix().nonzeros() as u64 + self.system.order() as u64;
         Work { nonzeros, flops: nonzeros }
     }
 
-    /// Bytes that the next piece is predicted to take beyond those that are held.
+    /// Predicts the additional bytes that the next piece of the cold solve needs.
     pub(super) fn next_cold_bytes(&self) -> u64 {
         match (&self.fallback.running, &self.fallback.reusable) {
             (Some(RunningSolve { solve, .. }), _) => solve.next_step_bytes(),
@@ -128,7 +134,8 @@ impl LiveState {
         }
     }
 
-    /// Does the next piece of it: the copy, a set-up, or as many iterations as fit into `max_entries`.
+    /// Does the next piece of the cold solve: the copy, a setup, or about `max_entries` entries'
+    /// worth of iterations.
     pub fn advance_cold_solve(&mut self, max_entries: u64) -> FallbackStep {
         let Some(mut running) = self.fallback.running.take() else {
             return self.begin_cold_solve();
@@ -141,7 +148,7 @@ impl LiveState {
                     return FallbackStep::Prepared(preparation);
                 }
                 Step::Iterated(progress) => work += progress.work,
-                // A set-up may follow, which is a piece of its own.
+                // A setup may follow, and it must be a separate piece of work.
                 Step::Switched(_) => break,
                 Step::Finished(outcome) => {
                     let RunningSolve { solve, version, target } = running;
@@ -167,7 +174,7 @@ impl LiveState {
         let (rhs, tolerance) = match target {
             SolveTarget::Solution => (self.system.rhs().to_vec(), self.options().tolerance),
             SolveTarget::Correction { .. } => {
-                // The correction is relative to x as it is now.
+                // The correction is relative to the current `x`, which a warm run must not replace.
                 self.warm.abandon();
                 let residual = self.system.accurate_residual(&self.copy_x());
                 let target_norm =
@@ -189,7 +196,7 @@ impl LiveState {
                 self.fallback.running = Some(RunningSolve { solve, version: self.version, target });
                 FallbackStep::Advanced(work)
             }
-            // Nobody needs a method for that.
+            // `b = 0` is solved by `x = 0`, whatever the method.
             Err(_) if self.solve_if_rhs_is_zero() => {
                 let result = ColdResult { is_solved: true, ..ColdResult::unsolved(self.version) };
                 self.fallback.result = Some(result);
@@ -209,13 +216,13 @@ impl LiveState {
             return Ok(solve.with_rhs(rhs, tolerance));
         }
         let system = LinearSystem::new(self.system.matrix().to_matrix(), rhs)
-            .expect("values are checked before they are stored");
+            .expect("values are validated before they are stored");
         let analysis = Analysis::new(&system);
         ColdSolve::new(system, analysis, None, Options { tolerance, ..self.options().clone() })
     }
 
-    /// Adds a correction to `x`. Without a solve from scratch to vouch for the version, the result has to meet the
-    /// ordinary thresholds, or that solve follows.
+    /// Adds a correction to `x`. Unless a cold solve has already accepted this version, the result
+    /// must meet the ordinary thresholds, or a cold solve follows.
     fn apply_correction(
         &mut self,
         mut solve: Box<ColdSolve>,
@@ -227,7 +234,8 @@ impl LiveState {
         let has_cold_result = self.fallback.result.as_ref().is_some_and(|it| it.version == version);
         let is_usable = match &outcome {
             Outcome::Converged { .. } => has_cold_result || solve.undetermined().is_empty(),
-            // What is left is the imbalance of a singular system, which was found to be within the tolerance.
+            // The remaining residual is the imbalance of a singular system, which was found to be
+            // within the tolerance.
             Outcome::Stopped(StopReason::Inconsistent { .. }) => has_cold_result,
             Outcome::Stopped(_) => false,
         };
@@ -239,7 +247,8 @@ impl LiveState {
         if let Some(result) = self.fallback.result.as_mut().filter(|_| has_cold_result) {
             result.tighten(solve.error_bound(), kernel::max_abs(&x));
         }
-        // One correction gains at most 12 digits. Another one follows if this one started above the floor and paid off.
+        // One correction gains at most 12 digits. Another follows if this one started above the
+        // rounding floor and was effective.
         let (before, after) = (solve.rhs_norm(), solve.true_residual_norm());
         let (last, count) = self.fallback.corrections;
         self.fallback.corrections = (version, if last == version { count + 1 } else { 1 });
@@ -265,15 +274,15 @@ impl LiveState {
         FallbackStep::Settled(work)
     }
 
-    /// Decides what follows a correction solve that failed. `is_last` tells whether the current version has already been
-    /// solved from scratch.
+    /// Decides what follows a failed correction solve. `is_last` is true if the current version has
+    /// already been solved from scratch.
     fn reject_correction(&mut self, outcome: Outcome, is_last: bool, work: Work) -> FallbackStep {
         match outcome {
             _ if !is_last => {
                 self.request_cold_solve();
                 FallbackStep::Advanced(work)
             }
-            // Rounding allows nothing better than the solution from scratch.
+            // Rounding prevents any improvement on the cold solution.
             Outcome::Converged { .. }
             | Outcome::Stopped(StopReason::PrecisionLimit { .. } | StopReason::Singular { .. }) => {
                 self.update_tolerance.is_refined = true;
@@ -296,9 +305,9 @@ impl LiveState {
     ) -> FallbackStep {
         let is_solved = matches!(outcome, Outcome::Converged { .. });
         self.warm.abandon();
-        self.system.replace_x(solve.solution()).expect("a solve ends with a finite x");
+        self.system.replace_x(solve.solution()).expect("a cold solve ends with a finite x");
         let result = ColdResult::from_solve(&mut solve, version, is_solved);
-        // What was learned about earlier matrices must not make this one look ill conditioned.
+        // Estimates from earlier matrices must not make this one look ill-conditioned.
         self.norm_estimate = InverseNormEstimate::new(solve.inverse_norm_estimate());
         self.rebuild_row_stats();
         self.record_norm(self.system.residual_norm());
@@ -312,7 +321,7 @@ impl LiveState {
                 residual_norm: solve.true_residual_norm(),
                 residual_threshold: solve.residual_threshold(),
             });
-        // The matrix may be another by now.
+        // The matrix may have changed during the solve.
         let is_same_matrix = version >= self.fallback.matrix_version;
         let needs_special_handling = if is_same_matrix {
             solve.needs_special_handling()
@@ -331,7 +340,7 @@ impl LiveState {
         }
     }
 
-    /// What a solve has found out about the present version.
+    /// Returns the result of the cold solve of the current version, if there was one.
     fn cold_result(&self) -> Option<&ColdResult> {
         self.fallback.result.as_ref().filter(|cold_result| cold_result.version == self.version)
     }
@@ -345,7 +354,8 @@ impl LiveState {
         self.fallback.is_required
     }
 
-    /// Whether the system is solved, if a solve from scratch decides that. Its verdict is final for its version.
+    /// Returns whether the system is solved, or `None` if no cold solve decides that. A cold
+    /// solve's verdict is final for its version.
     pub(super) fn is_settled_by_cold_solve(&self) -> Option<bool> {
         let result = self.cold_result().map(|result| result.is_solved);
         result.or(self.fallback.is_required.then_some(false))
@@ -366,13 +376,14 @@ impl LiveState {
             .map(|result| result.accuracy.error_bound)
     }
 
-    /// What a solve of the present version has found, which stands while `x` is that of the solve.
+    /// Returns the error bound from a converged cold solve of the current version. It is valid
+    /// while `x` is that solve's solution.
     pub(super) fn converged_cold_bound(&self) -> Option<ErrorBound> {
         let result = self.cold_result().filter(|result| result.is_solved)?;
         Some(result.accuracy.error_bound).filter(|bound| bound.kind != BoundKind::None)
     }
 
-    /// All that is known of how good `x` is.
+    /// Returns everything that is known about the accuracy of `x`.
     pub fn accuracy(&mut self) -> Accuracy {
         let error_bound = self.error_bound();
         let cold_accuracy = self.cold_result().map(|result| result.accuracy.clone());
@@ -388,7 +399,8 @@ impl LiveState {
         }
     }
 
-    /// What `A` leaves open, as far as that is known of the present version.
+    /// Returns the parts of `x` that a singular `A` does not determine, if a cold solve of the
+    /// current version found any.
     pub fn undetermined(&self) -> &[Undetermined] {
         self.cold_result().map_or(&[], |result| &result.accuracy.undetermined)
     }
@@ -400,15 +412,16 @@ impl ColdResult {
         Self { version, is_solved, residual_threshold, accuracy }
     }
 
-    /// Replaces the error bound after a correction of `x`, whose largest entry is now `size`. The error of `x` is that
-    /// of the correction plus one rounding.
+    /// Tightens the error bound after a correction of `x`. `size` is the new `‖x‖∞`. The error of
+    /// `x` is that of the correction plus one rounding.
     fn tighten(&mut self, correction_bound: ErrorBound, size: f64) {
         let absolute = correction_bound.absolute + f64::EPSILON * size;
         let Accuracy { error_bound, accuracy_warning, .. } = &mut self.accuracy;
         if absolute < error_bound.absolute {
             let was_tight = error_bound.is_tight();
             *error_bound = ErrorBound::new(correction_bound.kind, absolute, size);
-            // A warning beside a tight bound is about the conditioning of the matrix, and stays.
+            // If the bound was already tight, the warning is about the conditioning of the matrix
+            // and still applies.
             accuracy_warning.take_if(|_| !was_tight && error_bound.is_tight());
         }
     }
@@ -420,7 +433,7 @@ impl ColdResult {
 }
 
 impl ColdFallback {
-    /// For a system that was solved as a whole just now, which counts as version 0.
+    /// Creates the state from the initial cold solve, whose system is version 0.
     pub fn after_solve(solve: &mut ColdSolve) -> Self {
         let Some(outcome) = solve.outcome().cloned() else {
             return Self { is_required: solve.needs_special_handling(), ..Self::default() };
@@ -431,23 +444,24 @@ impl ColdFallback {
         Self { is_required, result: Some(result), ..Self::default() }
     }
 
-    /// Versions are counted from here on.
+    /// Renumbers the initial system as `version`.
     pub fn set_initial_version(&mut self, version: u64) {
         self.matrix_version = version;
         self.result.iter_mut().for_each(|result| result.version = version);
     }
 
-    /// The matrix is another from this version on.
+    /// Records that `version` changed the matrix, which invalidates the reusable solve.
     pub fn matrix_changed(&mut self, version: u64) {
         (self.reusable, self.matrix_version) = (None, version);
     }
 
-    /// Nothing that was found out counts any more.
+    /// Discards the running solve, the reusable solve and the result.
     pub fn clear(&mut self) {
         (self.running, self.reusable, self.result) = (None, None, None);
     }
 
-    /// Lets the verdict on the previous version stand for `version`, which is the same system.
+    /// Carries the result of the previous version over to `version`, which must be an identical
+    /// system.
     pub fn carry_result_to(&mut self, version: u64) {
         if let Some(result) = self.result.as_mut().filter(|it| it.version + 1 == version) {
             result.version = version;

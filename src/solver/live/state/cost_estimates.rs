@@ -1,5 +1,5 @@
-//! Who may work on a live system, and what that is foreseen to take. An engine whose set-up is made in the
-//! background offers what it can do without it, or nothing.
+//! Cost estimates for the strategies that are currently available. While its setup runs in the
+//! background, a strategy is available only if it can work without the result.
 
 use super::LiveState;
 use crate::live::relax;
@@ -7,18 +7,19 @@ use crate::live::report::{CostEstimate, SetupKind, Strategy};
 use crate::types::options::MethodName;
 use crate::types::outcome::Work;
 
-/// What the rows that are to be relaxed tell of the work ahead, from some of them.
+/// Predictions derived from a sample of the active rows.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ResidualSample {
     relaxation: Work,
     relaxation_step: Work,
-    /// `‖r‖₂` at about.
+    /// An estimate of `‖r‖₂`.
     norm: f64,
 }
 
 impl LiveState {
-    /// Who may work now and what that is foreseen to take, in no order. Empty while the system is
-    /// settled, but for what is worth setting up meanwhile, and where nothing can settle it.
+    /// Returns a cost estimate for each available strategy, in no particular order. While the
+    /// system is settled, only strategies with an outstanding setup are listed. Empty if no
+    /// strategy can settle the system.
     pub fn cost_estimates(&self) -> Vec<CostEstimate> {
         let is_settled = self.is_settled();
         if self.requires_cold_result() || (is_settled && self.tolerance.rhs_norm() == 0.0) {
@@ -66,7 +67,8 @@ impl LiveState {
         })
     }
 
-    /// Methods that were asked for by name do all the work themselves, but those that relax.
+    /// Returns whether the requested method permits relaxation. An explicitly requested method does
+    /// all the work itself, except Gauss-Seidel, which is a form of relaxation.
     fn allows_relaxation(&self) -> bool {
         match self.warm.options().method {
             MethodName::Hybrid | MethodName::GaussSeidel => true,
@@ -123,7 +125,8 @@ impl LiveState {
         })
     }
 
-    /// A run of the iteration moves no row before it ends: one look is enough for all of it.
+    /// Samples the active rows. An iterative run leaves the residual unchanged until it ends, so
+    /// one sample serves the whole run.
     fn sample_residual(&self) -> ResidualSample {
         let cached = self.cached_sample.filter(|_| self.warm.is_running());
         cached.unwrap_or_else(|| ResidualSample {
@@ -133,7 +136,8 @@ impl LiveState {
         })
     }
 
-    /// To be called when the iteration has worked.
+    /// Caches the residual sample if an iterative run is in progress. Call this after each piece of
+    /// iterative work.
     pub(super) fn cache_sample(&mut self) {
         self.cached_sample = self.warm.is_running().then(|| self.sample_residual());
     }

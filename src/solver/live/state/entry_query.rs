@@ -1,6 +1,7 @@
-//! Single entries of a live system, brought closer than the kept `x` has them: what is known already, then
-//! pushes on the present residual, then a solve with the factor that the session holds. Nothing of the
-//! state is changed, so that asking costs only what is read.
+//! Queries for single entries of a live solution, more accurate than the current `x`.
+//!
+//! A query tries the current `x` with its error bound, then pushes on the residual, then a solve
+//! with the updatable factor. It does not change `x`, so it costs only the entries that it reads.
 
 use crate::bounds::Residual;
 use crate::entries::{
@@ -11,30 +12,30 @@ use crate::live::state::LiveState;
 use crate::live::system::LiveSystem;
 use crate::types::outcome::Work;
 
-/// Entries that the pushes of one inquiry may read, about 5 ms. Who wants more has the session settle the
-/// whole system.
+/// Maximum matrix entries that the pushes of one query may read: about 5 ms. For more accuracy,
+/// settle the whole system.
 pub const MAX_PUSH_ENTRIES: u64 = 1 << 21;
 
-/// Pushes may read this part of what a solve with the factor is foreseen to.
+/// Pushes may read at most the predicted entries of a solve with the factor, divided by this.
 const PUSH_BUDGET_DIVISOR: u64 = 2;
 
-/// Entries of one state of a live system, asked for one after the other.
+/// Computes individual entries of the solution for one version of a live system.
 #[derive(Debug)]
 pub struct LiveEntrySolver<'a> {
     state: &'a mut LiveState,
     options: EntryOptions,
     deadline: Deadline<'a>,
-    /// What bounds the errors of all rows with the witness, where there is one.
+    /// The quotient that bounds the error of every row, if there is a valid scaling vector.
     quotient: Option<f64>,
     workspace: Option<PushWorkspace>,
     touched_entries: u64,
-    /// What pushes and solves may still read.
+    /// The number of matrix entries that pushes may still read.
     push_budget: u64,
 }
 
 impl LiveState {
-    /// Opens an inquiry into the present state, changes that were accepted included. O(n), as
-    /// [`error_bound`](Self::error_bound).
+    /// Starts an entry query on the current version, including updates that are not yet settled.
+    /// O(n), like [`error_bound`](Self::error_bound).
     pub fn entry_solver<'a>(
         &'a mut self,
         options: EntryOptions,
@@ -53,7 +54,7 @@ impl LiveState {
         }
     }
 
-    /// What an inquiry into so many entries takes at most, foreseen.
+    /// Predicts the maximum work of a query for `entries` entries of `x`.
     pub fn entry_query_work(&self, entries: usize) -> Work {
         let solves = self.entry_solve_entries().unwrap_or(0).saturating_mul(entries as u64);
         let pushes = if self.proof.holds() { MAX_PUSH_ENTRIES } else { 0 };
@@ -61,8 +62,9 @@ impl LiveState {
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
-    /// Entries that a solve for one entry would read: the factor twice, `A` by rows and by columns. Only a
-    /// symmetric `A` is its own transpose.
+    /// Returns the matrix entries that a solve for one entry of `x` would read: the factor twice,
+    /// and `A` by rows and by columns. `None` without a factor, or if `A` is not symmetric, because
+    /// the solve needs `Aᵀ`.
     fn entry_solve_entries(&self) -> Option<u64> {
         let factor_entries = self.factor_update.as_ref()?.solve_entries()?;
         let is_symmetric = self.class_tracker.class().is_symmetric;
@@ -71,8 +73,9 @@ impl LiveState {
 }
 
 impl LiveEntrySolver<'_> {
-    /// Tells `x*_entry` of the present system; none beyond the last row. `entries_left` entries will be
-    /// asked for, this one included, and share what pushes may read.
+    /// Computes one entry of the exact solution `x*`, or returns `None` if `entry` is out of range.
+    /// `entries_left` is the number of entries still to be queried, including this one; they share
+    /// the push budget.
     pub fn solve(&mut self, entry: usize, entries_left: usize) -> Option<EntryResult> {
         let mut solve = self.read(entry)?;
         if self.is_accurate_enough(&solve) {
@@ -99,7 +102,7 @@ impl LiveEntrySolver<'_> {
         Some(solve)
     }
 
-    /// Entries read so far, by everything.
+    /// Returns the total number of matrix entries read so far.
     pub fn touched_entries(&self) -> u64 {
         self.touched_entries
     }
@@ -114,13 +117,13 @@ impl LiveEntrySolver<'_> {
         self.options.max_entries.saturating_sub(self.touched_entries)
     }
 
-    /// The entry of the kept `x`.
+    /// Reads the entry from the current `x`, with its error bound.
     fn read(&mut self, entry: usize) -> Option<EntryResult> {
         let (value, bound) = self.state.read(entry)?;
         let kind = BoundKind::from(bound.kind);
         let reason = match kind {
-            BoundKind::None => "nothing bounds the error of the kept x".to_owned(),
-            _ => format!("the kept x has it to {:.1e}, {}", bound.absolute, kind.as_str()),
+            BoundKind::None => "the current x has no error bound".to_owned(),
+            _ => format!("the current x is accurate to {:.1e} ({})", bound.absolute, kind.as_str()),
         };
         self.touched_entries += 1;
         let undetermined = self.state.undetermined().iter().filter(|part| part.may_contain(entry));
@@ -141,9 +144,10 @@ impl LiveEntrySolver<'_> {
         })
     }
 
-    /// Pushes on the present residual, with walks from what is left where a bound may fail.
+    /// Estimates the entry by pushes on the current residual, followed by random walks if a
+    /// probabilistic bound is allowed.
     fn push(&mut self, entry: usize, entries_left: usize) -> Option<EntryEstimate> {
-        // Without a witness nothing says what is left over.
+        // Without a scaling vector, the remainder cannot be bounded.
         let quotient = self.quotient?;
         let solve = self.state.entry_solve_entries();
         let share = self.push_budget / entries_left.max(1) as u64;
@@ -172,8 +176,8 @@ impl LiveEntrySolver<'_> {
         Some(found)
     }
 
-    /// Solves `Aᵀ z = e_i` with the factor: `x_i + zᵀ r` is then exact up to rounding and what `z` is off
-    /// by, which is bounded where the error of `x` is.
+    /// Solves `Aᵀ z = e_i` with the factor. `x_i + zᵀ r` is then exact up to rounding and the error
+    /// of `z`, whose effect is bounded if the error of `x` is.
     fn correct(&mut self, result: &mut EntryResult) -> Option<EntryOutcome> {
         let predicted = self.state.entry_solve_entries()?;
         if predicted > self.remaining_budget() || !self.deadline.has_time_left() {
@@ -187,7 +191,7 @@ impl LiveEntrySolver<'_> {
         self.touched_entries += predicted;
         result.touched_entries += predicted;
         let system = &*system;
-        // Without a proof the size of `x` stands for its error.
+        // Without a proof, the magnitude of `x` stands in for its error.
         let quotient = self.quotient;
         let error_bound = |row: usize| match quotient {
             Some(quotient) => proof.row_error(quotient, row),
@@ -205,21 +209,22 @@ impl LiveEntrySolver<'_> {
             result.kind = if quotient.is_some() { BoundKind::Proven } else { BoundKind::Estimated };
             (result.failure_probability, result.method) = (0.0, EntryMethod::FactorUpdate);
             result.reasons.push(
-                "a solve with the session's factor tells what the residual does to it".to_owned(),
+                "corrected for the residual by a solve with the existing factorization".to_owned(),
             );
         }
         Some(EntryOutcome::PrecisionLimit)
     }
 }
 
-/// `(e_entry − Aᵀ z)` in one row.
+/// Returns one row of `e_entry − Aᵀ z`.
 fn adjoint_residual(system: &LiveSystem, entry: usize, z: &[f64], row: usize) -> Residual {
     let unit = if row == entry { 1.0 } else { 0.0 };
     let terms = system.matrix().column(row).map(|(other, value)| (value, z[other as usize]));
     Residual::from_terms(unit, terms)
 }
 
-/// What pushes have found, where it is closer. With a `confidence` it may take the place of a proof.
+/// Replaces `result` with the push estimate if its bound is tighter. If the caller gave a
+/// `confidence`, a probabilistic bound may replace a proven one.
 fn keep_tighter(result: &mut EntryResult, found: &EntryEstimate) {
     if found.bound >= result.bound {
         return;
@@ -230,7 +235,7 @@ fn keep_tighter(result: &mut EntryResult, found: &EntryEstimate) {
         true => (BoundKind::Probabilistic, EntryMethod::Bidirectional),
         false => (BoundKind::Proven, EntryMethod::BackwardPush),
     };
-    result.reasons.push(format!("{} pushes on the present residual", found.pushes));
+    result.reasons.push(format!("pushes on the current residual: {}", found.pushes));
 }
 
 impl EntrySource for &LiveSystem {

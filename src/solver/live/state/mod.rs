@@ -1,6 +1,8 @@
-//! The engine of a live system: takes a solve over and keeps it solved while its costs change. Owns who
-//! may work (`offers`), that all who work share `(x, r)`, and what may be said of the state: settled,
-//! residual, error bound. Who works, and for how long, is decided by the planner.
+//! The state of a live system: takes over a cold solve and keeps the system solved under updates.
+//!
+//! It holds the strategies, which share `(x, r)`, and determines what can be reported: whether the
+//! system is settled, its residual and its error bound. The planner decides which strategy runs and
+//! for how long.
 
 mod background;
 mod cold_fallback;
@@ -47,28 +49,29 @@ pub use setup::{SetupJob, SetupResult};
 use update_tolerance::UpdateTolerance;
 use watchdog::Watchdog;
 
-/// A matrix may grow to this many times its entries, and by so many for each row.
+/// A matrix may grow to `MAX_GROWTH_FACTOR` times its initial entries, plus `MAX_GROWTH_PER_ROW`
+/// per row.
 const MAX_GROWTH_FACTOR: usize = 4;
 const MAX_GROWTH_PER_ROW: usize = 64;
 
-/// Bytes of an entry with its place in the overlay, by which growth is held within the memory limit.
+/// Bytes per matrix entry, including its overlay slot. Used to keep growth within the memory limit.
 const ENTRY_BYTES: u64 = 84;
 
-/// Where relaxation may work, iterations aim at this part of the threshold: few rows then stay above
-/// theirs, which relaxation would have to serve.
+/// The fraction of the threshold that iterative methods aim for when relaxation is available. It is
+/// lower so that few rows stay active for relaxation to process.
 const TARGET_FRACTION_WITH_RELAXATION: f64 = 0.2;
 const TARGET_FRACTION: f64 = 0.5;
 
-/// From this dominance on, no factorisation competes.
+/// The relative diagonal dominance at which factorization stops being competitive.
 const STRONG_DOMINANCE_GAP: f64 = 0.02;
 
-/// Entries that a search for a witness may touch, in products with `A`.
+/// The work limit of a search for a scaling vector, in matrix-vector products.
 const MAX_SEARCH_PRODUCTS: u64 = 4_000;
 
-/// A system under change with everything that keeps it solved.
+/// A live system with all the state that keeps it solved.
 ///
-/// Memory: that of [`LiveSystem`], the method's preconditioner or factor, 24 bytes a row while a
-/// method is on its way, and 18 for a witness.
+/// Memory: the [`LiveSystem`], the method's preconditioner or factor, 24 bytes per row during an
+/// iterative run, and 18 bytes per row for a scaling vector.
 #[derive(Debug)]
 pub struct LiveState {
     system: LiveSystem,
@@ -77,28 +80,27 @@ pub struct LiveState {
     watchdog: Watchdog,
     class_tracker: ClassTracker,
     proof: ProofState,
-    /// What stands where nothing is proven.
+    /// The basis of the estimated error bound, used when no bound is proven.
     norm_estimate: InverseNormEstimate,
     warm: WarmMethod,
-    /// Where a factorisation is worth a try.
+    /// `None` if a factorization is not allowed or not worth trying.
     factor_update: Option<FactorUpdate>,
-    /// Deltas accepted, and the version that it began with.
+    /// The initial version plus the number of updates applied.
     version: u64,
-    /// At least `‖b − A x‖₂`; infinite where nothing is known.
+    /// An upper bound on `‖b − A x‖₂`. Infinite if unknown.
     residual_norm_bound: f64,
-    /// At least `‖b − A x‖∞`.
+    /// An upper bound on `‖b − A x‖∞`.
     residual_max_bound: f64,
     rows: RowStats,
-    /// A version before the present one that `x` is known to solve: `x` has not moved since that was
-    /// found out.
+    /// An earlier version that `x` is known to solve. Cleared when `x` changes.
     last_settlement: Option<Settlement>,
-    /// Runs whose `x` was taken over.
+    /// The number of iterative runs whose result replaced `x`.
     completed_runs: u64,
-    /// What was seen of the rows that are to be relaxed, while a run of the iteration leaves them as they are.
+    /// The sample of the active rows, cached while an iterative run leaves them unchanged.
     cached_sample: Option<ResidualSample>,
-    /// Relaxation ran into its limits, and is not offered before the next change.
+    /// Whether relaxation has failed. It is then unavailable until the next update.
     relaxation_failed: bool,
-    /// The method asked for was taken because `A` was proven to be an H-matrix.
+    /// Whether the requested method was accepted because `A` was proven to be an H-matrix.
     relies_on_dominance: bool,
     pending: Option<PendingSetup>,
     fallback: ColdFallback,
@@ -106,7 +108,7 @@ pub struct LiveState {
 }
 
 impl LiveState {
-    /// Whether [`of`](Self::of) takes this solve.
+    /// Checks whether [`from_cold`](Self::from_cold) would accept this solve.
     ///
     /// # Errors
     /// See [`LiveStartError`].
@@ -121,11 +123,12 @@ impl LiveState {
         }
     }
 
-    /// Takes a solve over in whatever state it is: system, `x`, options, and the method with what it
-    /// has set up. O(nnz + n).
+    /// Takes over a cold solve in any state: its system, `x`, options, and method with its setup.
+    /// O(nnz + n).
     ///
     /// # Errors
-    /// See [`LiveStartError`]; [`check_supported`](Self::check_supported) tells before.
+    /// See [`LiveStartError`]. Call [`check_supported`](Self::check_supported) first to avoid
+    /// losing the solve.
     pub fn from_cold(mut cold: ColdSolve) -> Result<Self, LiveStartError> {
         Self::check_supported(&cold)?;
         let fallback = ColdFallback::after_solve(&mut cold);
@@ -150,7 +153,7 @@ impl LiveState {
         let is_stationary =
             matches!(warm.options().method, MethodName::Jacobi | MethodName::GaussSeidel);
         let relies_on_dominance = is_stationary && parts.analysis.h_matrix.is_some();
-        // The solve may have given one out that it did not live to see.
+        // The cold solve may have detached a setup that is still running.
         let pending = is_setup_pending.then(|| PendingSetup {
             strategy: Strategy::Iteration,
             kind: SetupKind::Method,
@@ -190,11 +193,11 @@ impl LiveState {
         Ok(state)
     }
 
-    /// Makes all of a delta's changes or none; residual, thresholds and bounds follow at once, O(1) for
-    /// each edit (see [`LiveSystem::apply`]).
+    /// Applies an update atomically, and adjusts the residual, thresholds and bounds. O(1) per edit
+    /// (see [`LiveSystem::apply`]).
     ///
     /// # Errors
-    /// What is wrong with the edits; nothing has changed then.
+    /// Returns the errors of the invalid edits. Nothing is changed in that case.
     pub fn apply(&mut self, update: &Update) -> Result<AppliedUpdate, Vec<UpdateError>> {
         let last_settlement = self.settlement();
         let applied = self.system.apply(update)?;
@@ -234,7 +237,9 @@ impl LiveState {
         self.update_thresholds();
         if !applied.rhs.is_empty() && self.tolerance.refresh(self.system.rhs()) {
             let threshold = self.tolerance.row_threshold();
-            self.system.set_threshold(threshold).expect("a row threshold is positive and normal");
+            self.system
+                .set_threshold(threshold)
+                .expect("a row threshold is a positive normal number");
         }
         if !(applied.rhs.is_empty() && applied.entries.is_empty()) {
             self.warm.system_changed();
@@ -249,20 +254,21 @@ impl LiveState {
         self.residual_max_bound = (self.residual_max_bound + amount) * (1.0 + 8.0 * f64::EPSILON);
     }
 
-    /// Counts deltas from here on, before the first.
+    /// Sets the version of the initial system. Call this before the first update.
     pub fn set_initial_version(&mut self, version: u64) {
         self.fallback.set_initial_version(version);
         self.version = version;
         self.pending.iter_mut().for_each(|pending| pending.version = version);
     }
 
-    /// Deltas accepted so far.
+    /// Returns the initial version plus the number of updates applied.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// Whether `x` is certain to solve the system, as a whole and in every row (see [`last_settlement`](crate::sparse::last_settlement)),
-    /// and resolves every update to the update tolerance. O(1).
+    /// Returns whether `x` is known to solve the system, in norm and in every row (see
+    /// [`convergence`](crate::sparse::convergence)), and to resolve every update to the update
+    /// tolerance. O(1).
     pub fn is_settled(&self) -> bool {
         self.is_zero_solution() && !self.requires_cold_result()
             || self.meets_thresholds() && !self.needs_refinement()
@@ -277,8 +283,9 @@ impl LiveState {
             || (self.system.is_settled() && self.tolerance.is_met_by_rows(self.system.drift()))
     }
 
-    /// The latest version of the system that `x` is known to solve, the present one where it is
-    /// [settled](Self::is_settled). None where an engine has moved `x` since without settling. O(1).
+    /// Returns the latest version that `x` is known to solve: the current one if the system is
+    /// [settled](Self::is_settled). `None` if a strategy has changed `x` since then without
+    /// settling. O(1).
     pub fn settlement(&self) -> Option<Settlement> {
         if !self.is_settled() {
             return self.last_settlement;
@@ -294,7 +301,7 @@ impl LiveState {
         })
     }
 
-    /// Counts runs whose `x` was taken over: see [`Strategy::Iteration`].
+    /// Returns the number of [`Strategy::Iteration`] runs whose result replaced `x`.
     pub fn completed_runs(&self) -> u64 {
         self.completed_runs
     }
@@ -321,15 +328,16 @@ impl LiveState {
         WarmGoal { threshold, target, version: self.version, pending }
     }
 
-    /// Frees what only further work would need, for good; rows can still be looked at.
+    /// Permanently frees the memory that is needed only for further solving. The system and `x` can
+    /// still be read.
     pub fn release_workspace(&mut self) {
         self.factor_update = None;
         self.warm.release_workspace();
         self.fallback.release_workspace();
     }
 
-    /// Lets an engine work on about `entries_max` matrix entries, at least one step and never more than
-    /// about one iteration beyond. `(x, r)` is valid after every end.
+    /// Runs `strategy` for about `max_entries` matrix entries. It does at least one step, and
+    /// exceeds the limit by at most about one iteration. `(x, r)` is valid however the call ends.
     pub fn work(&mut self, strategy: Strategy, max_entries: u64) -> WorkReport {
         if self.solve_if_rhs_is_zero() || self.has_no_work(strategy) {
             return WorkReport { work: Work::default(), end: WorkEnd::Settled };
@@ -344,7 +352,7 @@ impl LiveState {
             (None, WorkEnd::Settled) => {
                 self.residual_norm_bound = self.tolerance.norm_bound_from_rows(self.system.drift());
                 self.residual_max_bound = self.tolerance.row_threshold() + self.system.drift();
-                // On the way the largest entry may have become smaller.
+                // `‖x‖∞` may have decreased during the work.
                 self.update_thresholds();
             }
             (None, WorkEnd::Paused | WorkEnd::Prepared(_) | WorkEnd::Failed(_)) => {}
@@ -356,7 +364,7 @@ impl LiveState {
             // Only a solve from scratch can tell whether x is acceptable.
             self.request_cold_solve();
         }
-        // A small norm may hide a row that is not solved.
+        // A small norm may hide an unsolved row.
         match result.end {
             WorkEnd::Settled if !self.is_settled() => WorkReport { end: WorkEnd::Paused, ..result },
             _ => result,
@@ -371,8 +379,8 @@ impl LiveState {
         };
         let Some(factor_update) = self.factor_update.as_mut().filter(|_| !is_pending) else {
             let reason = match is_pending {
-                true => "it is being set up",
-                false => "another method was asked for, or iterations are fast",
+                true => "the factorization is still being set up",
+                false => "an iterative method was requested or is expected to be faster",
             };
             let reason = reason.to_owned();
             let end = WorkEnd::Failed(StrategyError::NoFactorUpdate { reason });
@@ -383,14 +391,15 @@ impl LiveState {
         let measurements = self.system.measurements();
         let result = factor_update.work(&mut self.system, goal, max_entries, &self.cancel);
         if self.system.measurements() != measurements {
-            // Every `x` that a path tries is measured.
+            // The strategy measures every `x` that it tries, so a new measurement means that `x`
+            // may have changed.
             self.last_settlement = None;
             self.update_tolerance.is_refined = result.0.end == WorkEnd::Settled;
             let (order, matrix_version) = (self.system.order(), self.system.matrix().version());
             self.norm_estimate.probe(matrix_version, || factor_update.inverse_norm(order));
         }
         if factor_update.is_ready() && !was_ready {
-            // Two factors of one matrix would be one too many.
+            // Avoid holding two factorizations of the same matrix.
             self.warm.release_factor();
         }
         result
@@ -419,7 +428,7 @@ impl LiveState {
         (result, norm)
     }
 
-    /// Whether a search may find the proof that is missing, and none is under way.
+    /// Returns whether a search for a scaling vector is due and none is running.
     fn may_search(&self) -> bool {
         self.proof.should_search() && !self.is_pending(SetupKind::Scaling)
     }
@@ -448,12 +457,13 @@ impl LiveState {
         (result, outcome.map(|outcome| outcome.norm))
     }
 
-    /// Whether the method that was asked for may have lost what it relies on.
+    /// Returns whether the requested method relies on an H-matrix proof that updates have
+    /// invalidated.
     fn is_dominance_uncertain(&self) -> bool {
         self.relies_on_dominance && self.system.matrix().version() > 0 && !self.proof.holds()
     }
 
-    /// It has, as far as a search could tell.
+    /// Stops the requested method because a search could not restore the H-matrix proof.
     fn stop_on_lost_dominance(&mut self) -> StrategyError {
         self.warm.abandon();
         let (method, reason) = (self.warm.options().method, self.proof.failure_reason());
@@ -462,7 +472,7 @@ impl LiveState {
         stop
     }
 
-    /// `b = 0` has the solution 0, which is taken at once; whether that is so.
+    /// Sets `x = 0` if `b = 0`. Returns whether `b` is zero.
     fn solve_if_rhs_is_zero(&mut self) -> bool {
         if self.tolerance.rhs_norm() > 0.0 {
             return false;
@@ -476,12 +486,13 @@ impl LiveState {
         true
     }
 
-    /// Whether `b` and `x` are 0.
+    /// Returns whether both `b` and the residual are zero.
     fn is_zero_solution(&self) -> bool {
         self.tolerance.rhs_norm() == 0.0 && self.residual_norm_bound == 0.0
     }
 
-    /// Makes sure that what is kept of `b − A x` is measured; returns its norm. One pass at most.
+    /// Recomputes `b − A x` unless the tracked residual is fresh, and returns its norm. At most one
+    /// pass over `A`.
     pub fn measure(&mut self) -> f64 {
         if !self.system.is_fresh() {
             self.system.measure();
@@ -490,7 +501,7 @@ impl LiveState {
         self.residual_norm_bound
     }
 
-    /// What [`measure`](Self::measure) and [`error_bound`](Self::error_bound) will take, at about.
+    /// Estimates the work of [`measure`](Self::measure) and [`error_bound`](Self::error_bound).
     pub fn publish_work(&self) -> Work {
         let product = self.system.matrix().nonzeros() as u64;
         let measurement = if self.system.is_fresh() { 0 } else { product };
@@ -498,23 +509,24 @@ impl LiveState {
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
-    /// `‖r‖₂` of the residual kept. O(n).
+    /// Returns `‖r‖₂` of the tracked residual. O(n).
     #[cfg(test)]
     pub fn residual_norm(&self) -> f64 {
         self.system.residual_norm()
     }
 
-    /// The residual norm at which the system is settled: `tolerance · ‖b‖₂` of the present `b`.
+    /// Returns the residual norm at which the system is settled: `tolerance · ‖b‖₂` for the current
+    /// `b`, or the threshold of a cold solve of this version if that is larger.
     pub fn residual_threshold(&self) -> f64 {
         self.tolerance.threshold().max(self.cold_threshold().unwrap_or(0.0))
     }
 
-    /// `‖b‖₂`.
+    /// Returns `‖b‖₂`.
     pub fn rhs_norm(&self) -> f64 {
         self.tolerance.rhs_norm()
     }
 
-    /// What is known about `‖x* − x‖∞`, also while changes wait to be worked in. O(n).
+    /// Returns the best known bound on `‖x* − x‖∞`, even while the system is unsettled. O(n).
     pub fn error_bound(&mut self) -> ErrorBound {
         if let Some(bound) = self.required_cold_bound() {
             return bound;
@@ -523,7 +535,7 @@ impl LiveState {
         let proven = self.proof.error_bound(&mut self.system, max_row_residual);
         match proven.kind {
             BoundKind::None => self.estimated_bound(self.system.x_max()),
-            // A solve from scratch knows whether a loose proof is a false alarm.
+            // A cold solve can tell whether a loose proven bound is merely pessimistic.
             _ if !proven.is_tight() => {
                 self.converged_cold_bound().filter(|it| it.is_tight()).unwrap_or(proven)
             }
@@ -531,8 +543,8 @@ impl LiveState {
         }
     }
 
-    /// Whether rounding errors alone may change the third digit of `x`. Such a system gets the diagnosis of a solve from
-    /// scratch. O(1).
+    /// Returns whether rounding errors alone may change the third digit of `x`. Such a system is
+    /// diagnosed by a cold solve. O(1).
     fn is_ill_conditioned(&self) -> bool {
         let error =
             self.norm_estimate.error(self.rounding_error() * (self.system.order() as f64).sqrt());
@@ -540,8 +552,9 @@ impl LiveState {
         error.is_some_and(|error| !bound(error).is_tight())
     }
 
-    /// Whether `A` has changed so much that it may have become nearly singular, in a direction that no residual has
-    /// shown. A solve from scratch checks that with a factorization. It happens at most once for n changed entries.
+    /// Returns whether `A` has changed so much that it may be nearly singular in a direction that
+    /// no residual has revealed. A cold solve then checks it with a factorization, at most once per
+    /// n changed entries.
     fn may_hide_weak_mode(&self) -> bool {
         self.order() <= MAX_SUSPECT_VERIFIED_ORDER
             && self.norm_estimate.changes() >= self.order()
@@ -549,8 +562,8 @@ impl LiveState {
             && !self.has_factorization()
     }
 
-    /// The estimate for something that is `size`: that of a solve of this very version, or by how `x` has gone. O(n),
-    /// O(1) while the residual is fresh.
+    /// Returns an error bound for a value of magnitude `size`, from a cold solve of this version or
+    /// else from the estimate of `‖A⁻¹‖`. O(n), or O(1) if the residual is fresh.
     fn estimated_bound(&mut self, size: f64) -> ErrorBound {
         if let Some(bound) = self.converged_cold_bound() {
             return ErrorBound::new(bound.kind, bound.absolute, size);
@@ -571,8 +584,8 @@ impl LiveState {
         }
     }
 
-    /// `x[row]` with what is known about its error, O(1) for large systems that are settled; none
-    /// beyond the last row.
+    /// Returns `x[row]` with its error bound, or `None` if `row` is out of range. O(1) for large
+    /// settled systems.
     pub fn read(&mut self, row: usize) -> Option<(f64, ErrorBound)> {
         if row >= self.system.order() {
             return None;
@@ -591,35 +604,33 @@ impl LiveState {
         Some((x, bound))
     }
 
-    /// At least every `|rᵢ|` as kept. O(active rows).
+    /// Returns an upper bound on every tracked `|rᵢ|`. O(active rows).
     fn max_row_residual(&self) -> f64 {
         let active = self.system.active().map(|row| self.system.residual(row).abs());
         let largest = active.fold(self.tolerance.row_threshold(), f64::max);
-        // What is kept differs from what is true by the drift.
+        // The tracked residual differs from the true one by at most the drift.
         largest.min(self.residual_norm_bound + self.system.drift())
     }
 
-    /// Every entry of `x`, in order.
+    /// Returns the entries of `x` in order.
     pub fn solution(&self) -> impl Iterator<Item = f64> + '_ {
         self.system.solution()
     }
 
-    /// A copy of `x`.
     pub fn copy_x(&self) -> Vec<f64> {
         self.system.copy_x()
     }
 
-    /// The system as it stands.
     pub fn system(&self) -> &LiveSystem {
         &self.system
     }
 
-    /// n.
+    /// Returns the number of unknowns.
     pub fn order(&self) -> usize {
         self.system.order()
     }
 
-    /// Stored entries of `A`.
+    /// Returns the number of stored entries of `A`.
     pub fn nonzeros(&self) -> usize {
         self.system.matrix().nonzeros()
     }
@@ -628,17 +639,17 @@ impl LiveState {
         self.warm.options()
     }
 
-    /// The method that [`Strategy::Iteration`] stands for, with the reasons.
+    /// Returns the method that [`Strategy::Iteration`] runs, and why it was chosen.
     pub fn selection(&self) -> &Selection {
         self.warm.selection()
     }
 
-    /// Iterations of all methods, the solve included.
+    /// Returns the total iterations of all methods, including the initial solve.
     pub fn iteration(&self) -> u64 {
         self.warm.iteration()
     }
 
-    /// Lowers the memory that factors may take to what there is.
+    /// Lowers the memory limit for factorizations to `max_bytes`.
     pub fn limit_memory(&mut self, max_bytes: u64) {
         self.warm.limit_memory(max_bytes);
         self.factor_update
@@ -646,14 +657,13 @@ impl LiveState {
             .for_each(|factor_update| factor_update.limit_memory(max_bytes));
     }
 
-    /// Leaves a factorisation off as soon as `unwanted` is set.
+    /// Sets the token that cancels factorizations and other setups.
     pub fn set_cancel_token(&mut self, cancel: CancelToken) {
         self.warm.set_cancel_token(cancel.clone());
         self.fallback.set_cancel_token(&cancel);
         self.cancel = cancel;
     }
 
-    /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
         let factor_update = self.factor_update.as_ref().map_or(0, FactorUpdate::memory_bytes);
         let strategies = self.warm.memory_bytes() + factor_update + self.fallback.memory_bytes();
@@ -667,7 +677,8 @@ impl LiveState {
     }
 }
 
-/// Methods that were asked for by name do all the work themselves; a path is a factorisation.
+/// Returns whether `method` permits factor updates. An explicitly requested method does all the
+/// work itself, but a factor update counts as a direct method.
 fn allows_factor_update(method: MethodName) -> bool {
     match method {
         MethodName::Hybrid | MethodName::Direct => true,
@@ -683,7 +694,7 @@ fn dominance_gap(analysis: &Analysis) -> f64 {
     analysis.row_dominance.min_relative_gap.max(analysis.column_dominance.min_relative_gap)
 }
 
-/// The entries that a matrix may come to hold under changes.
+/// Returns the maximum number of entries that updates may grow the matrix to.
 fn growth_limit(nonzeros: usize, order: usize, options: &Options) -> usize {
     let by_memory = usize::try_from(options.max_memory_bytes / ENTRY_BYTES).unwrap_or(MAX_ENTRIES);
     let by_growth = (MAX_GROWTH_FACTOR * nonzeros).saturating_add(MAX_GROWTH_PER_ROW * order);
@@ -698,7 +709,7 @@ fn to_start_error(error: LiveSystemError) -> LiveStartError {
         LiveSystemError::Length { .. }
         | LiveSystemError::NotFinite { .. }
         | LiveSystemError::Threshold { .. } => {
-            unreachable!("a solve hands over a finite x of its system's order: {error}")
+            unreachable!("a cold solve hands over a finite x of length n: {error}")
         }
     }
 }

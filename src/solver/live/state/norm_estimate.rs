@@ -1,26 +1,29 @@
-//! The estimate that stands where nothing is proven: `‖A⁻¹‖` by how far each `x` went to change its residual.
-//! It costs a pass over `x`, whoever works.
+//! An estimate of `‖A⁻¹‖`, for error bounds when none can be proven. It compares each change of `x`
+//! with the resulting change of the residual, and costs one pass over `x` with any strategy.
 
 use crate::live::system::EntryChange;
 
-/// Errors are stated this many times larger than the estimate tells: the last residual may hold more of what
-/// `A⁻¹` enlarges than those before it did.
+/// The factor by which estimated errors are inflated. The latest residual may lie more in the
+/// directions that `A⁻¹` amplifies than the earlier ones did.
 const SAFETY_FACTOR: f64 = 30.0;
 
-/// Changes of `A` that may have moved the norm by this part make it another matrix.
+/// Once updates may have changed `‖A⁻¹‖` by this fraction, `A` is treated as a different matrix.
 const MAX_PERTURBATION: f64 = 0.1;
 
-/// What was known of one matrix counts by so much for the next: it may lie behind a singular one.
+/// The weight with which the estimate carries over to a different matrix. It decays because the
+/// earlier matrix may have been singular.
 const DECAY: f64 = 0.3;
 
-/// `‖A⁻¹‖` from the 2-norm to the infinity norm, under change: at least `‖x₁ − x₀‖∞ / ‖r₁ − r₀‖₂`.
+/// An estimate of `‖A⁻¹‖`, as an operator from the 2-norm to the ∞-norm, maintained under updates.
+/// That norm is at least `‖x₁ − x₀‖∞ / ‖r₁ − r₀‖₂`.
 ///
-/// The answer to a change of `A` shows by how much the norm has grown: `‖A⁻¹‖` grows along `A⁻¹ eᵢ` for a changed
-/// row `i` (Sherman and Morrison 1950), and the residual that the change leaves is in that row.
+/// The response to an update of `A` reveals how much the norm has grown: for a changed row `i`,
+/// `‖A⁻¹‖` grows along `A⁻¹ eᵢ` (Sherman and Morrison 1950), and the residual that the update
+/// causes is in that row.
 #[derive(Debug)]
 pub(super) struct InverseNormEstimate {
     observed: f64,
-    /// `Σ |δ|` of the entries changed since.
+    /// `Σ |δ|` over the entries changed since the estimate was created or last decayed.
     perturbation: f64,
     /// Entries changed since the last solve from scratch.
     changes: usize,
@@ -29,7 +32,7 @@ pub(super) struct InverseNormEstimate {
 }
 
 impl InverseNormEstimate {
-    /// After a solve that went so far; 0 where it tells nothing.
+    /// Starts from the estimate of a cold solve, which is 0 if unknown.
     pub fn new(estimate: f64) -> Self {
         Self { observed: estimate, perturbation: 0.0, changes: 0, probed: None }
     }
@@ -39,7 +42,7 @@ impl InverseNormEstimate {
         self.changes += 1;
     }
 
-    /// Whether `A` has changed by so much that it may now be singular, and `x` has not moved since.
+    /// Returns whether `A` has changed enough to have become singular, with no observation since.
     pub fn is_outdated(&self) -> bool {
         self.inverse_norm() * self.perturbation >= 0.5
     }
@@ -52,7 +55,8 @@ impl InverseNormEstimate {
         self.changes
     }
 
-    /// Takes in how far `x` went since the last call; 0 if it has not moved.
+    /// Records an observed lower bound on `‖A⁻¹‖`. `estimate` is 0 if `x` has not changed since the
+    /// last call.
     pub fn observe(&mut self, estimate: f64) {
         if estimate > 0.0 && self.observed * self.perturbation >= MAX_PERTURBATION {
             (self.observed, self.perturbation) = (DECAY * self.observed, 0.0);
@@ -60,14 +64,16 @@ impl InverseNormEstimate {
         self.observed = self.observed.max(estimate);
     }
 
-    /// Calls `inverse_norm` once for each version of the matrix. The updates alone may never excite its weakest mode.
+    /// Calls `inverse_norm` once per matrix version, because the updates alone may never excite the
+    /// weakest mode of `A`.
     pub fn probe(&mut self, matrix_version: u64, inverse_norm: impl FnOnce() -> f64) {
         if self.probed.is_none_or(|(version, _)| version != matrix_version) {
             self.probed = Some((matrix_version, inverse_norm()));
         }
     }
 
-    /// What the error of `x` is estimated to be at most, where the norm of the true residual is at most this.
+    /// Estimates the maximum error of `x` from an upper bound on the true residual norm. Returns
+    /// `None` if there is no finite estimate.
     pub fn error(&self, residual_norm: f64) -> Option<f64> {
         let inverse_norm = self.inverse_norm();
         let error = SAFETY_FACTOR * inverse_norm * residual_norm;

@@ -1,5 +1,5 @@
-//! A live system that has gone astray, because its memory was altered or what was derived from it no longer
-//! fits: how far the residual kept was off, and what is done about it.
+//! Recovery from memory corruption and from drift: measures how far the tracked residual deviated
+//! from the true one, and applies corrections.
 
 use crate::cold::Selection;
 use crate::live::factor_update::FactorUpdate;
@@ -9,37 +9,40 @@ use crate::types::correction::{AvailableCorrections, Correction, CorrectionRepor
 use crate::types::memory_fault::MemoryFault;
 use crate::types::outcome::StopReason;
 
-/// A residual that is off by less, in parts of the threshold, is not looked into.
+/// Deviations below this fraction of the residual threshold are ignored.
 const MIN_GAP: f64 = 0.05;
 
-/// What two measurements can differ by, in parts of what rounding can have done to one: see
-/// [`LiveSystem::probe`](crate::live::LiveSystem::probe).
+/// The most that two measurements can differ by, as a multiple of the rounding bound of one. See
+/// [`LiveSystem::probe`](crate::live::system::LiveSystem::probe).
 const SLACK_FACTOR: f64 = 4.0;
 
 impl LiveState {
-    /// How far the residual kept was off at most, rounding apart, when it was measured since the last call,
-    /// in parts of the threshold. O(1); one pass where it was.
+    /// Returns the largest deviation of the tracked residual from a measurement since the last
+    /// call, net of rounding, as a fraction of the threshold. O(1), or one pass over `A` if the
+    /// deviation is significant.
     pub fn take_gap(&mut self) -> f64 {
         let deviation = self.system.take_deviation();
         let scale = self.tolerance.threshold().max(f64::MIN_POSITIVE);
-        // Not so where it is no number.
+        // False if `deviation` is NaN.
         if deviation <= MIN_GAP * scale {
             return 0.0;
         }
-        // Both measurements, that one and the one before, may have rounded.
+        // Both this measurement and the previous one have rounding errors.
         let slack = self.system.measure_with_slacks().into_iter().fold(0.0, f64::max);
         let gap = (deviation - SLACK_FACTOR * slack) / scale;
-        // What is no number is the largest gap there is.
+        // Treat NaN as the largest possible gap.
         if gap.is_nan() { f64::INFINITY } else { gap.max(0.0) }
     }
 
-    /// Brings the state back: rows are mended where they can be, the residual is measured, and beyond that
-    /// a [`Correction::Restart`] makes anew all that was derived from the rows, a
-    /// [`Correction::Precondition`] what the method in force has set up. A few passes over `A`; set-ups are
-    /// left to later work. What is known of a witness stays.
+    /// Repairs corrupted rows where possible and measures the residual. In addition,
+    /// [`Correction::Restart`] rebuilds everything derived from the rows, and
+    /// [`Correction::Precondition`] discards the setup of the current method. The scaling vector is
+    /// retained.
+    ///
+    /// Costs a few passes over `A`. New setups run later.
     ///
     /// # Errors
-    /// [`StopReason::Corrupted`] where rows do not hold what was accepted and cannot be mended.
+    /// Returns [`StopReason::Corrupted`] if corrupted rows cannot be repaired.
     pub fn correct(&mut self, correction: Correction) -> Result<CorrectionReport, StopReason> {
         let tracked_norm = self.system.residual_norm();
         let report = self.system.repair();
@@ -74,7 +77,7 @@ impl LiveState {
     fn restart(&mut self) {
         self.warm.reset();
         self.system.rebuild();
-        // One that is being set up is new as it is.
+        // A factor that is still being set up needs no reset.
         let is_pending = self.is_pending(SetupKind::FactorUpdate);
         if let Some(factor_update) = &mut self.factor_update
             && !is_pending
@@ -84,7 +87,7 @@ impl LiveState {
         }
     }
 
-    /// Which corrections would change anything.
+    /// Returns the corrections that would have an effect.
     pub fn available_corrections(&self) -> AvailableCorrections {
         AvailableCorrections {
             can_damp: false,
@@ -93,7 +96,7 @@ impl LiveState {
         }
     }
 
-    /// Lets a number in memory become another one.
+    /// Corrupts a value in memory, for fault injection.
     pub fn inject_fault(&mut self, fault: MemoryFault) {
         self.system.inject_fault(fault);
     }

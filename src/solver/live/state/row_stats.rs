@@ -1,32 +1,34 @@
-//! The rows of a live matrix: how large they are, by which each is judged, and whether something still holds their
-//! unknowns. Followed with every change, in the entries of the rows that changed.
+//! Row statistics of a live matrix: the range of the row norms, which sets the per-row convergence
+//! test, and the rows that sum to zero, which may make `A` singular. An update costs O(entries of
+//! the changed rows).
 
 use super::LiveState;
 use crate::live::system::matrix::LiveMatrix;
 use crate::live::system::{AppliedUpdate, EntryChange};
 use crate::sparse::{convergence, floating};
 
-/// Unknowns up to which a new solve takes next to nothing.
+/// The largest order for which the cost of a cold solve is negligible.
 const MAX_TRIVIAL_ORDER: usize = 200;
 
-/// What is known of all rows.
+/// The range of the row norms of `A`, and its zero-sum rows.
 #[derive(Debug)]
 pub(super) struct RowStats {
-    /// At most the smallest `‖aᵢ‖₁` of a row that holds something, and at least the largest.
+    /// A lower bound on the smallest nonzero `‖aᵢ‖₁`, and an upper bound on the largest.
     min_row_norm: f64,
     max_row_norm: f64,
-    /// Rows that add up to 0, one bit each: nothing holds their unknown but its neighbours.
+    /// A bit set of the rows that sum to zero. Their unknowns are grounded only through their
+    /// neighbors.
     zero_sum: Vec<u64>,
 }
 
-/// What the entries of a row come to.
+/// The 1-norm of a row, and whether its entries sum to zero.
 struct RowSum {
     norm: f64,
     is_zero: bool,
 }
 
 impl RowStats {
-    /// O(nnz).
+    /// Computes the statistics in O(nnz).
     pub fn new(matrix: &LiveMatrix) -> Self {
         let n = matrix.order();
         let mut stats = Self {
@@ -40,7 +42,8 @@ impl RowStats {
         stats
     }
 
-    /// Takes in a row as it is now; whether it adds up to 0, and did not before.
+    /// Updates the statistics for one row. Returns whether the row now sums to zero and did not
+    /// before.
     fn update_row(&mut self, matrix: &LiveMatrix, row: usize) -> bool {
         let RowSum { norm, is_zero } = row_sum(matrix, row);
         if norm > 0.0 {
@@ -57,7 +60,8 @@ impl RowStats {
         self.zero_sum[row / 64] & 1 << (row % 64) != 0
     }
 
-    /// Whether the threshold that the smallest row needs is within the rounding of the largest.
+    /// Returns whether the threshold that the smallest row needs is below the rounding error of the
+    /// largest.
     fn is_badly_scaled(&self, tolerance: f64) -> bool {
         convergence::is_badly_scaled(self.min_row_norm, self.max_row_norm, tolerance)
     }
@@ -74,9 +78,11 @@ fn row_sum(matrix: &LiveMatrix, row: usize) -> RowSum {
 }
 
 impl LiveState {
-    /// Follows changes of `A`: where a part may have lost what held it, or one threshold no longer fits all rows, the
-    /// system is solved anew. O(entries of the rows), and a pass over `A` where a line was opened or a ground taken
-    /// away.
+    /// Updates the statistics after `A` has changed. Requests a cold solve if a component has
+    /// become ungrounded, or if one threshold no longer suits all rows.
+    ///
+    /// O(entries of the changed rows), plus a pass over `A` if a connection or a ground was
+    /// removed.
     pub(super) fn update_row_stats(&mut self, applied: &AppliedUpdate) {
         self.fallback.matrix_changed(self.version);
         let mut rows: Vec<usize> = applied.entries.iter().map(|change| change.row).collect();
@@ -96,8 +102,8 @@ impl LiveState {
         }
     }
 
-    /// Whether changes of the matrix may make it singular without the residual telling, while a new solve would find
-    /// that out for next to nothing.
+    /// Returns whether an update could make `A` singular without showing in the residual, and the
+    /// system is small enough to check with a cold solve.
     pub fn may_hide_singularity(&self) -> bool {
         self.system.order() <= MAX_TRIVIAL_ORDER && !self.proof.holds()
     }
@@ -106,7 +112,8 @@ impl LiveState {
         self.rows.is_badly_scaled(self.options().tolerance)
     }
 
-    /// Whether it takes a new solve to settle the system, as far as its rows tell. One pass over `A`.
+    /// Returns whether the rows show that only a cold solve can settle the system. One pass over
+    /// `A`.
     pub(super) fn needs_special_handling(&self) -> bool {
         self.has_badly_scaled_rows() || self.has_floating_component()
     }
@@ -118,30 +125,31 @@ impl LiveState {
         (0..rows.count()).any(is_empty) || !floating::components(rows, false).is_empty()
     }
 
-    /// Looks at all rows afresh. O(nnz).
+    /// Recomputes the statistics from scratch. O(nnz).
     pub(super) fn rebuild_row_stats(&mut self) {
         self.rows = RowStats::new(self.system.matrix());
     }
 
-    /// At most `‖x‖∞`, by which rows are judged. O(1).
+    /// Returns the lower bound on `‖x‖∞` that the per-row convergence test uses. O(1).
     pub fn x_max(&self) -> f64 {
         self.system.x_max_lower_bound()
     }
 
-    /// The largest residual that solves every row, by the smallest of them and the last `x` that was measured.
+    /// Returns the largest residual that is acceptable in every row, based on the smallest row norm
+    /// and the last measured `x`.
     pub(super) fn row_cap(&self) -> f64 {
         let RowStats { min_row_norm, max_row_norm, .. } = self.rows;
         if max_row_norm == 0.0 {
             return 0.0;
         }
-        // No x with smaller entries comes up to b, of which one entry is at least ‖b‖₂ / √n.
+        // Some entry of `b` is at least ‖b‖₂ / √n in magnitude, which gives a lower bound on ‖x‖∞.
         let rhs_rms = self.tolerance.rhs_norm() / (self.system.order() as f64).sqrt();
         let x_max = self.system.x_max_lower_bound().max(rhs_rms / max_row_norm);
         convergence::row_limit(min_row_norm, 0.0, x_max, self.options().tolerance)
     }
 
-    /// Takes in a norm of `b − A x` that was found out, and sees to it that no row hides behind it: where one does,
-    /// thresholds are set for the smallest row from now on. O(n) where the norm does not tell.
+    /// Records a new value of `‖b − A x‖₂`. If the norm hides an unsolved row, thresholds follow
+    /// the smallest row from now on. O(n) if the norm alone does not rule that out.
     pub(super) fn record_norm(&mut self, norm: f64) {
         self.residual_norm_bound = norm;
         self.update_thresholds();
@@ -151,7 +159,7 @@ impl LiveState {
             false => norm.min(self.system.residual_max() + self.system.drift()),
         };
         self.tolerance.observe_residual(norm, self.residual_max_bound);
-        // Beside entries of such a size a residual is rounding, whatever it is.
+        // Rounding errors exceed the threshold, so a small residual proves nothing.
         let (rounding_error, threshold) =
             (convergence::ROUNDING_MARGIN * self.rounding_error(), self.tolerance.threshold());
         if rounding_error > threshold && norm <= threshold {
@@ -159,19 +167,22 @@ impl LiveState {
         }
     }
 
-    /// What rounding comes to in a row of a measured residual, at about. O(1).
+    /// Estimates the rounding error in one row of a measured residual. O(1).
     pub(super) fn rounding_error(&self) -> f64 {
         f64::EPSILON * self.rows.max_row_norm * self.system.x_max_lower_bound()
     }
 
-    /// Sets thresholds by the smallest row and the update limit as they are now. O(1), O(n) where they move.
+    /// Recomputes the thresholds from the smallest row and the update limit. O(1), or O(n) if they
+    /// change.
     pub(super) fn update_thresholds(&mut self) {
         let (limit, attainable) = (self.update_tolerance.limit(), self.attainable_limit());
         if self.tolerance.set_cap(self.row_cap())
             | self.tolerance.set_update_limit(limit, attainable)
         {
             let threshold = self.tolerance.row_threshold();
-            self.system.set_threshold(threshold).expect("a row threshold is positive and normal");
+            self.system
+                .set_threshold(threshold)
+                .expect("a row threshold is a positive normal number");
         }
     }
 }

@@ -1,6 +1,8 @@
-//! A set-up that has left its engine: what is to be built, and the snapshot of the system that it is built
-//! for. Owned and `Send`, so it runs wherever there is time while the engine goes on; the engine takes over
-//! what came of it ([`LiveState::install_setup`](super::LiveState::install_setup)).
+//! Background setup jobs and their results.
+//!
+//! A job owns a snapshot of the system and is `Send`, so it can run on any thread while the solver
+//! continues. Its result is passed to
+//! [`LiveState::install_setup`](super::LiveState::install_setup).
 
 use crate::cold::ColdSolve;
 use crate::direct::updatable::FactorizationError;
@@ -14,7 +16,8 @@ use crate::method::snapshot::Snapshot;
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, Step, Work};
 
-/// The one set-up of a live system that is being made apart, and what has changed since its snapshot.
+/// The record of the one setup that is running in the background, with the updates since its
+/// snapshot.
 #[derive(Debug)]
 pub(super) struct PendingSetup {
     pub strategy: Strategy,
@@ -23,7 +26,8 @@ pub(super) struct PendingSetup {
     pub change_log: ChangeLog,
 }
 
-/// A set-up to be made apart from its engine.
+/// A setup, such as a factorization or a preconditioner, that is detached from its solver and can
+/// run on any thread.
 #[derive(Debug)]
 pub struct SetupJob {
     pub(super) strategy: Strategy,
@@ -36,11 +40,11 @@ pub(super) enum SetupTask {
     FactorUpdate(FactorUpdateTask, Snapshot),
     Scaling(ScalingTask, Snapshot),
     Analysis(AnalysisTask),
-    /// A method keeps its snapshot from one step of its set-up to the next.
+    /// A method's task holds its own snapshot, which it reuses across the stages of the setup.
     Method(MethodSetupTask),
 }
 
-/// What a job came to, to be taken over by the engine that gave it out.
+/// The result of a [`SetupJob`], to be installed in the solver that detached the job.
 #[derive(Debug)]
 pub struct SetupResult {
     pub(super) strategy: Strategy,
@@ -57,19 +61,20 @@ pub(super) enum SetupOutput {
 }
 
 impl SetupJob {
-    /// The set-up that a solve needs next, which counts as this version; none where it cannot be made apart.
-    /// The solve waits for it, or is taken over by a live engine, which then does. O(nnz).
+    /// Detaches the next setup of a cold solve, labeled with `version`. Returns `None` if it cannot
+    /// run in the background. The cold solve, or the live solve that replaces it, waits for the
+    /// result. O(nnz).
     pub(crate) fn for_cold_solve(cold: &mut ColdSolve, version: u64) -> Option<Self> {
         let task = SetupTask::Method(cold.detach(version)?);
         Some(Self { strategy: Strategy::Iteration, task, cancel: cold.cancel_token() })
     }
 
-    /// Whose set-up it is.
+    /// Returns the strategy that the setup is for.
     pub fn strategy(&self) -> Strategy {
         self.strategy
     }
 
-    /// Deltas that had been accepted when the snapshot was taken.
+    /// Returns the version of the system at which the snapshot was taken.
     pub fn version(&self) -> u64 {
         match &self.task {
             SetupTask::FactorUpdate(_, snapshot) | SetupTask::Scaling(_, snapshot) => {
@@ -80,7 +85,7 @@ impl SetupJob {
         }
     }
 
-    /// What it is foreseen to take.
+    /// Returns the predicted work of running the job.
     pub fn predicted_work(&self) -> Work {
         match &self.task {
             SetupTask::FactorUpdate(task, snapshot) => {
@@ -92,7 +97,7 @@ impl SetupJob {
         }
     }
 
-    /// Bytes that it holds at its peak, snapshot included.
+    /// Returns the job's peak memory in bytes, including its snapshot.
     pub fn peak_bytes(&self) -> u64 {
         match &self.task {
             SetupTask::FactorUpdate(task, snapshot) => {
@@ -108,8 +113,8 @@ impl SetupJob {
         }
     }
 
-    /// Builds. Pure: what comes of it depends on the snapshot alone, unless the session no longer wants
-    /// it, which factorisations, hierarchies and searches notice within milliseconds and leave off.
+    /// Runs the setup. The result depends only on the snapshot, unless the solver is cancelled:
+    /// factorizations, multigrid setups and searches then stop within milliseconds.
     pub fn run(self) -> SetupResult {
         let Self { strategy, task, cancel } = self;
         let output = match task {
@@ -135,29 +140,29 @@ impl SetupJob {
 }
 
 impl SetupResult {
-    /// Brings what was made [for a solve](SetupJob::for_cold_solve) home to it: the step that this is; none where it is not
-    /// wanted any more.
+    /// Installs the result of a job from [`SetupJob::for_cold_solve`]. Returns the resulting step,
+    /// or `None` if the result is no longer needed.
     ///
     /// # Panics
-    /// Where the job was no solve's.
+    /// Panics if the result is not a method setup, the only kind that a cold solve detaches.
     pub(crate) fn install_into(self, cold: &mut ColdSolve) -> Option<Step> {
         let SetupOutput::Method(output) = self.output else {
-            panic!("a solve gives out its method only")
+            panic!("a cold solve detaches only method setups")
         };
         cold.complete_setup(output)
     }
 
-    /// Whose set-up it is.
+    /// Returns the strategy that the setup is for.
     pub fn strategy(&self) -> Strategy {
         self.strategy
     }
 
-    /// What it took.
+    /// Returns the work that the job did.
     pub fn work(&self) -> Work {
         self.work
     }
 
-    /// Bytes held.
+    /// Returns the memory that the result holds, in bytes.
     pub fn memory_bytes(&self) -> u64 {
         match &self.output {
             SetupOutput::FactorUpdate(built) => {

@@ -1,13 +1,16 @@
-//! The update tolerance: each update is resolved relative to its own size, however small it is next to `b`.
+//! The update tolerance: each update is resolved relative to its own size, however small it is
+//! compared with `b`.
 //!
-//! The size of an update is the mean absolute change that it makes to the residuals of the rows it touches. Afterwards
-//! no row may have a residual above `update_tolerance` times that size. Using the mean keeps `‖r‖₁` small next to the
-//! 1-norm of the update, which is what conserves mass or energy in time stepping. If an update touches several
-//! connected components of the matrix, which may be in different units, the smallest of its parts sets the limit.
+//! The size of an update is the mean absolute change that it makes to the residuals of the rows it
+//! touches. Afterwards no row may have a residual above `update_tolerance` times that size. Using
+//! the mean keeps `‖r‖₁` small relative to the 1-norm of the update, which is what conserves mass
+//! or energy in time stepping. If an update touches several connected components of the matrix,
+//! which may be in different units, the smallest of its parts sets the limit.
 //!
-//! Well above the rounding floor, the limit simply lowers the thresholds of all strategies. Near the floor a residual
-//! in working precision is noise, so the version needs one step of extra-precise refinement instead: by a
-//! factorization if one is in use, otherwise by a correction solve (see `anew`).
+//! Well above the rounding floor, the limit simply lowers the thresholds of all strategies. Near
+//! the floor a residual in working precision is noise, so the version needs one step of
+//! extended-precision refinement instead: by a factorization if one is in use, otherwise by a
+//! correction solve (see `cold_fallback`).
 
 use std::collections::BTreeMap;
 
@@ -18,7 +21,7 @@ use crate::live::system::AppliedUpdate;
 use crate::sparse::system::Rows;
 use crate::sparse::{convergence, floating};
 
-/// The norm of a residual can be driven down to this many times its rounding error.
+/// The smallest attainable residual norm, as a multiple of its rounding error.
 const NORM_MARGIN: f64 = 8.0;
 
 /// The residual limit that the unresolved updates impose.
@@ -29,14 +32,16 @@ pub(super) struct UpdateTolerance {
     components: Vec<u32>,
     /// The limit for every row. Infinite before the first update, and if the criterion is disabled.
     limit: f64,
-    /// The limit from only those updates that arrived during the current run of the iterative method.
+    /// The limit from only those updates that arrived during the current run of the iterative
+    /// method.
     limit_after_run: f64,
-    /// Whether `x` is as accurate as working precision allows, so that no limit can ask for more.
+    /// Whether `x` is as accurate as working precision allows, so that every limit counts as met.
     pub is_refined: bool,
 }
 
 impl UpdateTolerance {
-    /// O(1) for a connected matrix, otherwise O(nnz).
+    /// Creates the state for the update tolerance `fraction`. O(1) for a connected matrix,
+    /// otherwise O(nnz).
     pub fn new(fraction: f64, analysis: &Analysis, rows: Rows) -> Self {
         let has_components = fraction > 0.0 && analysis.components.count > 1;
         Self {
@@ -48,7 +53,8 @@ impl UpdateTolerance {
         }
     }
 
-    /// The size of an update that changes the residuals of these rows by these amounts. `None` if there are none.
+    /// Returns the size of an update, given as pairs of a row and the change of its residual.
+    /// `None` if no residual changes.
     fn size(&self, changes: impl Iterator<Item = (usize, f64)>) -> Option<f64> {
         let mut sums: BTreeMap<Option<u32>, (f64, f64)> = BTreeMap::new();
         for (row, change) in changes.filter(|(_, change)| *change != 0.0) {
@@ -66,7 +72,8 @@ impl UpdateTolerance {
         self.limit
     }
 
-    /// Forgets the updates that a run has resolved. Otherwise the limit would only ever fall in a continuous stream.
+    /// Forgets the updates that a run has resolved. Otherwise a continuous stream of updates could
+    /// only ever lower the limit.
     pub fn on_run_settled(&mut self) {
         if self.limit_after_run.is_finite() {
             self.limit = self.limit_after_run;
@@ -75,7 +82,8 @@ impl UpdateTolerance {
 }
 
 impl LiveState {
-    /// Records the size of an update. `was_settled` tells whether all earlier updates are resolved. O(edits).
+    /// Records the size of an update. `was_settled` is true if all earlier updates are resolved.
+    /// O(edits).
     pub(super) fn record_update(&mut self, applied: &AppliedUpdate, was_settled: bool) {
         let rhs_changes = applied.rhs.iter().map(|it| (it.row, it.new - it.old));
         let matrix_changes =
@@ -96,26 +104,27 @@ impl LiveState {
         };
     }
 
-    /// The lowest limit that the strategies can reach in working precision. O(1).
+    /// Returns the lowest limit that the strategies can reach in working precision. O(1).
     pub(super) fn attainable_limit(&self) -> f64 {
         (convergence::ROUNDING_MARGIN + NORM_MARGIN * (self.system.order() as f64).sqrt())
             * self.rounding_error()
     }
 
-    /// Whether the update limit is too close to the rounding floor to serve as a threshold.
+    /// Returns whether the update limit is too close to the rounding floor to serve as a threshold.
     pub(super) fn is_near_floor(&self) -> bool {
         self.update_tolerance.limit < 2.0 * self.attainable_limit()
     }
 
-    /// Whether only a refined `x` can settle the current version. That also holds if the method is `direct`, whose
-    /// results are backward stable, and after a solve from scratch, which does not know the update limit.
+    /// Returns whether only a refined `x` can settle the current version. This applies near the
+    /// rounding floor, with the method `direct`, whose results must be backward stable, and after a
+    /// cold solve, which ignores the update limit.
     pub(super) fn needs_refinement(&self) -> bool {
         self.update_tolerance.limit.is_finite()
             && !self.update_tolerance.is_refined
             && (self.is_near_floor() || self.warm.is_direct() || self.has_cold_result())
     }
 
-    /// Whether one of the strategies has a factorization to refine with.
+    /// Returns whether any strategy has a factorization to refine with.
     pub(super) fn has_factorization(&self) -> bool {
         self.warm.is_direct() || self.factor_update.as_ref().is_some_and(FactorUpdate::is_ready)
     }

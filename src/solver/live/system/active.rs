@@ -1,10 +1,11 @@
-//! Which rows are to be relaxed: a set of row numbers that is walked in ascending order. Owns the
-//! bits; who sets them and why is the state's and the push's.
+//! The active set: the rows that need relaxing, as a hierarchical bit set that is traversed in
+//! ascending order.
 
-/// A subset of `0..n`: a bit for each row, a bit for each word of those that is not empty, and so on
-/// once more. Marking is O(1), finding the next row at or after a given one O(1 + n / 2¹⁸).
+/// A subset of `0..n`, stored in three levels: one bit per row, one bit per nonzero word of `rows`,
+/// and one bit per nonzero word of `words`. Insertion is O(1), and finding the next member is O(1 +
+/// n / 2¹⁸).
 ///
-/// n / 8 bytes, and 1/64 of that on top.
+/// Takes n / 8 bytes, plus 1/64 of that for the upper levels.
 #[derive(Debug, Clone)]
 pub(crate) struct ActiveRows {
     rows: Vec<u64>,
@@ -13,17 +14,17 @@ pub(crate) struct ActiveRows {
 }
 
 impl ActiveRows {
-    /// The empty subset of `0..n`.
+    /// Creates an empty subset of `0..n`.
     pub fn new(n: usize) -> Self {
         let rows = n.div_ceil(64);
         let words = rows.div_ceil(64);
         Self { rows: vec![0; rows], words: vec![0; words], blocks: vec![0; words.div_ceil(64)] }
     }
 
-    /// Adds `row` if `is_active` is 1, leaves the set alone if it is 0.
+    /// Adds `row` if `is_active` is 1, and does nothing if it is 0.
     ///
     /// # Safety
-    /// `row` is below n, `is_active` is 0 or 1.
+    /// `row` must be below n, and `is_active` must be 0 or 1.
     #[inline(always)]
     pub unsafe fn mark(&mut self, row: u32, is_active: u64) {
         let row = row as usize;
@@ -32,8 +33,8 @@ impl ActiveRows {
             let word = self.rows.get_unchecked_mut(row / 64);
             let before = *word;
             *word = before | is_active << (row % 64);
-            // Whether a row becomes active cannot be foreseen; that its word was empty before
-            // is needed for the levels above only.
+            // A branch on `is_active` alone would be unpredictable. The upper levels change only if
+            // the word was empty.
             if (before == 0) & (is_active != 0) {
                 *self.words.get_unchecked_mut(row / 4_096) |= 1 << (row / 64 % 64);
                 *self.blocks.get_unchecked_mut(row / 262_144) |= 1 << (row / 4_096 % 64);
@@ -41,14 +42,14 @@ impl ActiveRows {
         }
     }
 
-    /// Adds `row`.
     pub fn insert(&mut self, row: usize) {
-        assert!(row / 64 < self.rows.len(), "row {row} is beyond the set");
-        // SAFETY: just checked, up to unused bits of the last word, which exist.
+        assert!(row / 64 < self.rows.len(), "row {row} is out of range");
+        // SAFETY: the assertion ensures that `row` falls in an existing word, possibly on an unused
+        // bit of the last one.
         unsafe { self.mark(row as u32, 1) };
     }
 
-    /// Takes `row` out, if it is in.
+    /// Removes `row` if it is present.
     #[inline(always)]
     pub fn remove(&mut self, row: usize) {
         let word = &mut self.rows[row / 64];
@@ -62,7 +63,7 @@ impl ActiveRows {
         }
     }
 
-    /// The first row of the set that is not below `from`.
+    /// Returns the smallest member that is at least `from`.
     #[inline(always)]
     pub fn next_from(&self, from: usize) -> Option<usize> {
         let word = first_bit(self.rows.get(from / 64).copied()?, from % 64);
@@ -93,9 +94,9 @@ impl ActiveRows {
         None
     }
 
-    /// Shows at most `max_rows` rows of the set, each with the number of rows that it stands for: all of
-    /// them, for one each, where their words have no more rows than that in equal parts. O(n / 4,096 +
-    /// `max_rows`).
+    /// Visits a sample of at most `max_rows` members, each with the number of members that it
+    /// represents. Every member is visited with weight 1 if no word holds more than its equal share
+    /// of `max_rows`. O(n / 4,096 + `max_rows`).
     pub fn sample(&self, max_rows: usize, mut visit: impl FnMut(usize, f64)) {
         let filled: usize = self.words.iter().map(|word| word.count_ones() as usize).sum();
         let stride = filled.div_ceil(max_rows).max(1);
@@ -110,7 +111,8 @@ impl ActiveRows {
                 words &= words - 1;
                 let count = self.rows[word].count_ones() as usize;
                 let step = count.div_ceil(rows_per_word);
-                // Not always the first of a word: what is regular in the system is not to show.
+                // Rotate the offset within the word, so that a periodic structure does not bias the
+                // sample.
                 let first = seen % step;
                 let taken = (count - first).div_ceil(step);
                 let weight = (count * filled) as f64 / (taken * visited) as f64;
@@ -128,15 +130,16 @@ impl ActiveRows {
         }
     }
 
-    /// Takes every row out. O(n / 64).
+    /// Removes all rows. O(n / 64).
     pub fn clear(&mut self) {
         self.rows.fill(0);
         self.words.fill(0);
         self.blocks.fill(0);
     }
 
-    /// Makes the set that of the rows below `n` for which `is_active` is 1 where it is 0 for others. O(n).
-    // What `is_active` adds up on its way stays in registers only where both are one loop: half of the time.
+    /// Replaces the set with the rows below `n` for which `is_active` returns 1. It must return 0
+    /// for all others. O(n).
+    // Inlining keeps the accumulators of `is_active` in registers, which halves the time.
     #[inline(always)]
     pub fn rebuild(&mut self, n: usize, mut is_active: impl FnMut(usize) -> u64) {
         self.clear();
@@ -154,7 +157,7 @@ impl ActiveRows {
         self.blocks.iter().all(|block| *block == 0)
     }
 
-    /// Rows in the set. O(n / 4,096 + words that are not empty).
+    /// Returns the number of members. O(n / 4,096 + nonzero words).
     pub fn count(&self) -> usize {
         let mut count = 0;
         for (index, &filled) in self.words.iter().enumerate() {
@@ -224,7 +227,10 @@ mod tests {
         let ratio = total_weight / count as f64;
         assert!((0.95..1.05).contains(&ratio), "{ratio}");
         let mean = sum / total_weight;
-        assert!((29.0..34.0).contains(&mean), "the positions within words average 31.5: {mean}");
+        assert!(
+            (29.0..34.0).contains(&mean),
+            "expected a mean bit position near 31.5, found {mean}"
+        );
     }
 
     fn check(n: usize, steps: &[(usize, bool)]) {

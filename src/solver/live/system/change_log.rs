@@ -1,27 +1,30 @@
-//! What has changed since a factor was true, or since the snapshot was taken that something is made for.
+//! The log of entries that have changed since a factor was last current, or since a snapshot was
+//! taken.
 
 use std::collections::BTreeMap;
 
 use crate::live::system::matrix::LiveMatrix;
 use crate::live::system::{EntryChange, RhsChange};
 
-/// Changed places that are remembered of a snapshot, as a part of the entries of `A`, and at least.
+/// The log for a snapshot holds nnz / `CAPACITY_DIVISOR` entries, but at least `MIN_CAPACITY`.
 const CAPACITY_DIVISOR: usize = 8;
 const MIN_CAPACITY: usize = 1_024;
 
-/// Bytes of a place, with its share of the tree that holds it.
+/// Bytes per record, including the B-tree overhead.
 const RECORD_BYTES: usize = 48;
 
-/// For each place that has changed, what was held there then. When there are too many they are forgotten.
+/// The original value of each changed entry of `A` and `b`. The records are discarded if they
+/// exceed their limit.
 #[derive(Debug, Default)]
 pub(crate) struct ChangeLog {
     pub entries: BTreeMap<(u32, u32), f64>,
     pub rhs: BTreeMap<u32, f64>,
     max_entries: usize,
     max_rhs: usize,
-    /// Too much has changed of `A`, and nothing is remembered any more.
+    /// Whether the log was discarded, because too many entries of `A` changed or `invalidate` was
+    /// called.
     pub is_invalid: bool,
-    /// Too much has changed of `b`.
+    /// Whether the records for `b` were discarded because there were too many.
     pub is_rhs_invalid: bool,
 }
 
@@ -30,7 +33,8 @@ impl ChangeLog {
         Self { max_entries, max_rhs, ..Self::default() }
     }
 
-    /// For a snapshot of a matrix with so many entries. What changes of `b` is not remembered.
+    /// Creates a log for a snapshot of a matrix with `nonzeros` entries. Changes of `b` are not
+    /// recorded.
     pub fn for_snapshot(nonzeros: usize) -> Self {
         Self::with_limits((nonzeros / CAPACITY_DIVISOR).max(MIN_CAPACITY), 0)
     }
@@ -56,14 +60,15 @@ impl ChangeLog {
         }
     }
 
-    /// Nothing of what was true then is to be used any more.
+    /// Discards the log, which marks the factor or snapshot as unable to catch up.
     pub fn invalidate(&mut self) {
         self.entries.clear();
         self.rhs.clear();
         self.is_invalid = true;
     }
 
-    /// The changes that led to `matrix`, one for each place; none where they are lost.
+    /// Returns the net change of each entry up to the current `matrix`, or `None` if the log was
+    /// discarded.
     pub fn changes(&self, matrix: &LiveMatrix) -> Option<Vec<EntryChange>> {
         let change = |(&(row, col), &old): (&(u32, u32), &f64)| {
             let (row, col) = (row as usize, col as usize);

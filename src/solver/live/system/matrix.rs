@@ -1,5 +1,5 @@
-//! `A` under change: compressed rows and compressed columns kept together, and an overlay for entries
-//! that neither has yet. Owns where an entry is and what it holds; `b`, `x` and `r` are the state's.
+//! The mutable matrix of a live system: `A` in both compressed row and compressed column form, plus
+//! an overlay for new entries that are in neither yet.
 
 use crate::live::system::overlay::Overlay;
 use crate::sparse::stencils::Stencils;
@@ -7,28 +7,29 @@ use crate::sparse::system::{CsrMatrix, Rows};
 use crate::sparse::{huge_pages, kernel};
 use crate::types::update::EditError;
 
-/// The most entries a live matrix can hold: column ends share their word with a mark.
+/// The maximum number of entries of a live matrix. The top bit of a column's end offset is used as
+/// a flag.
 pub const MAX_ENTRIES: usize = (1 << 31) - 1;
 
-/// The overlay is merged when it holds more than this part of the arrays' entries. A merge costs about
-/// two dozen memory accesses for each entry that it brings in, and an overlay of this size makes a push
-/// or a product a few percent dearer.
+/// The overlay is merged when it exceeds 1 / `OVERLAY_DIVISOR` of the compressed entries. At that
+/// size, a merge costs about two dozen memory accesses per new entry, and the overlay slows a push
+/// or a product by a few percent.
 const OVERLAY_DIVISOR: usize = 16;
 
-/// An overlay this small is not worth a merge.
+/// An overlay of up to this many entries is not worth merging.
 const MIN_MERGE_ENTRIES: usize = 64;
 
-/// A square matrix, n by n, whose entries change.
+/// An n × n sparse matrix whose entries can be changed and added.
 ///
-/// 24 bytes for each entry (value and index by row and by column), 8 for each row, and 80 for each entry of
-/// the overlay, of which there are at most one for [`OVERLAY_DIVISOR`] others. A merge frees the columns before
-/// it copies the rows, so it needs no more than that at any time.
+/// Memory: 24 bytes per entry (value and index, by row and by column), 8 per row, and 80 per
+/// overlay entry. There is at most one overlay entry per [`OVERLAY_DIVISOR`] others. A merge frees
+/// the columns before it copies the rows, so it needs no extra memory.
 #[derive(Debug, Clone)]
 pub struct LiveMatrix {
     row_pointers: Vec<u32>,
     col_indices: Vec<u32>,
     row_values: Vec<f64>,
-    /// Where the stored rows repeat their shape.
+    /// The repeated sparsity patterns of the compressed rows, if any.
     stencils: Option<Stencils>,
     column_pointers: Vec<u32>,
     column_entries: Vec<ColumnEntry>,
@@ -37,7 +38,7 @@ pub struct LiveMatrix {
     max_entries: usize,
 }
 
-/// An entry of a column: 12 bytes, so that a short column is one cache line.
+/// An entry of a column. Packed into 12 bytes, so that a short column fits in one cache line.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, packed(4))]
 pub(crate) struct ColumnEntry {
@@ -45,17 +46,18 @@ pub(crate) struct ColumnEntry {
     pub value: f64,
 }
 
-/// Where an entry is.
+/// Where a matrix entry is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Slot {
-    /// In the compressed rows.
+    /// At this index of the compressed rows.
     Stored(u32),
     Overlaid,
     Absent,
 }
 
 impl LiveMatrix {
-    /// Builds the columns beside the rows. O(nnz + n). `max_entries` bounds what changes may add.
+    /// Takes over the rows and builds the columns. O(nnz + n). `max_entries` limits how far updates
+    /// may grow the matrix.
     ///
     /// # Errors
     /// `A` has more entries than `max_entries` or [`MAX_ENTRIES`].
@@ -65,7 +67,7 @@ impl LiveMatrix {
             return Err(EditError::TooManyEntries { max_entries });
         }
         let (mut row_pointers, mut col_indices, mut row_values) = matrix.into_raw_storage();
-        // Whoever assembled them may have reserved more.
+        // Assembly may have left excess capacity.
         row_pointers.shrink_to_fit();
         col_indices.shrink_to_fit();
         row_values.shrink_to_fit();
@@ -87,39 +89,42 @@ impl LiveMatrix {
         Ok(live)
     }
 
-    /// n.
+    /// Returns the number of rows.
     pub fn order(&self) -> usize {
         self.row_pointers.len() - 1
     }
 
-    /// Stored entries, zeros among them.
+    /// Returns the number of stored entries, including explicit zeros and the overlay.
     pub fn nonzeros(&self) -> usize {
         self.row_values.len() + self.overlay.len()
     }
 
-    /// Counts changes of entries. What was proven of one version need not hold for the next.
+    /// Returns the number of entry changes so far. A proof for one version need not hold for the
+    /// next.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// Stored entries that are not in the compressed arrays yet.
+    /// Returns the number of entries that are not yet in the compressed arrays.
     pub fn overlay_len(&self) -> usize {
         self.overlay.len()
     }
 
-    /// The value at `(row, col)`, 0 where nothing is stored. O(log) of the row's entries.
+    /// Returns the value at `(row, col)`, or 0 if none is stored. O(log(row length)).
     pub fn value(&self, row: usize, col: usize) -> f64 {
         self.locate(row, col).1
     }
 
-    /// Columns and values of a row: ascending, then what the overlay holds, ascending.
+    /// Returns the `(column, value)` pairs of a row: first the compressed entries, then those in
+    /// the overlay, each in ascending order.
     pub fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
         let (cols, values) = self.stored_rows().row(row);
         let stored = cols.iter().copied().zip(values.iter().copied());
         stored.chain(self.overlay.row(row).map(|entry| (entry.col, entry.value)))
     }
 
-    /// Rows and values of a column, in the same order.
+    /// Returns the `(row, value)` pairs of a column: first the compressed entries, then those in
+    /// the overlay, each in ascending order.
     pub fn column(&self, col: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
         let stored = self.column_range(col).map(|slot| {
             let entry = self.column_entries[slot];
@@ -128,12 +133,12 @@ impl LiveMatrix {
         stored.chain(self.overlay.column(col).map(|entry| (entry.row, entry.value)))
     }
 
-    /// Stored entries of a row. O(1 + those of the overlay).
+    /// Returns the number of entries in a row. O(1 + its overlay entries).
     pub fn row_entries(&self, row: usize) -> usize {
         self.row_range(row).len() + self.overlay.row(row).count()
     }
 
-    /// `y = A x`. One pass over the entries.
+    /// Computes `y = A x` in one pass over the entries.
     #[cfg(test)]
     pub fn product(&self, x: &[f64], y: &mut [f64]) {
         self.stored_rows().product(x, y);
@@ -142,7 +147,7 @@ impl LiveMatrix {
         }
     }
 
-    /// `r = b − A x`; returns `‖r‖₂`. One pass over the entries.
+    /// Computes `r = b − A x` in one pass over the entries, and returns `‖r‖₂`.
     pub(crate) fn residual(&self, x: &[f64], b: &[f64], r: &mut [f64]) -> f64 {
         let norm = self.stored_rows().residual(x, b, r);
         if self.overlay.is_empty() {
@@ -154,8 +159,7 @@ impl LiveMatrix {
         kernel::norm2(r)
     }
 
-    /// A copy as a system with the right-hand side `b`, entries that are 0 left out of the overlay's.
-    /// O(nnz).
+    /// Returns a CSR copy of the matrix. Overlay entries that are 0 are omitted. O(nnz).
     pub fn to_matrix(&self) -> CsrMatrix {
         let (pointers, indices, values) = match self.overlay.is_empty() {
             true => (self.row_pointers.clone(), self.col_indices.clone(), self.row_values.clone()),
@@ -164,7 +168,7 @@ impl LiveMatrix {
         CsrMatrix::new((self.order(), self.order()), pointers, indices, values)
     }
 
-    /// Bytes held, by capacity.
+    /// Returns the allocated memory in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let words = self.row_pointers.capacity()
             + self.col_indices.capacity()
@@ -176,13 +180,13 @@ impl LiveMatrix {
             + stencils
     }
 
-    /// Whether the overlay has grown so far that merging it pays.
+    /// Returns whether the overlay is large enough to be worth merging.
     pub fn should_merge(&self) -> bool {
         self.overlay.len() > (self.row_values.len() / OVERLAY_DIVISOR).max(MIN_MERGE_ENTRIES)
     }
 
-    /// Brings the overlay into the compressed arrays; entries of the overlay that are 0 again are
-    /// dropped. O(nnz + n), nothing if the overlay is empty. No value changes.
+    /// Merges the overlay into the compressed arrays, dropping overlay entries that are 0. No value
+    /// changes. O(nnz + n), or O(1) if the overlay is empty.
     pub fn merge(&mut self) {
         if self.overlay.is_empty() {
             return;
@@ -200,7 +204,8 @@ impl LiveMatrix {
         self.max_entries
     }
 
-    /// Finds an entry and what it holds. O(log) of the entries of its row and of the overlay.
+    /// Returns where an entry is stored, and its value. Logarithmic in the sizes of its row and of
+    /// the overlay.
     pub(crate) fn locate(&self, row: usize, col: usize) -> (Slot, f64) {
         let in_row = self.row_range(row);
         if let Ok(index) = self.col_indices[in_row.clone()].binary_search(&(col as u32)) {
@@ -213,15 +218,16 @@ impl LiveMatrix {
         }
     }
 
-    /// Where the columns have an entry that the rows have. O(log) of the entries of its column.
+    /// Returns the index in `column_entries` of an entry of the compressed rows. O(log(column
+    /// length)).
     fn column_slot(&self, row: usize, col: usize) -> usize {
         let range = self.column_range(col);
         let entries = &self.column_entries[range.clone()];
         range.start + entries.partition_point(|entry| (entry.row as usize) < row)
     }
 
-    /// Writes a value at a place that was located since the last merge. O(log) of the entries of its column
-    /// and of the overlay.
+    /// Sets an entry. `slot` must have been located since the last merge. Logarithmic in the sizes
+    /// of its column and of the overlay.
     pub(crate) fn set(&mut self, row: usize, col: usize, slot: Slot, value: f64) {
         self.version += 1;
         match slot {
@@ -234,7 +240,7 @@ impl LiveMatrix {
         }
     }
 
-    /// Writes into a stored row what the columns hold of it; returns what it held.
+    /// Overwrites a compressed row with its values from the columns. Returns the previous values.
     pub(crate) fn restore_row_from_columns(&mut self, row: usize) -> Vec<f64> {
         let range = self.row_range(row);
         let previous = self.row_values[range.clone()].to_vec();
@@ -245,26 +251,26 @@ impl LiveMatrix {
         previous
     }
 
-    /// Writes the values of a stored row, and nothing else.
+    /// Overwrites the values of a compressed row without updating the columns.
     pub(crate) fn write_row(&mut self, row: usize, values: &[f64]) {
         let range = self.row_range(row);
         self.row_values[range].copy_from_slice(values);
     }
 
-    /// Makes the columns anew from the rows. O(nnz + n). Nothing may wait in the overlay.
+    /// Rebuilds the columns from the rows. The overlay must be empty. O(nnz + n).
     pub(crate) fn rebuild_columns(&mut self) {
-        debug_assert!(self.overlay.is_empty(), "the overlay was merged");
+        debug_assert!(self.overlay.is_empty(), "the overlay must be merged first");
         self.build_columns();
     }
 
-    /// Alters the first entry of a row where the rows are stored, and nowhere else.
+    /// Adds `amount` to the first entry of a row in the row storage only, for fault injection.
     pub(crate) fn corrupt_row(&mut self, row: usize, amount: f64) {
         if let Some(slot) = self.row_range(row).next() {
             self.row_values[slot] += amount;
         }
     }
 
-    /// Alters the first entry of a column where the columns are stored, and nowhere else.
+    /// Adds `amount` to the first entry of a column in the column storage only.
     #[cfg(test)]
     pub(crate) fn corrupt_column(&mut self, col: usize, amount: f64) {
         let slot = self.column_range(col).start;
@@ -286,18 +292,20 @@ impl LiveMatrix {
         &self.column_entries
     }
 
-    /// Where the stored entries of a column are.
+    /// Returns the range of a column in `column_entries`.
     pub(crate) fn column_range(&self, col: usize) -> std::ops::Range<usize> {
         self.column_pointers[col] as usize..self.column_pointers[col + 1] as usize
     }
 
-    /// Entries of a row; none where the overlay holds more than `max_count` of them.
+    /// Returns the number of entries in a row, or `None` if more than `max_count` of them are in
+    /// the overlay.
     pub(crate) fn row_len_up_to(&self, row: usize, max_count: usize) -> Option<usize> {
         let overlaid = self.overlay.row(row).take(max_count + 1).count();
         (overlaid <= max_count).then(|| self.row_range(row).len() + overlaid)
     }
 
-    /// The same of a column.
+    /// Returns the number of entries in a column, or `None` if more than `max_count` of them are in
+    /// the overlay.
     pub(crate) fn column_len_up_to(&self, col: usize, max_count: usize) -> Option<usize> {
         let overlaid = self.overlay.column(col).take(max_count + 1).count();
         (overlaid <= max_count).then(|| self.column_range(col).len() + overlaid)
@@ -307,7 +315,7 @@ impl LiveMatrix {
         self.row_pointers[row] as usize..self.row_pointers[row + 1] as usize
     }
 
-    /// The rows with the entries of the overlay in their places.
+    /// Returns the CSR arrays with the nonzero overlay entries merged in.
     fn merged_rows(&self) -> (Vec<u32>, Vec<u32>, Vec<f64>) {
         let entries = self.row_values.len() + self.overlay.len();
         let mut pointers = Vec::with_capacity(self.row_pointers.len());
@@ -334,13 +342,12 @@ impl LiveMatrix {
         (pointers, indices, values)
     }
 
-    /// What is kept beside the rows to find one's way in them.
+    /// Rebuilds the structures derived from the rows: the stencils and the columns.
     fn index_rows(&mut self) {
         self.stencils = Stencils::detect(&self.row_pointers, &self.col_indices);
         self.build_columns();
     }
 
-    /// Columns from the rows.
     fn build_columns(&mut self) {
         let entries = self.row_values.len();
         let mut next = column_starts(self.order(), &self.col_indices);
@@ -353,14 +360,14 @@ impl LiveMatrix {
                 *index += 1;
             }
         }
-        // Each start has moved to its column's end, which is where the next column starts.
+        // Each start has advanced to the end of its column, which is the start of the next.
         next.rotate_right(1);
         next[0] = 0;
         self.column_pointers = next;
     }
 }
 
-/// Where each column starts; one more place at the end, for the pointers that this becomes.
+/// Returns the start offset of each column, followed by the total number of entries.
 fn column_starts(order: usize, col_indices: &[u32]) -> Vec<u32> {
     let mut starts = vec![0u32; order + 1];
     for &col in col_indices {

@@ -1,59 +1,63 @@
-//! Measurements: `r = b − A x` computed anew, and what one tells of the whole state for as long as nothing has moved.
+//! Residual measurements. A measurement recomputes `r = b − A x` from scratch, in contrast to the
+//! tracked residual, which is updated incrementally. Its norms stay valid until `x` or the system
+//! changes.
 
 use super::{LiveSystem, max_abs, max_abs_step};
 use crate::bounds::residual_gap::ResidualGap;
 use crate::sparse::iterate::Iterate;
 use crate::sparse::{huge_pages, kernel};
 
-/// A residual measured as `b − A x`, beside the one that was kept.
+/// A recomputed residual, compared with the tracked one.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Measurement {
-    /// `‖r‖∞` as measured; not finite where `b − A x` is not.
+    /// The measured `‖r‖∞`. Not finite if `b − A x` is not.
     pub residual_max: f64,
-    /// `maxᵢ |rᵢ kept − rᵢ measured|`.
+    /// The largest absolute difference between the tracked and the measured `rᵢ`.
     pub drift_max: f64,
     /// Rows at or above their threshold.
     pub active_rows: usize,
 }
 
-/// What a measurement tells of the whole state.
+/// The norms computed by the last measurement.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct MeasuredNorms {
     /// `‖r‖₂`.
     pub(super) norm: f64,
-    /// `‖x‖∞`, and where `x` has it.
+    /// `‖x‖∞`, and the index at which it is attained.
     x_max: f64,
     argmax: usize,
 }
 
 impl LiveSystem {
-    /// Counts measurements of the whole residual.
+    /// Returns the number of full residual measurements so far.
     pub fn measurements(&self) -> u64 {
         self.measurements
     }
 
-    /// Whether `r` is the last measurement as it was: nothing has gone through it since.
+    /// Returns whether `r` is unchanged since the last measurement.
     pub(crate) fn is_fresh(&self) -> bool {
         self.measurements > 0 && self.peak_magnitude == 0.0 && self.drift == 0.0
     }
 
-    /// `‖x‖∞`; not a number if one of its entries is not. O(n), O(1) while the residual is fresh.
+    /// Returns `‖x‖∞`, or NaN if any entry is NaN. O(n), or O(1) if the residual is fresh.
     pub(crate) fn x_max(&self) -> f64 {
         if self.is_fresh() { self.measured.x_max } else { max_abs(self.solution()) }
     }
 
-    /// At most `‖x‖∞`: the entry that was the largest when `r` was measured last. O(1).
+    /// Returns a lower bound on `‖x‖∞`: the current magnitude of the entry that was largest at the
+    /// last measurement. O(1).
     pub(crate) fn x_max_lower_bound(&self) -> f64 {
         self.nodes[self.measured.argmax].x.abs()
     }
 
-    /// Measures `r = b − A x` and keeps it. O(nnz + n).
+    /// Recomputes `r = b − A x` and replaces the tracked residual. O(nnz + n).
     pub fn measure(&mut self) -> Measurement {
         let x = self.copy_x();
         self.measure_and_compare(&x)
     }
 
-    /// Measures the residual of the `x` that it was kept for.
+    /// Measures the residual and records how far the tracked one deviated. `x` must be a copy of
+    /// the current solution.
     fn measure_and_compare(&mut self, x: &[f64]) -> Measurement {
         let drift = self.drift;
         let measurement = self.measure_at(x);
@@ -63,7 +67,8 @@ impl LiveSystem {
         measurement
     }
 
-    /// An `x` that was taken over has a measured residual beside the one that was tracked for it.
+    /// Records how far the residual that an iterative run tracked deviates from the one measured
+    /// for its `x`.
     pub(crate) fn record_run_deviation(&mut self, tracked: &Iterate, gap: ResidualGap) {
         let scale = self.threshold_sum().max(f64::MIN_POSITIVE);
         let norms = (tracked.norm, self.residual_norm());
@@ -72,14 +77,14 @@ impl LiveSystem {
         self.deviation = max_abs_step(self.deviation, excess);
     }
 
-    /// How far a kept residual was off when it was measured, beyond what it may have drifted and the
-    /// rounding of both measurements: the most since the last call.
+    /// Returns and resets the largest deviation of a tracked residual from its measurement, beyond
+    /// the known drift. The caller must still allow for the rounding errors of the measurements.
     pub(crate) fn take_deviation(&mut self) -> f64 {
         std::mem::take(&mut self.deviation)
     }
 
-    /// The same, unless what is kept is what was measured last; with what rounding of that measurement
-    /// can come to in each row. One pass more.
+    /// Measures the residual unless it is fresh, and returns a bound on the rounding error of that
+    /// measurement in each row. The bounds cost one extra pass over `A`.
     pub(crate) fn measure_with_slacks(&mut self) -> Vec<f64> {
         let x = self.copy_x();
         if !self.is_fresh() {
@@ -110,15 +115,15 @@ impl LiveSystem {
         Measurement { residual_max, drift_max, active_rows }
     }
 
-    /// Takes over `x` of length n, finite, and measures `r`; returns `‖r‖₂`. One pass over `A`, and
-    /// `fresh` of length n for what is measured.
+    /// Replaces `x`, measures the residual in one pass over `A`, and returns `‖r‖₂`. `x` must be
+    /// finite. `residual` is scratch space. Both have length n.
     pub(crate) fn set_x_and_measure(&mut self, x: &[f64], residual: &mut [f64]) -> f64 {
         let norm = self.matrix.residual(x, &self.rhs, residual);
         self.set_measured(x, residual, norm);
         norm
     }
 
-    /// A finite `x` with the residual that was just measured for it, and the norm of that.
+    /// Stores a finite `x` together with its freshly measured residual and that residual's norm.
     pub(crate) fn set_measured(&mut self, x: &[f64], measured: &[f64], norm: f64) {
         let Self { nodes, active, threshold, .. } = self;
         assert!(x.len() == nodes.len() && measured.len() == nodes.len());
@@ -143,7 +148,8 @@ impl LiveSystem {
         self.row_peaks.fill(0);
     }
 
-    /// Measures `r` of one row and keeps it; returns how far the kept one was off. O(entries of the row).
+    /// Recomputes the residual of one row, and returns how far the tracked value deviated.
+    /// O(entries of the row).
     #[cfg(test)]
     pub fn measure_row(&mut self, row: usize) -> f64 {
         let tracked = self.nodes[row].r;
@@ -162,7 +168,7 @@ impl LiveSystem {
         self.nodes[row].r = residual;
         self.resume_point = None;
         self.row_peaks[row] = 0;
-        // A row that holds nothing adds no rounding, but what was seen of all rows is no longer so.
+        // An empty row adds no drift, but the residual must still stop counting as fresh.
         self.peak_magnitude = self.peak_magnitude.max(f64::MIN_POSITIVE);
         self.drift += self.max_row_entries as f64 * f64::EPSILON * size;
     }

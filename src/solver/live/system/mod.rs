@@ -1,6 +1,8 @@
-//! The live state: `A`, `b`, `x` and `r = b − A x`, kept together under changes of `A` and `b`. Owns
-//! that a delta counts as a whole (`changes.rs`) and that `r` is true (`measurement.rs`); making `r` small is
-//! for `push.rs`, `sweep.rs` and `refinement.rs`.
+//! The data of a live system: `A`, `b`, `x` and `r = b − A x`, which stay consistent while `A` and
+//! `b` change.
+//!
+//! `update.rs` applies updates atomically, and `measurement.rs` recomputes `r`. Reducing `r` is the
+//! job of the strategies.
 
 pub(crate) mod active;
 pub(crate) mod change_log;
@@ -29,96 +31,102 @@ use crate::types::update::{Update, UpdateError};
 
 use measurement::MeasuredNorms;
 
-/// Overlaid entries of a line that are counted to know its length.
+/// Maximum number of overlay entries scanned to find the length of a row or column.
 const MAX_OVERLAY_SCAN: usize = 64;
 
-/// More than what an inverse of 20 bits can be too small by.
+/// A factor that compensates for truncating an inverse to 20 mantissa bits.
 const INVERSE_SLACK: f64 = 1.000_01;
 
-/// A kept residual is doubted when rounding of the largest number that went through it, this many
-/// times, could reach a threshold.
+/// The tracked residual must be remeasured once this multiple of the rounding error of its largest
+/// intermediate value reaches the row threshold.
 const ROUNDING_FACTOR: f64 = 256.0;
 
-/// A system under change: `A` n by n, `b`, `x` and `r = b − A x` of length n.
+/// A linear system that accepts updates: `A` is n × n, and `b`, `x` and `r = b − A x` have length
+/// n.
 ///
-/// `r` follows every change in O(1) per entry. Rows whose residual has reached their threshold are known
-/// at any time, so that relaxing them costs nothing for the others.
+/// `r` is tracked in O(1) per changed entry. The set of rows at or above the threshold is always
+/// known, so relaxing them costs nothing for the other rows.
 ///
-/// 24 bytes for each stored entry and 51 for each row; what the overlay takes is in [`LiveMatrix`]. Measuring
-/// takes 16 bytes a row more while it runs, sweeping 24. A small `A` that is swept over again and again is held once
-/// more, in 6 to 12 bytes an entry and 6 to 14 a row.
+/// Memory: 24 bytes per stored entry and 51 per row, plus the overlay (see [`LiveMatrix`]). A
+/// measurement temporarily needs 16 more bytes per row, and a sweep 24. A small `A` that is swept
+/// repeatedly gets a single-precision copy of 6 to 12 bytes per entry and 6 to 14 per row.
 #[derive(Debug, Clone)]
 pub struct LiveSystem {
     pub(super) matrix: LiveMatrix,
     pub(super) rhs: Vec<f64>,
     pub(super) nodes: Vec<Node>,
     pub(super) active: ActiveRows,
-    /// From which `|rᵢ|` on a row is to be relaxed.
+    /// The `|rᵢ|` at which a row becomes active.
     pub(super) threshold: Threshold,
-    /// The largest number that `r` has been in touch with since it was measured.
+    /// The largest intermediate magnitude in `r` since the last measurement.
     pub(super) peak_magnitude: f64,
-    /// How far rounding can have taken any entry of `r` since it was measured.
+    /// A bound on the rounding error accumulated in any entry of `r` since the last measurement.
     pub(super) drift: f64,
-    /// At least the entries of the longest row, and of the longest column.
+    /// Upper bounds on the lengths of the longest row and the longest column.
     pub(super) max_row_entries: usize,
     pub(super) max_column_entries: usize,
-    /// At least `|aₖᵢ| / |aᵢᵢ|` of every entry whose column has a diagonal.
+    /// An upper bound on `|aₖᵢ| / |aᵢᵢ|` over all columns with a nonzero diagonal.
     pub(super) growth: f64,
-    /// What a sweep left of the norm that it had met, when that was measured last.
+    /// The last measured ratio of the residual norm after a sweep to the norm seen during that
+    /// sweep.
     pub(super) sweep_reduction: Option<f64>,
-    /// What the last sweep met, to what the one before it had met.
+    /// The ratio of the residual norms seen by the last two sweeps.
     pub(super) contraction: Option<f64>,
     measurements: u64,
-    /// What was seen by the last of them, and is so while it is fresh.
+    /// The norms from the last measurement. Valid while the residual is fresh.
     measured: MeasuredNorms,
-    /// At least every `|bᵢ|`.
+    /// An upper bound on every `|bᵢ|`.
     rhs_max_bound: f64,
-    /// How far a kept residual was off at most when it was measured, beyond what it may have drifted.
+    /// The largest deviation of the tracked residual from a measurement, beyond the known drift.
     deviation: f64,
     /// See [`LiveSystem::take_inverse_norm_estimate`].
     inverse_norm_estimate: f64,
-    /// For each row the largest number that changes have put through its residual since that was measured:
-    /// the upper quarter of it, rounded up.
+    /// For each row, the largest intermediate magnitude that updates have caused in its residual
+    /// since it was measured. Stored as the upper 16 bits of the float, rounded up.
     row_peaks: Vec<u16>,
-    /// Relaxation that was interrupted, while nothing else has moved `r`.
+    /// Where interrupted relaxation resumes. Cleared when anything else changes `r`.
     pub(super) resume_point: Option<ResumePoint>,
-    /// `A` in single precision, where it is swept over.
+    /// The single-precision copy of `A` for sweeps.
     pub(super) sliced: SlicedCopy,
 }
 
-/// The upper quarter of infinity.
+/// The upper 16 bits of `f64::INFINITY`.
 const NOT_FINITE: u16 = 0x7FF0;
 
-/// Why a live state cannot be made of its parts.
+/// Why an input for a live system is invalid.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum LiveSystemError {
-    #[error("{field} has {found} entries, the system has {expected} unknowns")]
+    #[error("{field}: expected length {expected}, found {found}")]
     Length { field: &'static str, expected: usize, found: usize },
-    #[error("x[{row}] is {value}, it must be finite")]
+    #[error("x[{row}]: expected a finite number, found {value}")]
     NotFinite { row: usize, value: f64 },
-    #[error("the threshold is {value:e}, it must be finite and at least {:e}", f64::MIN_POSITIVE)]
+    #[error(
+        "threshold: expected a finite number of at least {:e}, found {value:e}",
+        f64::MIN_POSITIVE
+    )]
     Threshold { value: f64 },
-    #[error("the matrix has {found} entries, at most {max_entries} are allowed")]
+    #[error("matrix: expected at most {max_entries} entries, found {found}")]
     TooManyEntries { found: usize, max_entries: usize },
 }
 
-/// Why a system cannot be changed as it was before.
+/// Why a sequence of updates cannot be replayed on a system.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum ReplayError {
     #[error(transparent)]
     System(#[from] LiveSystemError),
-    #[error("change {index} does not fit: {}", errors.iter().map(UpdateError::to_string).collect::<Vec<_>>().join(", "))]
+    #[error("update {index} cannot be replayed: {}", errors.iter().map(UpdateError::to_string).collect::<Vec<_>>().join(", "))]
     Rejected { index: usize, errors: Vec<UpdateError> },
 }
 
-/// What a delta changed, for those who keep something about `A` or `b`: each place once, ascending.
+/// The net changes that an update made, with each position listed once in ascending order. Used to
+/// maintain state derived from `A` or `b`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AppliedUpdate {
     pub rhs: Vec<RhsChange>,
     pub entries: Vec<EntryChange>,
 }
 
-/// `b[row]` was `old` and is `new`.
+/// A change of `b[row]` from `old` to `new`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RhsChange {
     pub row: usize,
@@ -126,23 +134,23 @@ pub struct RhsChange {
     pub new: f64,
 }
 
-/// `A[row, col]` was `old` and is `new`.
+/// A change of `A[row, col]` from `old` to `new`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EntryChange {
     pub row: usize,
     pub col: usize,
     pub old: f64,
     pub new: f64,
-    /// Nothing was stored there before.
+    /// Whether the entry was not stored before.
     pub is_new: bool,
 }
 
 impl LiveSystem {
-    /// Takes the system over, with `x` of length n. O(nnz + n). Rows with `|rᵢ|` below `threshold` are left
-    /// alone; `max_entries` bounds what changes may add to `A`.
+    /// Takes over `system` with an initial `x` of length n. O(nnz + n). Rows with `|rᵢ|` below
+    /// `threshold` are inactive. `max_entries` limits how far updates may grow `A`.
     ///
     /// # Errors
-    /// Lengths do not agree, an entry of `x` is not finite, the threshold is not a positive normal number,
+    /// `x` has the wrong length or a non-finite entry, `threshold` is not a positive normal number,
     /// or `A` has too many entries.
     pub fn new(
         system: LinearSystem,
@@ -195,7 +203,7 @@ impl LiveSystem {
         Ok(live)
     }
 
-    /// n.
+    /// Returns the number of unknowns.
     pub fn order(&self) -> usize {
         self.nodes.len()
     }
@@ -204,44 +212,44 @@ impl LiveSystem {
         &self.matrix
     }
 
-    /// `b`, length n.
+    /// Returns `b`, of length n.
     pub fn rhs(&self) -> &[f64] {
         &self.rhs
     }
 
-    /// `x[row]`.
     pub fn x(&self, row: usize) -> f64 {
         self.nodes[row].x
     }
 
-    /// `r[row]` as kept.
+    /// Returns the tracked `r[row]`.
     pub fn residual(&self, row: usize) -> f64 {
         self.nodes[row].r
     }
 
-    /// Every entry of `x`, in order.
+    /// Returns the entries of `x` in order.
     pub fn solution(&self) -> impl Iterator<Item = f64> + '_ {
         self.nodes.iter().map(|node| node.x)
     }
 
-    /// All of `x`. O(n).
+    /// Returns a copy of `x`. O(n).
     pub fn copy_x(&self) -> Vec<f64> {
         let mut x = huge_pages::zeros(self.order());
         x.iter_mut().zip(self.solution()).for_each(|(x, value)| *x = value);
         x
     }
 
-    /// All of `r` as kept. O(n).
+    /// Returns a copy of the tracked residual. O(n).
     pub fn copy_residual(&self) -> Vec<f64> {
         self.nodes.iter().map(|node| node.r).collect()
     }
 
-    /// `‖r‖∞` of the residual kept; not a number if one of its entries is not. O(n).
+    /// Returns `‖r‖∞` of the tracked residual, or NaN if any entry is NaN. O(n).
     pub fn residual_max(&self) -> f64 {
         max_abs(self.nodes.iter().map(|node| node.r))
     }
 
-    /// `‖r‖₂` of the residual kept; not a number if one of its entries is not. O(n), O(1) while it is fresh.
+    /// Returns `‖r‖₂` of the tracked residual, or NaN if any entry is NaN. O(n), or O(1) if the
+    /// residual is fresh.
     pub fn residual_norm(&self) -> f64 {
         if self.is_fresh() {
             return self.measured.norm;
@@ -249,74 +257,77 @@ impl LiveSystem {
         let square = kernel::chunk_sum(self.order(), |row| self.nodes[row].r * self.nodes[row].r);
         match square.is_normal() && square < f64::MAX {
             true => square.sqrt(),
-            // Squares that leave the range of numbers are scaled there.
+            // `norm2` rescales to avoid overflow and underflow.
             false => kernel::norm2(&self.copy_residual()),
         }
     }
 
-    /// At least every `|bᵢ|`. O(1).
+    /// Returns an upper bound on every `|bᵢ|`. O(1).
     pub(super) fn rhs_max_bound(&self) -> f64 {
         self.rhs_max_bound
     }
 
-    /// That of the rows at or above their threshold, at about, from some of them.
+    /// Estimates the 2-norm of the residual in the active rows from a sample.
     pub(super) fn approx_active_norm(&self) -> f64 {
         let mut squares = 0.0;
         self.sample_active(256, |row, weight| squares += weight * row.r.powi(2));
         squares.sqrt()
     }
 
-    /// At least the distance of any entry of the kept residual from `b − A x`, beside the rounding of the
-    /// last measurement itself. O(1).
+    /// Returns a bound on the distance of any tracked `rᵢ` from `b − A x`, excluding the rounding
+    /// error of the last measurement itself. O(1).
     pub fn drift(&self) -> f64 {
         self.drift
     }
 
-    /// Rows at or above their threshold, ascending.
+    /// Returns the rows at or above their threshold, in ascending order.
     pub(super) fn active(&self) -> impl Iterator<Item = usize> + '_ {
         let after = |row: &usize| self.active.next_from(row + 1);
         std::iter::successors(self.active.next_from(0), after)
     }
 
-    /// Shows at most `max_rows` of them, each with the number of rows that it stands for.
+    /// Visits a sample of at most `max_rows` active rows, each with the number of rows that it
+    /// represents.
     pub(super) fn sample_active(&self, max_rows: usize, mut visit: impl FnMut(&Node, f64)) {
         self.active.sample(max_rows, |row, weight| visit(&self.nodes[row], weight));
     }
 
-    /// Rows at or above their threshold. O(n / 4,096 + words of the set that are not empty).
+    /// Returns the number of rows at or above their threshold. O(n / 4,096 + nonzero words of the
+    /// set).
     pub fn active_rows(&self) -> usize {
         self.active.count()
     }
 
-    /// Whether every row is below its threshold, by the residual kept. O(1 + n / 2¹⁸).
+    /// Returns whether the tracked residual is below the threshold in every row. O(1 + n / 2¹⁸).
     pub fn is_settled(&self) -> bool {
         self.active.is_empty()
     }
 
-    /// Whether rounding of what went through the residual kept may have moved it by a threshold, so
-    /// that only [`LiveSystem::measure`] tells.
+    /// Returns whether rounding errors in the tracked residual may be as large as the threshold, so
+    /// that it cannot be trusted until [`LiveSystem::measure`] is called.
     pub fn needs_measurement(&self) -> bool {
         let rounding_error = self.peak_magnitude * f64::EPSILON * ROUNDING_FACTOR;
         rounding_error.is_nan() || rounding_error >= self.threshold.value()
     }
 
-    /// A copy of the system as it stands. O(nnz).
+    /// Returns a copy of the current `A` and `b`. O(nnz).
     pub fn to_system(&self) -> LinearSystem {
         LinearSystem::new(self.matrix.to_matrix(), self.rhs.clone())
-            .expect("values are checked before they are held")
+            .expect("values are validated before they are stored")
     }
 
-    /// The same, for work that is done apart. O(nnz): about as long as a product.
+    /// Returns a copy of `A` and `b` for a background setup. O(nnz): about the cost of a
+    /// matrix-vector product.
     pub(crate) fn snapshot(&self, version: u64) -> Snapshot {
         Snapshot::new(self.matrix.to_matrix(), self.rhs.clone(), version)
     }
 
-    /// Bytes that a [snapshot](Self::snapshot) takes.
+    /// Returns the size of a [snapshot](Self::snapshot) in bytes.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
         Snapshot::predicted_bytes(self.order(), self.matrix.nonzeros())
     }
 
-    /// Bytes held, by capacity.
+    /// Returns the allocated memory in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let rows = self.rhs.capacity() * size_of::<f64>()
             + self.nodes.capacity() * size_of::<Node>()
@@ -326,16 +337,16 @@ impl LiveSystem {
         self.matrix.memory_bytes() + rows as u64
     }
 
-    /// Brings new entries of `A` into the compressed arrays now. O(nnz + n); no value changes.
+    /// Merges the new entries of `A` into the compressed arrays. No value changes. O(nnz + n).
     pub fn merge(&mut self) {
         self.matrix.merge();
         self.sync_column_ranges();
     }
 
-    /// Takes over an `x` that was found elsewhere, and measures `r`. O(nnz + n).
+    /// Replaces `x` and measures `r`. O(nnz + n).
     ///
     /// # Errors
-    /// Its length is not n, or an entry is not finite; nothing has changed then.
+    /// The length of `x` is not n, or an entry is not finite. Nothing is changed in that case.
     pub fn replace_x(&mut self, x: &[f64]) -> Result<(), LiveSystemError> {
         check_x(self.order(), x)?;
         let before = self.residual_norm();
@@ -347,16 +358,17 @@ impl LiveSystem {
         Ok(())
     }
 
-    /// What `‖A⁻¹‖` is at least, from the infinity to the 2-norm, by how far each `x` that was
-    /// [taken over](Self::replace_x) since the last call went to change the residual.
+    /// Returns and resets a lower bound on `‖A⁻¹‖`, from the 2-norm to the ∞-norm. It compares the
+    /// change of `x` with the change of the residual in each [`replace_x`](Self::replace_x) since
+    /// the last call.
     pub fn take_inverse_norm_estimate(&mut self) -> f64 {
         std::mem::take(&mut self.inverse_norm_estimate)
     }
 
-    /// Sets another threshold. O(n).
+    /// Sets the row threshold and rebuilds the active set. O(n).
     ///
     /// # Errors
-    /// It is not a positive normal number; nothing has changed then.
+    /// `threshold` is not a positive normal number. Nothing is changed in that case.
     pub fn set_threshold(&mut self, threshold: f64) -> Result<(), LiveSystemError> {
         check_threshold(threshold)?;
         self.threshold = Threshold::new(threshold);
@@ -365,12 +377,12 @@ impl LiveSystem {
         Ok(())
     }
 
-    /// What all settled rows together can amount to.
+    /// Returns an upper bound on the sum of `|rᵢ|` over all inactive rows.
     pub(super) fn threshold_sum(&self) -> f64 {
         self.order() as f64 * self.threshold.value()
     }
 
-    /// Returns how far the entry went that went farthest.
+    /// Overwrites `x` without validation and measures `r`. Returns the ∞-norm of the change of `x`.
     pub(super) fn write_x(&mut self, x: &[f64]) -> f64 {
         let distance = self.nodes.iter_mut().zip(x).fold(0.0, |distance, (node, x)| {
             let distance = max_abs_step(distance, x - node.x);
@@ -381,16 +393,17 @@ impl LiveSystem {
         distance
     }
 
-    /// Remembers what goes through the residual of a row; returns the largest there was since it was
-    /// measured, or a little more.
+    /// Records an intermediate magnitude in the residual of a row. Returns the largest since the
+    /// row was measured, rounded up.
     pub(super) fn record_peak(&mut self, row: usize, magnitude: f64) -> f64 {
         let peak = &mut self.row_peaks[row];
-        // No sign bit, and more than the rest of the number counts; infinity and what is none stay so.
+        // `magnitude` is nonnegative, so adding 1 rounds up. Infinity and NaN saturate at
+        // `NOT_FINITE`.
         *peak = (*peak).max(truncated::to_u16(magnitude).saturating_add(1).min(NOT_FINITE));
         truncated::from_u16(*peak)
     }
 
-    /// The largest `|aₖᵢ| / |aᵢᵢ|` of a column; 0 without a diagonal.
+    /// Returns an upper bound on `|aₖᵢ| / |aᵢᵢ|` in one column, or 0 if its diagonal is zero.
     fn column_growth(&self, col: usize) -> f64 {
         let inverse = self.nodes[col].inverse_diagonal().abs();
         let growth = |(_, value): (u32, f64)| value.abs() * inverse * INVERSE_SLACK;
@@ -409,7 +422,7 @@ impl LiveSystem {
         self.active.rebuild(nodes.len(), |row| nodes[row].is_active(threshold));
     }
 
-    /// Tells the nodes where their columns are.
+    /// Copies the column ranges and overlay flags from the matrix to the nodes.
     pub(super) fn sync_column_ranges(&mut self) {
         for (col, node) in self.nodes.iter_mut().enumerate() {
             node.set_column(self.matrix.column_range(col));
@@ -437,7 +450,7 @@ fn check_x(order: usize, x: &[f64]) -> Result<(), LiveSystemError> {
     }
 }
 
-/// The largest magnitude; not a number if one of the values is not.
+/// Returns the largest magnitude, or NaN if any value is NaN.
 fn max_abs(values: impl Iterator<Item = f64>) -> f64 {
     values.fold(0.0, max_abs_step)
 }
@@ -445,14 +458,14 @@ fn max_abs(values: impl Iterator<Item = f64>) -> f64 {
 #[inline(always)]
 fn max_abs_step(max: f64, value: f64) -> f64 {
     let size = value.abs();
-    // What is not a number is never left again.
+    // Unlike `f64::max`, this propagates NaN.
     if size > max || size.is_nan() { size } else { max }
 }
 
 /// Returns the system after `updates`, applied in order. O(nnz), plus O(1) per edit.
 ///
 /// # Errors
-/// An update cannot be applied to the system that the earlier ones left.
+/// An update is invalid for the system that the earlier updates produced.
 pub fn replay<'a>(
     system: LinearSystem,
     updates: impl IntoIterator<Item = &'a Update>,

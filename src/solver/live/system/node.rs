@@ -1,31 +1,32 @@
-//! What relaxing a row needs of its unknown, packed into half a cache line.
+//! The per-row data that relaxation needs, packed into half a cache line.
 
 use crate::bounds::digest::RowDigest;
 use crate::sparse::kernel::truncated;
 
-/// The mark in a column's end: the overlay holds entries of the column, too.
+/// The flag in `column_end` that marks a column with entries in the overlay.
 const OVERLAID: u32 = 1 << 31;
 
-/// One unknown with its residual and its column, 32 bytes that never cross a cache line.
+/// One unknown with its residual and the range of its column. 32 bytes, aligned so that it never
+/// crosses a cache line.
 ///
-/// The inverse of the diagonal keeps the upper half of its number only: sign, the full range of exponents
-/// and 20 bits. A step of relaxation that is wrong by 1e-6 of itself leaves 1e-6 of the residual behind;
-/// `r = b − A x` holds for every step, right or wrong.
+/// Only the upper 32 bits of the inverse diagonal are stored: the sign, the full exponent and 20
+/// mantissa bits. A relaxation step with a relative error of 1e-6 merely leaves 1e-6 of the
+/// residual behind, and `r = b − A x` holds for any step.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, align(32))]
 pub(crate) struct Node {
     pub r: f64,
     pub x: f64,
-    /// Upper half of `1 / aᵢᵢ`, 0 for a diagonal that is 0.
+    /// The upper 32 bits of `1 / aᵢᵢ`, or 0 if the diagonal is zero.
     inverse: u32,
-    /// What the row should hold: nothing that relaxing it needs, but it has the room.
+    /// The checksum of the row. Relaxation does not need it, but it fits in the padding.
     pub digest: RowDigest,
     column_start: u32,
     column_end: u32,
 }
 
 impl Node {
-    /// With the digest of an empty row.
+    /// Returns a zeroed node with the digest of an empty row.
     pub fn empty() -> Self {
         let digest = RowDigest::default();
         Self { r: 0.0, x: 0.0, inverse: 0, digest, column_start: 0, column_end: 0 }
@@ -49,7 +50,7 @@ impl Node {
         self.column_end & OVERLAID != 0
     }
 
-    /// Stored entries of the column.
+    /// Returns the range of the column's compressed entries.
     #[inline(always)]
     pub fn column(&self) -> std::ops::Range<usize> {
         self.column_start as usize..(self.column_end & !OVERLAID) as usize
@@ -60,42 +61,43 @@ impl Node {
         self.inverse != 0
     }
 
-    /// `1 / aᵢᵢ` to 20 bits.
+    /// Returns `1 / aᵢᵢ`, truncated to 20 mantissa bits.
     #[inline(always)]
     pub fn inverse_diagonal(&self) -> f64 {
         truncated::from_u32(self.inverse)
     }
 
-    /// At least `|aᵢᵢ|`, by few parts in a million; infinite for a diagonal that is 0.
+    /// Returns an upper bound on `|aᵢᵢ|` that is within a few parts per million. Infinite if the
+    /// diagonal is zero.
     pub fn diagonal_bound(&self) -> f64 {
         const SLACK: f64 = 1.000_001;
         SLACK / self.inverse_diagonal().abs()
     }
 
-    /// The inverse of the diagonal as it is kept; 0 without one.
+    /// Returns the upper 32 bits of `1 / aᵢᵢ`, or 0 if the diagonal is zero.
     pub fn packed_inverse(&self) -> u32 {
         self.inverse
     }
 
-    /// 1 where `|r|` has reached the threshold, else 0.
+    /// Returns 1 if `|r|` is at or above the threshold, otherwise 0.
     #[inline(always)]
     pub fn is_active(&self, threshold: Threshold) -> u64 {
         u64::from(threshold.is_reached_by(self.r))
     }
 
-    /// The upper half of `|r|`, ordered as `|r|` is.
+    /// Returns the upper 32 bits of `|r|`, which have the same ordering as `|r|`.
     #[inline(always)]
     pub fn magnitude(&self) -> u32 {
         truncated::to_u32(self.r) & !(1 << 31)
     }
 }
 
-/// How large a residual may be: below it a row is left alone.
+/// The residual magnitude at which a row becomes active, stored as the upper 32 bits of a float.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Threshold(u32);
 
 impl Threshold {
-    /// Of a positive normal number, rounded down by less than one part in a million.
+    /// Converts a positive normal number, rounding it down by less than one part per million.
     pub fn new(value: f64) -> Self {
         Self(truncated::to_u32(value))
     }
@@ -104,8 +106,8 @@ impl Threshold {
         truncated::from_u32(self.0)
     }
 
-    /// Whether `|r|` has reached it or is not a number. Without a jump: bit patterns without their sign are
-    /// ordered as the numbers are, with NaN above infinity.
+    /// Returns whether `|r|` is at or above the threshold, or is NaN. Branch-free: without the
+    /// sign, the bit patterns of floats are ordered like their values, with NaN above infinity.
     #[inline(always)]
     pub fn is_reached_by(self, r: f64) -> bool {
         truncated::to_u32(r) & !(1 << 31) >= self.0

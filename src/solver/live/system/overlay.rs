@@ -1,14 +1,14 @@
-//! Entries of `A` that have come since the compressed arrays were built, in order of their rows and, a second
-//! time, of their columns. When they are merged into the arrays is the matrix's decision.
+//! The overlay: entries added to `A` since its compressed arrays were built, indexed both by row
+//! and by column. `LiveMatrix` decides when to merge them.
 
 use std::collections::BTreeMap;
 
-/// New entries. A place is held once and never in the compressed arrays, too.
+/// New entries of `A`. No position is in both the overlay and the compressed arrays.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overlay {
-    /// By row and column.
+    /// Keyed by `(row, col)`.
     rows: BTreeMap<(u32, u32), f64>,
-    /// By column and row.
+    /// Keyed by `(col, row)`.
     columns: BTreeMap<(u32, u32), f64>,
 }
 
@@ -19,7 +19,7 @@ pub(crate) struct OverlayEntry {
     pub value: f64,
 }
 
-/// What an entry costs: twice 16 bytes in leaves that are at least half full.
+/// Bytes per entry: 16 in each of two B-trees whose leaves are at least half full.
 const ENTRY_BYTES: usize = 80;
 
 impl Overlay {
@@ -31,29 +31,29 @@ impl Overlay {
         self.rows.is_empty()
     }
 
-    /// Every entry, by row and column.
+    /// Returns all entries in row-major order.
     pub fn entries(&self) -> impl Iterator<Item = OverlayEntry> + '_ {
         self.rows.iter().map(|(&(row, col), &value)| OverlayEntry { row, col, value })
     }
 
-    /// The value at a place, if it is held. O(log entries).
+    /// Returns the value at `(row, col)` if it is in the overlay. O(log entries).
     pub fn get(&self, row: u32, col: u32) -> Option<f64> {
         self.rows.get(&(row, col)).copied()
     }
 
-    /// Writes the value of a place, which is held from now on. O(log entries).
+    /// Inserts or overwrites an entry. O(log entries).
     pub fn set(&mut self, row: u32, col: u32, value: f64) {
         self.rows.insert((row, col), value);
         self.columns.insert((col, row), value);
     }
 
-    /// Entries of a row, by column.
+    /// Returns the entries of a row, ordered by column.
     pub fn row(&self, row: usize) -> impl Iterator<Item = OverlayEntry> + '_ {
         let range = (row as u32, 0)..=(row as u32, u32::MAX);
         self.rows.range(range).map(|(&(row, col), &value)| OverlayEntry { row, col, value })
     }
 
-    /// Entries of a column, by row.
+    /// Returns the entries of a column, ordered by row.
     pub fn column(&self, col: usize) -> impl Iterator<Item = OverlayEntry> + '_ {
         let range = (col as u32, 0)..=(col as u32, u32::MAX);
         self.columns.range(range).map(|(&(col, row), &value)| OverlayEntry { row, col, value })

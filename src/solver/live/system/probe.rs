@@ -1,25 +1,27 @@
-//! One row looked at afresh, from what is stored and from nothing that was kept about it: whether its
-//! residual is small, whether the one that is kept is true, and whether the row is what was accepted.
+//! Row probes: recompute one row from `A`, `b` and `x` to check that its residual is small, that
+//! the tracked residual agrees, and that the row matches its checksum.
 //!
-//! An altered `x` shows in the rows that it enters, until the next measurement. An altered value of `A` or `b` shows
-//! for good, and so does a change that was accepted but not stored.
+//! A corrupted entry of `x` is detectable in the rows that use it, until the next measurement. A
+//! corrupted value of `A` or `b` stays detectable, as does an update that was accepted but not
+//! stored.
 
 use crate::live::system::LiveSystem;
 use crate::live::system::slack::slack;
 use crate::types::probe::{RowProbe, probe_row};
 
-/// A kept residual is based on a measurement that may have rounded by as much as one of now; both may have
-/// been taken with another `x`, and the bound of a row is exact to a factor.
+/// The allowed difference between the tracked and the probed residual, as a multiple of the row's
+/// rounding bound. Both have rounding errors, they may have been computed for different `x`, and
+/// the bound is accurate only to a constant factor.
 const SLACK_FACTOR: f64 = 4.0;
 
 impl LiveSystem {
-    /// Looks at a row. O(its entries); nothing changes.
+    /// Recomputes and checks one row without changing anything. O(entries of the row).
     pub fn probe(&self, row: usize) -> RowProbe {
         let entries = self.matrix.row(row).map(|(col, value)| (value, self.x(col as usize)));
         let probe = probe_row(row, self.rhs[row], entries);
         let allowed = self.drift() + SLACK_FACTOR * slack(probe.entries, probe.magnitude);
         RowProbe {
-            // Not so where one of them is no number.
+            // False if either residual is NaN.
             is_tracked: (self.residual(row) - probe.residual).abs() <= allowed,
             is_intact: self.is_intact(row),
             ..probe
@@ -55,7 +57,8 @@ mod tests {
         system.relax(&proof, 1 << 40).unwrap();
     }
 
-    /// Thousands of changes of every size, new entries and deletions, with relaxation in between.
+    /// Applies thousands of updates of all sizes, including insertions and deletions, with
+    /// relaxation in between.
     #[test]
     fn valid_updates_cause_no_false_positives() {
         let mut system = live_system();
@@ -66,7 +69,7 @@ mod tests {
                 let mut update = Update::default();
                 let size = 10f64.powi(rng.random_range(-9..9));
                 update.edit_rhs(row, Change::Set(size * (rng.random::<f64>() - 0.5)), None);
-                // Small beside the diagonal, so that it stays dominant.
+                // Small enough to preserve diagonal dominance.
                 let value = if rng.random() { 1e-4 * rng.random::<f64>() } else { 0.0 };
                 if row != col {
                     update.edit_entry(row, col, Change::Set(value), None);
@@ -92,7 +95,8 @@ mod tests {
         system.nodes[700].x += 1e-6;
         rows.sort_unstable();
         assert_eq!(faulty_rows(&system), rows);
-        // A measurement makes it what it is: an x that is off by a little more, and says so.
+        // After a measurement the residual is consistent again, and simply shows that `x` is less
+        // accurate.
         system.measure();
         assert_eq!(faulty_rows(&system), [0; 0]);
         assert!(!system.is_settled());
@@ -124,7 +128,8 @@ mod tests {
         assert_eq!(faulty_rows(&system), [row]);
     }
 
-    /// `1 − C(n − m, k) / C(n, k)` for `m` rows that show it, `k` rows drawn out of `n`.
+    /// The detection probability is `1 − C(n − m, k) / C(n, k)` if `m` of `n` rows are faulty and
+    /// `k` are sampled.
     #[test]
     fn detection_rate_matches_hypergeometric_formula() {
         let mut system = live_system();
@@ -143,11 +148,11 @@ mod tests {
             let found = detected.count() as f64 / 4_000.0;
             let missed = (0..faulty).map(|j| (ORDER - rows - j) as f64 / (ORDER - j) as f64);
             let expected = 1.0 - missed.product::<f64>();
-            // Five standard deviations of as many draws.
+            // Five standard deviations for 4,000 trials.
             let tolerance = 5.0 * (expected * (1.0 - expected) / 4_000.0).sqrt();
             assert!(
                 (found - expected).abs() <= tolerance,
-                "{rows} rows: {found}, by formula {expected}"
+                "{rows} rows: expected a detection rate of {expected}, found {found}"
             );
         }
     }

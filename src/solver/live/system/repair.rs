@@ -1,25 +1,25 @@
-//! A live state that is not what it should be: rows that were altered are mended from the columns, which
-//! are a second copy of them, and what is derived from the rows is made anew.
+//! Repair of a corrupted live system. Corrupted rows are restored from the columns, which are a
+//! redundant copy, and the data derived from the rows can be rebuilt.
 
 use crate::bounds::digest::RowDigest;
 use crate::live::system::LiveSystem;
 use crate::live::system::sliced::SlicedCopy;
 use crate::types::memory_fault::{FaultTarget, MemoryFault};
 
-/// What a look at all rows came to.
+/// The result of checking and repairing all rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RepairReport {
-    /// Rows that hold what was accepted again.
+    /// The number of rows that were restored.
     pub repaired: usize,
-    /// Rows that do not, and the first of them: an entry of `b`, an entry that has no copy yet, or both
-    /// copies were altered.
+    /// The number of rows that could not be restored, and the first of them. This happens if the
+    /// corruption is in `b`, in an overlay entry, or in both copies.
     pub unrecoverable: usize,
     pub first_unrecoverable: Option<usize>,
 }
 
 impl LiveSystem {
-    /// Mends rows that do not hold what was accepted, from the columns. The residual kept is not
-    /// touched: measure it. O(nnz).
+    /// Restores the rows that fail their checksum from the columns. O(nnz). The tracked residual is
+    /// not updated, so measure it afterwards.
     pub fn repair(&mut self) -> RepairReport {
         let mut report = RepairReport::default();
         for row in 0..self.order() {
@@ -39,8 +39,8 @@ impl LiveSystem {
         report
     }
 
-    /// Makes the columns, the diagonals and the residual anew from the rows, `b` and `x`; entries of `x`
-    /// that are no numbers become 0. O(nnz + n).
+    /// Rebuilds the columns, the inverse diagonals and the residual from the rows, `b` and `x`.
+    /// Non-finite entries of `x` become 0. O(nnz + n).
     pub fn rebuild(&mut self) {
         self.matrix.merge();
         self.matrix.rebuild_columns();
@@ -59,7 +59,7 @@ impl LiveSystem {
         self.nodes[row].digest == RowDigest::new(self.matrix.row(row), self.rhs[row])
     }
 
-    /// Lets a number in memory become another one.
+    /// Corrupts a value in memory, for fault injection.
     pub fn inject_fault(&mut self, fault: MemoryFault) {
         let row = fault.row % self.order();
         match fault.target {
@@ -104,7 +104,7 @@ mod tests {
         corrupt(&mut system, FaultTarget::Rhs, 8);
         corrupt(&mut system, FaultTarget::Matrix, 9);
         let mut update = Update::default();
-        // It waits in the overlay.
+        // A new entry, which goes into the overlay.
         let col = (0..ORDER).find(|col| system.matrix().value(12, *col) == 0.0).unwrap();
         update.edit_entry(12, col, Change::Set(0.125), None);
         system.apply(&update).unwrap();

@@ -1,21 +1,22 @@
 //! The position at which relaxation resumes after it ran out of budget.
 
-/// What relaxation was about when its budget was used up: good until something else moves the residual.
+/// What relaxation was doing when its budget ran out. Valid until something else changes the
+/// residual.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ResumePoint {
     Push(PushCursor),
-    /// There was not enough left for a sweep and its measurement.
+    /// The budget was too small for a sweep and its measurement.
     Sweeps,
 }
 
-/// A run of push.
+/// The state of an interrupted push.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PushCursor {
-    /// Its round goes on here, so many rows after it began.
+    /// The row at which the round resumes, and the number of rows that it has relaxed so far.
     pub row: usize,
     pub relaxed_rows: usize,
-    /// Above this a residual is out of hand.
+    /// The magnitude above which a row's residual is considered diverging.
     pub divergence_limit: f64,
-    /// At least any residual that there is.
+    /// An upper bound on every `|rᵢ|`.
     pub residual_bound: f64,
 }

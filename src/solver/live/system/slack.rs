@@ -1,23 +1,25 @@
-//! What rounding can have done to a measured residual. Owns the bounds row by row; what follows from them
-//! for the error of `x` is the proof's.
+//! Per-row bounds ("slacks") on the rounding error of a measured residual. The `proof` module turns
+//! them into a bound on the error of `x`.
 
 use crate::live::system::LiveSystem;
 use crate::sparse::kernel::{error_free, fold_chunks};
 
-/// A backward stable solve leaves residuals of at most this many times the rounding error of computing them.
+/// A backward stable solve leaves residuals of at most this many times the rounding error of
+/// computing them.
 const STABILITY_FACTOR: f64 = 8.0;
 
-/// At least what rounding of `b − A x` can come to in a row of so many products that sum up to `size` in
-/// magnitude, `b` included.
+/// Bounds the rounding error of `b − A x` in a row with `terms` products. `size` is the sum of the
+/// magnitudes of those products and of the entry of `b`.
 ///
-/// Source: Higham, *Accuracy and Stability of Numerical Algorithms*, §3.1, with twice the unit.
+/// Source: Higham, *Accuracy and Stability of Numerical Algorithms*, §3.1, with twice the unit
+/// roundoff.
 pub(crate) fn slack(terms: usize, size: f64) -> f64 {
     (terms + 4) as f64 * (f64::EPSILON * size + f64::MIN_POSITIVE)
 }
 
 impl LiveSystem {
-    /// For the `x` that is kept, given as a copy too: at least what rounding of a measurement of each row's
-    /// residual can come to. O(nnz + n), as fast as a product.
+    /// Bounds the rounding error of measuring each row's residual. `x` must be a copy of the
+    /// current solution. O(nnz + n), as fast as a matrix-vector product.
     pub(crate) fn measurement_slacks(&self, x: &[f64]) -> Vec<f64> {
         let mut slacks = vec![0.0; self.order()];
         let (rows, rhs) = (self.matrix.stored_rows(), self.rhs());
@@ -27,7 +29,7 @@ impl LiveSystem {
             let size: f64 = products.map(f64::abs).sum();
             match size > 0.0 {
                 true => slack(cols.len(), size + rhs[row].abs()),
-                // Factors that are 0 round nothing; products may have vanished.
+                // Distinguish zero factors, which are exact, from products that underflowed.
                 false => self.measurement_slack(row),
             }
         };
@@ -44,8 +46,8 @@ impl LiveSystem {
         slacks
     }
 
-    /// Whether the current `x`, given as a copy and just measured, has a componentwise backward error near the unit
-    /// roundoff. O(nnz + n).
+    /// Returns whether the componentwise backward error is near the unit roundoff. `x` must be a
+    /// copy of the current solution, and the residual must be fresh. O(nnz + n).
     pub(crate) fn is_backward_stable(&self, x: &[f64]) -> bool {
         let slacks = self.measurement_slacks(x);
         self.nodes.iter().zip(slacks).all(|(node, slack)| node.r.abs() <= STABILITY_FACTOR * slack)
@@ -60,12 +62,12 @@ impl LiveSystem {
         self.rhs().iter().enumerate().map(row_value).collect()
     }
 
-    /// The rounding error of measuring one row. O(entries of the row).
+    /// Bounds the rounding error of measuring one row. O(entries of the row).
     fn measurement_slack(&self, row: usize) -> f64 {
         let (mut terms, mut size) = (0, self.rhs()[row].abs());
         for (col, value) in self.matrix.row(row) {
             let x = self.x(col as usize);
-            // A factor 0 rounds nothing.
+            // A product with a zero factor is exact.
             terms += usize::from(value != 0.0 && x != 0.0);
             size += (value * x).abs();
         }
@@ -79,7 +81,7 @@ mod tests {
     use crate::gallery;
     use crate::types::update::{Change, Update};
 
-    /// Of rows at once and of one row alone, over stored and new entries, and where `x` is 0.
+    /// Covers compressed entries, overlay entries, and zeros in `x`.
     #[test]
     fn bulk_slacks_match_per_row_slacks_and_cover_rounding() {
         let n = 5_000;
@@ -96,9 +98,9 @@ mod tests {
             let one = live.measurement_slack(row);
             assert!(
                 0.999 * one <= *slack && *slack <= 4.0 * one,
-                "row {row}: {one:e} against {slack:e}"
+                "row {row}: single slack {one:e}, bulk slack {slack:e}"
             );
-            // In a fixed point of 2⁻⁸⁰ sums are exact, and so are products of these factors.
+            // In fixed point with a resolution of 2⁻⁸⁰, these sums and products are exact.
             let exact = |value: f64| (value * 2.0_f64.powi(80)) as i128;
             let mut sum = exact(live.rhs()[row]);
             for (col, value) in live.matrix.row(row) {
@@ -107,7 +109,10 @@ mod tests {
             }
             let tracked = live.residual(row);
             let error = (exact(tracked) - sum).abs() as f64 / 2.0_f64.powi(80);
-            assert!(error <= *slack + live.drift(), "row {row}: {error:e} beyond {slack:e}");
+            assert!(
+                error <= *slack + live.drift(),
+                "row {row}: error {error:e} exceeds slack {slack:e}"
+            );
         }
     }
 }

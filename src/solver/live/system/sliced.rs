@@ -1,41 +1,43 @@
-//! `A` once more, small and fast to pass over: single precision, each row over its diagonal, eight rows of
-//! one length side by side. What sweeps over it find is a correction of `x`, whose residual is measured with
-//! `A` itself, so its precision limits nobody.
+//! A compact copy of `A` for fast sweeps: single precision, each row divided by its diagonal, and
+//! blocks of eight equally long rows interleaved for SIMD.
+//!
+//! Sweeps over the copy only compute a correction of `x`. The residual is measured with `A` itself,
+//! so single precision does not limit the final accuracy.
 //!
 //! Source: Kreutzer et al. 2014 (sliced ELLPACK with rows sorted by length).
 
 use crate::live::system::matrix::LiveMatrix;
 
-/// Rows that lie side by side.
+/// The number of rows in a block.
 const LANES: usize = 8;
 
-/// More rows than this are not numbered by 16 bits.
+/// The largest order whose padded rows can be indexed with 16 bits.
 const MAX_ORDER: usize = (1 << 16) - LANES;
 
-/// One number for each row of a block.
+/// One value for each row of a block.
 type Lanes = [f32; LANES];
 
-/// The rows of `A`, ordered by length, those of a block with as many entries each. Takes 6 bytes an entry and 6 a row; with
-/// padding twice as much at most.
+/// The rows of `A`, sorted by length and padded to equal length within each block. Takes 6 bytes
+/// per entry and 6 per row, or at most twice that with padding.
 #[derive(Debug, Clone)]
 pub(crate) struct SlicedRows {
-    /// Where each row of `A` lies.
+    /// The position of each row of `A` in the sorted order.
     positions: Vec<u16>,
-    /// `aᵢᵢ` of every place; 1 where no row lies.
+    /// `aᵢᵢ` by position, or 1 for padding.
     diagonals: Vec<Lanes>,
-    /// Blocks in their order, by the entries of a row.
+    /// The blocks in order, grouped by row length.
     runs: Vec<Run>,
     entries: Vec<Slice>,
 }
 
-/// Blocks whose rows have as many entries beside the diagonal.
+/// Consecutive blocks whose rows have `length` off-diagonal entries.
 #[derive(Debug, Clone, Copy)]
 struct Run {
     length: usize,
     blocks: usize,
 }
 
-/// One entry of each row of a block: `aᵢⱼ / aᵢᵢ` and where row j lies.
+/// One entry from each row of a block: `aᵢⱼ / aᵢᵢ` and the position of row j.
 #[derive(Debug, Clone, Copy)]
 #[repr(C)]
 struct Slice {
@@ -46,8 +48,8 @@ struct Slice {
 const EMPTY: Slice = Slice { values: [0.0; LANES], positions: [0; LANES] };
 
 impl SlicedRows {
-    /// Of `A` as it is, or none where it has too many rows, a row without a diagonal, or rows whose lengths make the
-    /// copy mostly padding. O(nnz + n log n).
+    /// Builds the copy. Returns `None` if `A` has too many rows or a zero diagonal entry, or if the
+    /// copy would be mostly padding. O(nnz + n log n).
     pub fn new(matrix: &LiveMatrix) -> Option<Self> {
         let order = matrix.order();
         if order > MAX_ORDER {
@@ -57,7 +59,7 @@ impl SlicedRows {
             (0..order).map(|row| (matrix.row_entries(row) as u32, row as u32)).collect();
         rows.sort_unstable();
         let blocks = order.div_ceil(LANES);
-        // The first block is filled up with rows that are none.
+        // The first block is padded with dummy rows.
         let missing = blocks * LANES - order;
         let length = |block: usize| {
             let (entries, _) = rows[(block + 1) * LANES - 1 - missing];
@@ -78,7 +80,8 @@ impl SlicedRows {
         let mut positions = vec![0; order];
         let mut start = 0;
         for run in &runs {
-            // Rows that follow each other lie in blocks that do, so that one is relaxed after the other.
+            // Put consecutive rows in consecutive blocks, so that they are relaxed in sequence and
+            // not simultaneously.
             for index in 0..run.blocks * LANES {
                 let position = start + index % run.blocks * LANES + index / run.blocks;
                 if let Some(row) = (start + index).checked_sub(missing) {
@@ -92,8 +95,8 @@ impl SlicedRows {
         (0..order).all(|row| sliced.update_row(matrix, row)).then_some(sliced)
     }
 
-    /// Makes a row what it is in `A`; false where it does not fit any more, or has no diagonal. O(its entries +
-    /// different lengths).
+    /// Copies one row from `matrix`. Returns `false` if the row no longer fits or its diagonal is
+    /// unusable. O(entries of the row + distinct row lengths).
     pub fn update_row(&mut self, matrix: &LiveMatrix, row: usize) -> bool {
         let position = usize::from(self.positions[row]);
         let (block, lane) = (position / LANES, position % LANES);
@@ -122,7 +125,7 @@ impl SlicedRows {
         true
     }
 
-    /// n.
+    /// Returns the number of rows, excluding padding.
     pub fn order(&self) -> usize {
         self.positions.len()
     }
@@ -135,27 +138,28 @@ impl SlicedRows {
     }
 }
 
-/// Room for one correction at a time, which is made again and again.
+/// Reusable scratch buffers for computing a correction.
 #[derive(Debug, Default)]
 pub(crate) struct CorrectionWorkspace {
     rhs: Vec<Lanes>,
     solution: Vec<f32>,
 }
 
-/// A correction on its way: `e` in `A e = r`.
+/// An iterative solve of `A e = r` for the correction `e`.
 pub(crate) struct SlicedCorrection<'a> {
     rows: &'a SlicedRows,
-    /// `rᵢ / aᵢᵢ` of every place.
+    /// `rᵢ / aᵢᵢ` by position.
     rhs: &'a [Lanes],
-    /// `e` of every place.
+    /// `e` by position.
     solution: &'a mut [f32],
     /// `‖r‖₂`.
     pub norm: f64,
 }
 
 impl<'a> SlicedCorrection<'a> {
-    /// Of a residual, in units that make it and its correction numbers of single precision. Begins with `e = r / aᵢᵢ`: a
-    /// sweep from `e = 0` would do little more. O(n).
+    /// Starts a correction for `residual`, which must be scaled so that it and `e` fit in single
+    /// precision. The initial guess is `eᵢ = rᵢ / aᵢᵢ`, because a sweep from `e = 0` would achieve
+    /// little more. O(n).
     pub fn new(
         rows: &'a SlicedRows,
         workspace: &'a mut CorrectionWorkspace,
@@ -178,13 +182,14 @@ impl<'a> SlicedCorrection<'a> {
         Self { rows, rhs, solution, norm: norm_from_squares(&square) }
     }
 
-    /// One sweep of Gauss-Seidel, the rows of a block at once; returns the norm of the residual that it met, each row
-    /// just before it was relaxed. O(nnz).
+    /// Runs one Gauss-Seidel sweep, relaxing the rows of a block simultaneously. Returns the norm
+    /// of the residuals seen just before each row was relaxed. O(nnz).
     pub fn sweep(&mut self) -> f64 {
         self.sweep_with(|_| {})
     }
 
-    /// The same, with something to be done beside each slice, of which there are about nnz / 8.
+    /// Runs one [sweep](Self::sweep), calling `per_slice` with the index of each slice. There are
+    /// about nnz / 8 slices.
     pub fn sweep_with(&mut self, per_slice: impl Fn(usize)) -> f64 {
         let Self { rows, rhs, solution, .. } = self;
         assert!(solution.len() == LANES * rhs.len() && rhs.len() == rows.diagonals.len());
@@ -201,7 +206,8 @@ impl<'a> SlicedCorrection<'a> {
                 slices_seen += 1;
                 let lanes = current.iter_mut().zip(&slice.values).zip(&slice.positions);
                 for ((current, value), position) in lanes {
-                    // SAFETY: places are those of rows, for which there is an entry each.
+                    // SAFETY: every stored position is that of a row, and `solution` has an entry
+                    // for each.
                     *current -= value * unsafe { *solution.get_unchecked(usize::from(*position)) };
                 }
             }
@@ -215,36 +221,37 @@ impl<'a> SlicedCorrection<'a> {
         norm_from_squares(&square)
     }
 
-    /// `e` for every row of `A`, in order.
+    /// Returns `e` in the original row order.
     pub fn solution(&self) -> impl Iterator<Item = f64> + '_ {
         self.rows.positions.iter().map(|position| f64::from(self.solution[usize::from(*position)]))
     }
 }
 
-/// Adds the squares of one number for each lane.
+/// Adds the square of each lane of `numbers` to `sums`.
 #[inline(always)]
 fn add_squares(sums: &mut Lanes, numbers: &Lanes) {
     sums.iter_mut().zip(numbers).for_each(|(sum, number)| *sum += number * number);
 }
 
-/// Apart, because inside a loop's function the order of this sum keeps the lanes from being added side by side: 6 % of
-/// a sweep.
+/// Returns the square root of the sum of the lanes. If inlined, this ordered sum prevents the
+/// caller's loop from being vectorized, which costs 6% of a sweep.
 #[inline(never)]
 fn norm_from_squares(squares: &Lanes) -> f64 {
     squares.iter().map(|square| f64::from(*square)).sum::<f64>().sqrt()
 }
 
-/// Requests before the first copy is made. A single run would not repay its cost.
+/// The number of requests to skip before the first copy is built. A single run would not repay its
+/// cost.
 const INITIAL_BACKOFF: u32 = 2;
 
-/// What there is of the copy.
+/// The state of the single-precision copy of `A`.
 #[derive(Debug, Clone)]
 pub(crate) enum SlicedCopy {
-    /// It is made for who asks after so many others.
+    /// There is no copy. It is built once `countdown` more requests have been skipped.
     Absent { countdown: u32 },
     Built {
         rows: Box<SlicedRows>,
-        /// Rows whose entries have changed since.
+        /// Rows that have changed since the copy was last updated.
         changed: Vec<u32>,
     },
 }
@@ -252,13 +259,13 @@ pub(crate) enum SlicedCopy {
 impl SlicedCopy {
     pub const NONE: Self = Self::Absent { countdown: INITIAL_BACKOFF };
 
-    /// An entry of a row has another value, or is new. O(1).
+    /// Marks a row of the copy as outdated. O(1).
     pub fn row_changed(&mut self, row: usize) {
         match self {
             Self::Built { rows, changed } if changed.len() < rows.order() => {
                 changed.push(row as u32);
             }
-            // Making it afresh takes less.
+            // Rebuilding is cheaper than updating this many rows.
             Self::Built { .. } => *self = Self::Absent { countdown: 0 },
             Self::Absent { .. } => {}
         }
@@ -290,7 +297,8 @@ mod tests {
         LiveSystem::new(system, &zeros, 1e-9, 1 << 20).unwrap()
     }
 
-    /// `‖r − A e‖ / ‖r‖` after so many sweeps, and what the last of them says to have met, over ‖r‖.
+    /// Returns `‖r − A e‖ / ‖r‖` after `sweeps` sweeps, and the norm that the last sweep reported,
+    /// divided by `‖r‖`.
     fn relative_residuals(rows: &SlicedRows, system: &LiveSystem, sweeps: usize) -> (f64, f64) {
         let (rhs, mut workspace) = (system.rhs(), CorrectionWorkspace::default());
         let mut correction = SlicedCorrection::new(rows, &mut workspace, rhs.iter().copied());
@@ -303,8 +311,8 @@ mod tests {
         (kernel::norm2(&residual) / norm, reported / norm)
     }
 
-    /// `‖b − A e‖ / ‖ |b| + |A| |e| ‖` of what sweeps end with. A row of the gallery loses a part in 20 of its error at
-    /// least in each.
+    /// Returns `‖b − A e‖ / ‖ |b| + |A| |e| ‖` once the sweeps have converged. On gallery matrices,
+    /// each sweep reduces the error by at least 5%.
     fn backward_error(rows: &SlicedRows, system: &LiveSystem) -> f64 {
         let mut workspace = CorrectionWorkspace::default();
         let mut correction =
@@ -327,7 +335,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
-        /// Orders that fill their blocks and that do not, rows of all lengths; before and after changes.
+        /// Covers full and partial blocks and all row lengths, before and after updates.
         #[test]
         fn sweeps_solve_the_system_to_single_precision(
             order in 1_usize..200,
@@ -338,8 +346,8 @@ mod tests {
             let entries = (order * per_row).min(order * order);
             let mut system = live_system(gallery::diagonally_dominant(order, entries, seed).unwrap());
             let Some(mut rows) = SlicedRows::new(system.matrix()) else {
-                // Only where few rows make padding of most.
-                prop_assert!(order < 100, "{order} rows of {per_row}");
+                // Only a small matrix can be mostly padding.
+                prop_assert!(order < 100, "no copy for {order} rows with {per_row} entries each");
                 return Ok(());
             };
             let unit = f64::from(f32::EPSILON);
@@ -349,13 +357,13 @@ mod tests {
                 let stored: Vec<(u32, f64)> = system.matrix().row(row).collect();
                 let (col, value) = stored[index % stored.len()];
                 let mut update = Update::default();
-                // Dominant before, dominant after.
+                // Both factors preserve diagonal dominance.
                 let by = if col as usize == row { 1.5 } else { -0.5 };
                 update.edit_entry(row, col as usize, Change::Set(by * value), None);
                 system.apply(&update).unwrap();
                 prop_assert!(rows.update_row(system.matrix(), row));
             }
-            prop_assert!(backward_error(&rows, &system) < 4.0 * unit, "after changes");
+            prop_assert!(backward_error(&rows, &system) < 4.0 * unit, "after updates");
         }
     }
 
@@ -368,12 +376,13 @@ mod tests {
             let (_, reported) = relative_residuals(&rows, &system, sweeps + 1);
             assert!(
                 0.2 * residual < reported && reported < 2.0 * residual,
-                "{sweeps}: {residual:e}, then {reported:e}"
+                "after {sweeps} sweeps: residual {residual:e}, next sweep reported {reported:e}"
             );
         }
     }
 
-    /// Rows that follow each other are relaxed one after the other, but where lanes begin and lengths change.
+    /// Consecutive rows are relaxed in sequence, except where a lane starts or the row length
+    /// changes.
     #[test]
     fn adjacent_rows_are_in_different_blocks() {
         let system = live_system(gallery::poisson_2d(40, 3).unwrap());

@@ -1,4 +1,4 @@
-//! A delta at work: checked as a whole, then worked into `A`, `b` and `r`.
+//! Applies an update: validates all of its edits, then writes them to `A`, `b` and `r`.
 
 use super::{AppliedUpdate, EntryChange, INVERSE_SLACK, LiveSystem, MAX_OVERLAY_SCAN, RhsChange};
 use crate::live::system::matrix::Slot;
@@ -7,19 +7,20 @@ use crate::types::update::{
     push_error,
 };
 
-/// What changes have put through a residual may be so many times what stays of the row; beyond that it is
-/// measured afresh: the digits that were lost are those of the largest part.
+/// The largest tolerated ratio of a row's peak intermediate residual to the size of the result.
+/// Beyond it, cancellation has lost too many digits and the row's residual is recomputed.
 const MAX_CANCELLATION: f64 = 64.0;
 
 impl LiveSystem {
-    /// Makes all of a delta's changes or none; `r` follows. O(1) for each edit, beside finding its place
-    /// (O(log) of the entries of row and column) and, unless the edits come sorted, their order.
+    /// Applies an update atomically and adjusts `r`.
     ///
-    /// A merge of the overlay happens here when it pays, O(nnz) once for every nnz / 16 new entries.
+    /// Each edit costs O(1), plus a binary search in its row and column, plus sorting if the edits
+    /// are unsorted. The overlay is merged when that pays off: O(nnz) once per nnz / 16 new
+    /// entries.
     ///
     /// # Errors
-    /// What is wrong with the edits, at most [`MAX_ERRORS`](crate::live::MAX_ERRORS) of them; nothing has
-    /// changed then.
+    /// Returns the errors of the invalid edits, at most
+    /// [`MAX_ERRORS`](crate::types::update::MAX_ERRORS). Nothing is changed in that case.
     pub fn apply(&mut self, update: &Update) -> Result<AppliedUpdate, Vec<UpdateError>> {
         let mut errors = vec![];
         let rhs = self.plan_rhs(update, &mut errors);
@@ -68,14 +69,14 @@ impl LiveSystem {
         };
         let find = |position: EntryIndex| self.matrix.locate(position.row, position.col);
         let mut planned = plan_edits(UpdateField::Entries, update.entries(), check, find, errors);
-        // A zero where nothing is stored is there already.
+        // Setting an absent entry to zero is a no-op.
         planned.retain(|planned| planned.slot != Slot::Absent || planned.value != 0.0);
         let capacity = self.matrix.max_entries() - self.matrix.nonzeros();
         let mut new = planned.iter().filter(|planned| planned.slot == Slot::Absent);
         if let Some(first_excess) = new.nth(capacity) {
             let position = first_excess.position;
             let index = update.entries().iter().position(|edit| edit.position == position);
-            let index = index.expect("what is planned was asked for");
+            let index = index.expect("every planned edit comes from the update");
             let error = EditError::TooManyEntries { max_entries: self.matrix.max_entries() };
             push_error(errors, UpdateError { field: UpdateField::Entries, index, error });
         }
@@ -119,15 +120,15 @@ impl LiveSystem {
         EntryChange { row, col, old, new, is_new }
     }
 
-    /// `r[row] += change`, or a fresh residual where that would lose digits: `size` is what the change
-    /// leaves in `b` or in `A x`.
+    /// Computes `r[row] += change`, or recomputes the row's residual if that would lose digits.
+    /// `size` is the magnitude of the new term in `b` or `A x`.
     fn update_residual(&mut self, row: usize, change: f64, size: f64) {
         let node = &mut self.nodes[row];
         let magnitude = node.r.abs() + change.abs();
         node.r += change;
         self.resume_point = None;
         let result_size = node.r.abs() + size;
-        // What is not finite is for the measurement to say.
+        // False for NaN, so that the row is recomputed.
         let is_safe = self.record_peak(row, magnitude) <= MAX_CANCELLATION * result_size;
         if is_safe {
             self.peak_magnitude = self.peak_magnitude.max(magnitude);
@@ -139,7 +140,7 @@ impl LiveSystem {
     }
 }
 
-/// Raises `most` to a length, by one where the length was not counted to its end.
+/// Raises `max` to `length`, or by one if the length is unknown.
 fn raise_max_len(max: &mut usize, length: Option<usize>) {
     *max = length.map_or(*max + 1, |length| length.max(*max));
 }

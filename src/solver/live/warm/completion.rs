@@ -1,5 +1,6 @@
-//! How a run ends: its `x` is taken over where it measures better, and a method that failed gives way
-//! to a fresh set-up, to the next method, or to an end by type.
+//! The end of an iterative run. Its `x` is adopted if the measured residual is smaller. After a
+//! failure, the solver rebuilds the setup, switches to the next method, or stops with a typed
+//! error.
 
 use super::{WarmGoal, WarmMethod, problem};
 use crate::live::report::{StrategyError, WorkEnd};
@@ -11,7 +12,8 @@ use crate::types::options::MethodName;
 use crate::types::outcome::{StopReason, Work};
 
 impl WarmMethod {
-    /// Takes `x` over and measures it against the system as it is now.
+    /// Ends a run that has reached its target, and measures its `x` against the current system.
+    /// Returns `None` if work should continue.
     pub(super) fn complete_run(
         &mut self,
         system: &mut LiveSystem,
@@ -27,7 +29,8 @@ impl WarmMethod {
             return Some(WorkEnd::Settled);
         }
         if outcome.has_changed {
-            // What came on the way is left: the next run takes it up, when this one has been told of.
+            // Updates arrived during the run. Report this run's progress, and leave them to the
+            // next run.
             self.staleness.record_run(&outcome);
             return outcome.is_better.then_some(WorkEnd::Paused);
         }
@@ -43,7 +46,8 @@ impl WarmMethod {
         }
     }
 
-    /// Whether the method has done all it can. A factorization has once its refinement has converged.
+    /// Returns whether the run has settled the system. For a factorization, that means that its
+    /// refinement has converged.
     fn has_settled(&self, outcome: &RunOutcome, goal: WarmGoal) -> bool {
         if self.is_direct() { outcome.is_refined } else { outcome.norm <= goal.threshold }
     }
@@ -54,7 +58,7 @@ impl WarmMethod {
         goal: WarmGoal,
         work: &mut Work,
     ) -> RunOutcome {
-        let mut run = self.run.take().expect("a run that ends has begun");
+        let mut run = self.run.take().expect("a run is in progress");
         let limits = (&self.choice.options, &self.cancel);
         let (start, run_state) = run.parts(system);
         let problem = problem(system, start.rhs(), goal.target, limits, self.iteration);
@@ -71,7 +75,8 @@ impl WarmMethod {
         outcome
     }
 
-    /// A method failed: keep what it has reached, and find out who goes on.
+    /// Ends a failed run, retaining any improvement, and falls back unless the system is settled
+    /// anyway.
     pub(super) fn fail_run(
         &mut self,
         system: &mut LiveSystem,
@@ -89,8 +94,9 @@ impl WarmMethod {
         self.fall_back(system, goal, reason)
     }
 
-    /// A worn preconditioner is renewed, then `hybrid` goes on with the next method; a matrix that has
-    /// changed since it was analysed gets another analysis.
+    /// Recovers from a failure: rebuilds a stale setup, or else switches to the next candidate
+    /// method, or else reanalyzes a matrix that has changed. Returns `WorkEnd::Failed` if nothing
+    /// is left to try.
     pub(super) fn fall_back(
         &mut self,
         system: &LiveSystem,
@@ -116,14 +122,15 @@ impl WarmMethod {
             self.class = MatrixClass::UNSUITABLE;
             return None;
         }
-        // The next change starts from the first method again.
+        // The next update starts again from the first method.
         self.class = MatrixClass::UNSUITABLE;
         let stop = StrategyError::Method(limit.unwrap_or(reason));
         self.stop = Some(stop.clone());
         Some(WorkEnd::Failed(stop))
     }
 
-    /// Whether rounding explains why the state kept is not settled. One product.
+    /// Returns `PrecisionLimit` if rounding errors explain the current residual. Costs one
+    /// matrix-vector product.
     fn precision_limit(&self, system: &LiveSystem, goal: WarmGoal) -> Option<StopReason> {
         let limits = (&self.choice.options, &self.cancel);
         let problem = problem(system, system.rhs(), goal.target, limits, self.iteration);

@@ -1,5 +1,6 @@
-//! What kind of matrix is held, followed at O(log) per change: symmetric or not, and what its diagonal
-//! has. Methods rely on it, so a change of standing asks for another look at them.
+//! Tracks the class of a live matrix: its symmetry and the signs of its diagonal, in logarithmic
+//! time per changed entry. Methods rely on these properties, so a change of class triggers a new
+//! method selection.
 
 use std::collections::BTreeSet;
 
@@ -7,22 +8,22 @@ use crate::analysis::{Analysis, Definiteness, SYMMETRY_ROUNDING};
 use crate::live::system::EntryChange;
 use crate::live::system::matrix::LiveMatrix;
 
-/// Pairs that are remembered one by one; a matrix with more is taken for asymmetric until it is
-/// analysed again.
+/// Maximum number of asymmetric pairs of entries that are tracked. A matrix with more is treated as
+/// asymmetric until it is reanalyzed.
 const MAX_PAIRS: usize = 1 << 16;
 
-/// What methods rely on beside dominance.
+/// The matrix properties, other than diagonal dominance, that method selection relies on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MatrixClass {
     pub is_symmetric: bool,
     pub has_zero_diagonal: bool,
     pub has_negative_diagonal: bool,
-    /// Set where methods are to be chosen anew whatever the rest says.
+    /// Forces a new method selection, regardless of the other fields.
     is_unsuitable: bool,
 }
 
 impl MatrixClass {
-    /// Equal to the class of no matrix.
+    /// A sentinel that differs from the class of every matrix.
     pub const UNSUITABLE: Self = Self {
         is_symmetric: false,
         has_zero_diagonal: false,
@@ -30,7 +31,7 @@ impl MatrixClass {
         is_unsuitable: true,
     };
 
-    /// Whether methods that suit `known` may rely on what is no longer there.
+    /// Returns whether this class lacks a property that methods chosen for `assumed` may rely on.
     pub fn lacks_properties_of(self, assumed: Self) -> bool {
         assumed.is_unsuitable
             || (assumed.is_symmetric && !self.is_symmetric)
@@ -39,10 +40,11 @@ impl MatrixClass {
     }
 }
 
-/// The class of a matrix under change.
+/// Maintains the [`MatrixClass`] of a matrix under updates.
 #[derive(Debug, Clone)]
 pub(crate) struct ClassTracker {
-    /// None where the matrix was asymmetric at the last analysis, or is in too many places.
+    /// The positions at which symmetry is violated. `None` if the matrix was asymmetric at the last
+    /// analysis, or if there are too many.
     asymmetric_pairs: Option<BTreeSet<(u32, u32)>>,
     zeros: usize,
     negatives: usize,
@@ -67,8 +69,8 @@ impl ClassTracker {
         }
     }
 
-    /// What an analysis has found counts where the pairs are not known one by one; it is of the matrix
-    /// before `changes`.
+    /// Adopts the result of an analysis if the asymmetric pairs are not being tracked, or if the
+    /// analysis contradicts them. `found` describes the matrix before `changes`.
     pub fn merge_analysis(
         &mut self,
         mut found: Self,
@@ -82,7 +84,7 @@ impl ClassTracker {
         }
     }
 
-    /// Follows one change, which `matrix` holds already.
+    /// Records a change that has already been applied to `matrix`.
     pub fn entry_changed(&mut self, matrix: &LiveMatrix, change: &EntryChange) {
         let EntryChange { row, col, old, new, is_new: _ } = *change;
         if row == col {

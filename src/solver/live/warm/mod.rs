@@ -1,6 +1,9 @@
-//! The warm method of a live system: the one that the solve ended with, its preconditioner or factor
-//! kept. Owns which method that is, what it is foreseen to take, and its runs (from one kept state to
-//! the next); how a run ends is `completion`'s, set-ups in the background are `renewal`'s.
+//! The iteration strategy: warm-starts the method that the cold solve ended with, reusing its
+//! preconditioner or factor.
+//!
+//! This module predicts the method's cost and drives its runs, each of which improves the current
+//! `x`. `completion` handles the end of a run, `rebuild` background setups, and `selection` the
+//! choice of method.
 
 mod completion;
 pub(crate) mod matrix_class;
@@ -28,48 +31,51 @@ use crate::types::outcome::{StopReason, Work};
 
 pub(crate) use selection::{AnalysisResult, AnalysisTask};
 
-/// How small the residual norm must become, and how small it should.
+/// The required and the desired residual norm for a run, with the context of the call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WarmGoal {
     /// `tolerance · ‖b‖₂`.
     pub threshold: f64,
-    /// Below the threshold, so that few rows stay above theirs and small changes need no work.
+    /// The norm to aim for. It is below the threshold, so that few rows stay active and small
+    /// updates need no work.
     pub target: f64,
-    /// The version of the system that it is for.
+    /// The current version of the system.
     pub version: u64,
-    /// What is being set up elsewhere meanwhile.
+    /// The kind of setup that is running in the background, if any.
     pub pending: Option<SetupKind>,
 }
 
-/// The method in force, and what stands ready behind it.
+/// The current method of a live system, with its setup and the fallback candidates.
 #[derive(Debug)]
 pub(crate) struct WarmMethod {
     choice: MethodChoice,
-    /// What the candidates were chosen for.
+    /// The matrix class that the candidates were chosen for.
     class: MatrixClass,
-    /// Entries of `A` that have changed since then.
+    /// Entries of `A` changed since the last analysis.
     changed_since_analysis: u64,
-    /// The next analysis is not to be made apart: the last one did not come home, or too late.
+    /// Whether the next analysis must run in the foreground, because the last background one was
+    /// lost or finished too late.
     analyze_in_foreground: bool,
     method: Method,
-    /// What is to take its place, set up in part. The rest is of the same snapshot: an ordering is of one pattern.
+    /// A partly built replacement for `method`. Its remaining stages use the same snapshot, because
+    /// an ordering is specific to one sparsity pattern.
     partial_setup: Option<(Box<Method>, Box<Snapshot>)>,
-    /// Counts candidates taken, so that what was set up for another one is known.
+    /// Incremented at each method switch, to detect setups that belong to an earlier method.
     generation: u64,
     staleness: Staleness,
-    /// What a set-up that is no more than a diagonal has to follow.
+    /// The diagonal entries to refresh, for a method whose setup is only a diagonal.
     diagonals: DirtyDiagonal,
     run: Option<IterationRun>,
-    /// Over all methods, the solve included.
+    /// Total iterations of all methods, including the cold solve.
     iteration: u64,
-    /// Since the last change or arrival.
+    /// Iterations since the system was last updated or settled.
     recent_iterations: u64,
-    /// Nothing is left to try before the next change.
+    /// Why nothing is left to try until the next update.
     stop: Option<StrategyError>,
     cancel: CancelToken,
 }
 
-/// The parts of a solve that are not the method's.
+/// The parts of a cold solve that do not belong to its method.
 pub(crate) struct SystemParts {
     pub system: crate::sparse::system::LinearSystem,
     pub analysis: Analysis,
@@ -120,7 +126,7 @@ impl WarmMethod {
         self.choice.is_direct()
     }
 
-    /// Frees the factor of `direct`, where another engine has one.
+    /// Frees the factor of `direct`. Called when the factor update strategy has its own.
     pub fn release_factor(&mut self) {
         if self.is_direct() {
             self.partial_setup = None;
@@ -128,14 +134,15 @@ impl WarmMethod {
         }
     }
 
-    /// Frees the vectors of a method that is set up by one pass over the rows, until it works again.
+    /// Frees the method's vectors if its setup is only one pass over the rows. They are rebuilt on
+    /// the next run.
     pub fn release_vectors(&mut self) {
         if !self.choice.candidate.has_long_setup() {
             self.method = self.choice.new_method();
         }
     }
 
-    /// Frees all that was set up, for good.
+    /// Permanently frees the setup and any run in progress.
     pub fn release_workspace(&mut self) {
         self.abandon();
         self.partial_setup = None;
@@ -150,12 +157,12 @@ impl WarmMethod {
         self.iteration
     }
 
-    /// Is not to be offered before the next change.
+    /// Makes the strategy unavailable until the next update.
     pub fn stop_with(&mut self, stop: StrategyError) {
         self.stop = Some(stop);
     }
 
-    /// Why it is not offered, where nothing is left to try.
+    /// Returns why the strategy is unavailable, if it has stopped.
     pub fn stop(&self) -> Option<&StrategyError> {
         self.stop.as_ref()
     }
@@ -168,7 +175,7 @@ impl WarmMethod {
         self.cancel = cancel;
     }
 
-    /// `A` or `b` changed: what failed may work now.
+    /// Records that `A` or `b` has changed, so a method that failed may be tried again.
     pub fn system_changed(&mut self) {
         self.stop = None;
         self.recent_iterations = 0;
@@ -186,35 +193,34 @@ impl WarmMethod {
         self.run.iter_mut().for_each(|run| run.entry_changed(change));
         self.method.mark_stale();
         if change.is_new && !self.method.is_ready() {
-            // What was ordered so far is of another pattern.
+            // A partial setup's ordering is for the old sparsity pattern.
             self.method = self.choice.new_method();
         }
     }
 
-    /// Whether a run is under way.
     pub fn is_running(&self) -> bool {
         self.run.is_some()
     }
 
-    /// Whether no update has arrived since the current run began, or no run is under way.
+    /// Returns whether no update has arrived since the current run began, or no run is in progress.
     pub fn has_run_without_changes(&self) -> bool {
         !self.run.as_ref().is_some_and(IterationRun::has_changed)
     }
 
-    /// The residual norm that the current run has reached; infinite without a run.
+    /// Returns the residual norm that the current run has reached, or infinity without a run.
     pub fn run_norm(&self) -> f64 {
         self.run.as_ref().map_or(f64::INFINITY, IterationRun::norm)
     }
 
-    /// Gives a run up; what it has reached is lost.
+    /// Abandons the current run and discards its progress.
     pub fn abandon(&mut self) {
         if self.run.take().is_some() {
             self.method.restart();
         }
     }
 
-    /// Until settled from a residual of norm `norm`, the set-up of what has worn out beside. None while
-    /// what it cannot do without is being set up.
+    /// Predicts the work to settle the system from the residual norm `norm`, and separately the
+    /// work of any setup that is due. Returns `None` while a required setup runs in the background.
     pub fn predicted_work(
         &self,
         system: &LiveSystem,
@@ -243,7 +249,7 @@ impl WarmMethod {
         let iterations = self.staleness.fresh_iterations(norm / goal.target);
         let work = match self.method.is_ready() {
             true => scale_work(step, iterations),
-            // What an iteration will take is not known before the first set-up.
+            // The cost of an iteration is unknown before the first setup.
             false => match self.staleness.step() {
                 Work { nonzeros: 0, .. } => scale_work(product, 4 * iterations),
                 step => scale_work(step, iterations),
@@ -253,13 +259,13 @@ impl WarmMethod {
         let setup = self.setup_work(&problem);
         Some(match self.choice.candidate.has_long_setup() {
             true => (work, setup + analysis),
-            // It is a part of the run.
+            // A short setup counts as part of the run.
             false => (work + setup, analysis),
         })
     }
 
-    /// Whether a set-up is to be made before the method goes on. What is worn goes on as it is while something is being
-    /// set up elsewhere.
+    /// Returns whether a setup should run before the method continues. A stale setup stays in use
+    /// while any background setup is pending.
     fn is_setup_due(&self, problem: &Problem, goal: WarmGoal) -> bool {
         let is_long = self.choice.candidate.has_long_setup();
         match goal.pending {
@@ -272,7 +278,7 @@ impl WarmMethod {
         }
     }
 
-    /// A set-up that is no more than a diagonal is made true again, O(changes).
+    /// Refreshes a setup that is only a diagonal. O(changed entries).
     fn refresh_diagonal(&mut self, system: &LiveSystem, work: &mut Work) {
         let changed = std::mem::replace(&mut self.diagonals, DirtyDiagonal::empty());
         if changed.is_empty() || self.choice.candidate.has_long_setup() {
@@ -283,8 +289,8 @@ impl WarmMethod {
         work.nonzeros += changed.count(system.order()) as u64;
     }
 
-    /// Whether going on with what is worn takes longer than setting it up anew, by what was wasted so far
-    /// and by what the present run will waste at its pace.
+    /// Returns whether a rebuild is cheaper than continuing with the stale setup, given the work
+    /// wasted so far and the waste predicted for the current run.
     fn should_rebuild(&self, problem: &Problem, goal: WarmGoal) -> bool {
         let predicted = self.run.as_ref().map_or(0, |run| {
             let (iterations, log_reduction) = run.progress();
@@ -298,7 +304,7 @@ impl WarmMethod {
         self.staleness.should_rebuild(self.rebuild_work(problem), predicted)
     }
 
-    /// What is left of the set-up.
+    /// Returns the remaining work of the setup.
     fn setup_work(&self, problem: &Problem) -> Work {
         match &self.partial_setup {
             Some((method, _)) => method.next_work(problem),
@@ -307,7 +313,7 @@ impl WarmMethod {
         }
     }
 
-    /// A whole set-up like the one in force.
+    /// Returns the work of rebuilding the current setup.
     fn rebuild_work(&self, problem: &Problem) -> Work {
         match &self.method {
             Method::Direct(direct) => direct.refactorization_work(problem),
@@ -319,19 +325,19 @@ impl WarmMethod {
         }
     }
 
-    /// One iteration.
+    /// Returns the work of the method's next step, normally one iteration.
     pub fn step_work(&self, system: &LiveSystem) -> Work {
         let limits = (&self.choice.options, &self.cancel);
         let problem = problem(system, system.rhs(), 1.0, limits, 0);
         let next = self.method.next_work(&problem);
         match self.method.is_ready() || self.choice.candidate.has_long_setup() {
             true => next,
-            // The set-up is a part of the run.
+            // A short setup counts as part of the run.
             false => next + problem.product_work(),
         }
     }
 
-    /// Beyond what is held, of the set-up that is next.
+    /// Returns the additional memory that the next setup step needs, in bytes.
     pub fn next_step_bytes(&self, system: &LiveSystem) -> u64 {
         let limits = (&self.choice.options, &self.cancel);
         let problem = problem(system, system.rhs(), 1.0, limits, 0);
@@ -348,8 +354,9 @@ impl WarmMethod {
         self.method.memory_bytes() + partial_setup + run
     }
 
-    /// Iterates until settled, until a run ends that changes have left behind, or until `max_entries`
-    /// is used up. `live` keeps its state until a run ends on a better one.
+    /// Iterates until the system is settled, a run ends with updates still unresolved, or
+    /// `max_entries` entries have been touched. `x` in `system` changes only when a run ends with a
+    /// better one.
     pub fn work(
         &mut self,
         system: &mut LiveSystem,
@@ -360,7 +367,7 @@ impl WarmMethod {
         let mut work = Work::default();
         let mut last_outcome = None;
         if self.choice.candidate.method == MethodName::GaussSeidel {
-            // Its sweeps go by the rows as they are now, and not by those of the start.
+            // Gauss-Seidel sweeps use the current rows, not those from the start of the run.
             self.refresh_diagonal(system, &mut work);
         }
         if self.should_interrupt_for_setup(system, goal) {
@@ -377,7 +384,7 @@ impl WarmMethod {
                 break WorkEnd::Failed(stop.clone());
             }
             let has_begun = work.nonzeros > 0;
-            // A set-up is decided upon anew: it may be long.
+            // A setup may be long, so let the planner decide on it.
             if has_begun && (work.nonzeros >= max_entries || !self.method.is_ready()) {
                 break WorkEnd::Paused;
             }
@@ -393,14 +400,15 @@ impl WarmMethod {
         (WorkReport { work, end }, last_outcome)
     }
 
-    /// Whether a run is under way that is to end for a set-up.
+    /// Returns whether the current run should be ended so that a setup can run.
     fn should_interrupt_for_setup(&self, system: &LiveSystem, goal: WarmGoal) -> bool {
         let limits = (&self.choice.options, &self.cancel);
         let problem = problem(system, system.rhs(), goal.target, limits, self.iteration);
         self.run.is_some() && self.method.is_ready() && self.is_setup_due(&problem, goal)
     }
 
-    /// Makes ready for a run: the matrix in one piece, the method suited to it.
+    /// Starts a run, after merging the overlay. If an analysis or a setup stage is needed first,
+    /// runs that instead and returns its result.
     fn begin_run(
         &mut self,
         system: &mut LiveSystem,
@@ -436,19 +444,19 @@ impl WarmMethod {
         None
     }
 
-    /// The next step sets up anew, on the spot.
+    /// Discards the setup, so that the next step rebuilds it in the foreground.
     fn rebuild(&mut self) {
         self.partial_setup = None;
         self.method = self.fresh_method();
         self.staleness.on_rebuild();
     }
 
-    /// The method to be set up again, with what another set-up of it can use.
+    /// Returns an instance of the method that is not set up, reusing the ordering if possible.
     fn fresh_method(&self) -> Method {
         self.method.reuse_ordering().unwrap_or_else(|| self.choice.new_method())
     }
 
-    /// Gives up what is under way and sets up anew before it goes on.
+    /// Abandons the current run, discards the setup and clears any failure.
     pub fn reset(&mut self) {
         self.abandon();
         self.rebuild();
@@ -456,7 +464,8 @@ impl WarmMethod {
         self.recent_iterations = 0;
     }
 
-    /// One set-up, one iteration, or the end of a run.
+    /// Performs one setup stage or one iteration, or ends the run. Returns `None` if work should
+    /// continue.
     fn step(
         &mut self,
         system: &mut LiveSystem,
@@ -464,7 +473,7 @@ impl WarmMethod {
         work: &mut Work,
         last_outcome: &mut Option<RunOutcome>,
     ) -> Option<WorkEnd> {
-        let run = self.run.as_mut().expect("begun before");
+        let run = self.run.as_mut().expect("a run is in progress");
         let target = run.target(goal);
         // A factorization refines to the last digit, so that its result is backward stable.
         let is_refining = matches!(&self.method, Method::Direct(direct) if !direct.has_refined());
@@ -491,7 +500,7 @@ impl WarmMethod {
                     return None;
                 }
                 if was_ready && self.staleness.is_stale() {
-                    // A factor of another matrix gave up: that says nothing of its kind.
+                    // An outdated factor failed, which does not mean that a new one would.
                     self.rebuild();
                 } else {
                     self.staleness.record_setup(preparation.work);
@@ -524,7 +533,7 @@ impl WarmMethod {
     }
 }
 
-/// The system as a method sees it: entries that wait in the overlay are left out.
+/// Builds the [`Problem`] that a method solves. Overlay entries are omitted.
 fn problem<'a>(
     system: &'a LiveSystem,
     rhs: &'a [f64],

@@ -1,9 +1,9 @@
-//! Set-ups of a method in the background: a factor, ILU or multigrid of a snapshot of the matrix. The
-//! method in force goes on meanwhile, worn as it is; a fresh one takes its place when it is whole.
+//! Background rebuilds of a method's factor, ILU or multigrid hierarchy from a snapshot of the
+//! matrix. The stale setup stays in use until the new one is complete.
 //!
-//! However much has changed since the snapshot, what was set up is nearer to the matrix than what it
-//! replaces, and residuals are measured: it is always taken. Its wear is counted from the snapshot on, so
-//! another set-up has to pay for itself again before it is made, also in a storm that never ends.
+//! A new setup is always installed, however much has changed since its snapshot: it is more recent
+//! than the one it replaces, and residuals are measured anyway. Its staleness counts from the
+//! snapshot, so every rebuild has to pay for itself, even in an endless update storm.
 
 use super::{WarmGoal, WarmMethod, problem};
 use crate::live::report::{StrategyError, WorkEnd, WorkReport};
@@ -15,9 +15,9 @@ use crate::sparse::iterate::Problem;
 use crate::types::outcome::{Preparation, Work};
 
 impl WarmMethod {
-    /// Whether a set-up is due that can be made on a snapshot: it is none where it is short, where nothing
-    /// is known of the changed matrix yet, or where it does not fit into the memory beside the method in
-    /// force.
+    /// Returns whether a setup is due and can run on a snapshot. It cannot if it is short, if the
+    /// matrix needs reanalysis first, or if it does not fit in the memory limit together with the
+    /// current setup.
     pub fn can_detach(
         &self,
         system: &LiveSystem,
@@ -27,7 +27,7 @@ impl WarmMethod {
         let limits = (&self.choice.options, &self.cancel);
         let problem = problem(system, system.rhs(), goal.target, limits, 0);
         let is_known = class_tracker.class() == self.class;
-        // On the spot the old one is freed first.
+        // A foreground rebuild needs less memory, because it frees the old setup first.
         let fits =
             || self.bytes_in_background(system, &problem) <= self.choice.options.max_memory_bytes;
         is_known
@@ -36,8 +36,8 @@ impl WarmMethod {
             && fits()
     }
 
-    /// The next step of the set-up that is due, on a snapshot; only where it
-    /// [can be](Self::can_detach).
+    /// Detaches the next stage of the setup, to run on a snapshot. Check
+    /// [`can_detach`](Self::can_detach) first.
     pub fn detach(&mut self, system: &LiveSystem, version: u64) -> MethodSetupTask {
         let (method, snapshot) = self.partial_setup.take().unwrap_or_else(|| {
             let mut method = self.fresh_method();
@@ -52,7 +52,8 @@ impl WarmMethod {
         MethodSetupTask { method, snapshot, max_memory_bytes, generation }
     }
 
-    /// At the peak of the next step of a set-up in the background, the method in force included.
+    /// Returns the peak bytes during the next stage of a background setup, including the current
+    /// method.
     fn bytes_in_background(&self, system: &LiveSystem, problem: &Problem) -> u64 {
         let current = self.method.memory_bytes();
         match &self.partial_setup {
@@ -68,7 +69,7 @@ impl WarmMethod {
         }
     }
 
-    /// The next step of a set-up that was begun in the background, on the spot.
+    /// Runs in the foreground the next stage of a setup that was started in the background.
     pub(super) fn continue_setup(
         &mut self,
         system: &mut LiveSystem,
@@ -79,8 +80,8 @@ impl WarmMethod {
         self.install_setup(system, goal, task.run(&cancel))
     }
 
-    /// Takes over what was set up in the background; a run of the method before
-    /// ends.
+    /// Installs the result of a background setup stage. If the setup is complete, ends any run that
+    /// uses the old one.
     pub fn install_setup(
         &mut self,
         system: &mut LiveSystem,
@@ -90,7 +91,7 @@ impl WarmMethod {
         let MethodSetupResult { method, snapshot, outcome, generation } = output;
         if generation != self.generation {
             let work = outcome.map_or(Work::default(), |preparation| preparation.work);
-            let description = "a set-up for a method that has given way meanwhile".to_owned();
+            let description = "setup discarded: the method has changed since it started".to_owned();
             return (prepared(Preparation { description, work }), None);
         }
         let preparation = match outcome {
@@ -113,8 +114,8 @@ impl WarmMethod {
         (result, run_outcome)
     }
 
-    /// A set-up that will not come home. What is in force goes on; where nothing is, the method counts as
-    /// failed.
+    /// Records that a background setup will never complete. The current setup stays in use. Without
+    /// one, the method counts as failed.
     pub fn on_setup_lost(&mut self, reason: &str) {
         self.staleness.postpone_rebuild();
         if self.method.is_ready() {
@@ -139,14 +140,18 @@ impl WarmMethod {
         if self.method.is_ready() {
             self.staleness.postpone_rebuild();
             let description = match error {
-                MethodSetupError::Failed(reason) => format!("no fresh set-up: {reason}"),
-                MethodSetupError::TooExpensive(reason) => format!("no fresh set-up: {reason}"),
+                MethodSetupError::Failed(reason) => {
+                    format!("the rebuild failed, so the previous setup stays in use: {reason}")
+                }
+                MethodSetupError::TooExpensive(reason) => {
+                    format!("the rebuild was skipped, so the previous setup stays in use: {reason}")
+                }
             };
             return (prepared(Preparation { description, work }), None);
         }
         let end = match error {
             MethodSetupError::Failed(reason) => {
-                // It was set up afresh, so wear explains nothing.
+                // A new setup failed, so staleness is not the cause.
                 self.staleness.on_rebuild();
                 self.fall_back(system, goal, reason)
             }
@@ -156,7 +161,10 @@ impl WarmMethod {
             }
         };
         let end = end.unwrap_or_else(|| {
-            let description = format!("{} is next", self.choice.candidate.method);
+            let description = format!(
+                "the setup was abandoned; continuing with `{}`",
+                self.choice.candidate.method
+            );
             WorkEnd::Prepared(Preparation { description, work })
         });
         (WorkReport { work, end }, None)

@@ -1,6 +1,8 @@
-//! One run of a method: from the state that is kept to a better one, while changes go on. The method
-//! works on the `b` and the `A` of its start, so that changes on the way disturb no conjugacy; what
-//! they leave is for the next run.
+//! One run of an iterative method, from the current `x` to a better one, while updates keep
+//! arriving.
+//!
+//! The method solves the `A` and `b` from the start of the run, so that updates do not destroy the
+//! conjugacy of its search directions. The next run resolves them.
 
 use crate::bounds::residual_gap::ResidualGap;
 use crate::live::report::Settlement;
@@ -14,18 +16,19 @@ use crate::sparse::iterate::{Iterate, Problem};
 use crate::types::options::MethodName;
 use crate::types::outcome::{StopReason, Work};
 
-/// A method on its way. 24 bytes a row, and what [`Departure`] keeps of changes of `A`.
+/// A run in progress. Takes 24 bytes per row, plus the changes of `A` that its [`StartSnapshot`]
+/// records.
 #[derive(Debug)]
 pub(crate) struct IterationRun {
     state: RunProgress,
     start: StartSnapshot,
     norm_at_start: f64,
-    /// The residual norm that was aimed at when it began.
+    /// The target residual norm at the start of the run.
     target: f64,
     has_changed: bool,
 }
 
-/// What moves on a run.
+/// The part of a run that changes with each iteration.
 #[derive(Debug)]
 pub(crate) struct RunProgress {
     pub iterate: Iterate,
@@ -33,28 +36,30 @@ pub(crate) struct RunProgress {
     iterations: u64,
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RunOutcome {
-    /// `‖b − A x‖₂` of what is kept now, measured.
+    /// The measured `‖b − A x‖₂` after the run.
     pub norm: f64,
-    /// Of what was kept before, against the system as it is now.
+    /// The residual norm of the previous `x` for the current system.
     pub norm_before: f64,
-    /// By how much the residual of the system of the start fell, as the method tracked it.
+    /// The factor by which the method's own residual fell, for the system at the start of the run.
     pub reduction: f64,
     pub iterations: u64,
-    /// Whether the system changed on the way.
+    /// Whether the system changed during the run.
     pub has_changed: bool,
-    /// Whether the run's `x` was taken over.
+    /// Whether the run's `x` was adopted.
     pub is_better: bool,
-    /// Whether that `x` was refined to its last digits for the current system.
+    /// Whether the run's `x` was refined to working precision for the current system.
     pub is_refined: bool,
-    /// That the `x` taken over solves the system of the start, where that is certain.
+    /// Set if the system changed during the run and the adopted `x` is certain to solve the version
+    /// at its start.
     pub settlement: Option<Settlement>,
 }
 
 impl RunOutcome {
-    /// This end of a run after an earlier one of the same call: an `x` that is not taken over leaves the other.
+    /// Combines this outcome with an earlier one from the same call. If this run's `x` was not
+    /// adopted, the earlier outcome still applies.
     pub fn combine(self, earlier: Option<Self>) -> Self {
         match earlier {
             Some(earlier) if !self.is_better => Self { norm: self.norm, ..earlier },
@@ -64,7 +69,7 @@ impl RunOutcome {
 }
 
 impl IterationRun {
-    /// From `(x, r)` as kept. O(n).
+    /// Starts a run from the current `x` and its tracked residual. O(n).
     pub fn begin(
         system: &LiveSystem,
         goal: WarmGoal,
@@ -73,7 +78,7 @@ impl IterationRun {
     ) -> Self {
         let (x, r) = (system.copy_x(), system.copy_residual());
         let norm = crate::sparse::kernel::norm2(&r);
-        // Kept residuals are true up to the rounding that their keeper accounts for.
+        // The tracked residual is exact up to the drift, which `LiveSystem` accounts for.
         let iterate = Iterate { x, r, norm, is_true_residual: true };
         let stall_detector = StallDetector::new(method, stall_window, 0, norm);
         let monitor = ConvergenceMonitor {
@@ -101,33 +106,34 @@ impl IterationRun {
         self.start.entry_changed(change);
     }
 
-    /// The residual norm at which it ends: small enough for the version of its start, and for the
-    /// present one where less has changed than that.
+    /// Returns the residual norm at which the run ends: the smaller of the targets for its initial
+    /// version and for the current one.
     pub fn target(&self, goal: WarmGoal) -> f64 {
         self.target.min(goal.target)
     }
 
-    /// `‖r‖₂` as tracked.
+    /// Returns `‖r‖₂` as the method tracks it.
     pub fn norm(&self) -> f64 {
         self.state.iterate.norm
     }
 
-    /// Iterations so far, and `ln` of what the residual has fallen by.
+    /// Returns the iterations so far, and the natural logarithm of the residual reduction.
     pub fn progress(&self) -> (u64, f64) {
         (self.state.iterations, (self.norm_at_start / self.state.iterate.norm).ln())
     }
 
-    /// The system that it works on, and its way.
+    /// Returns the system that the run solves, and its iteration state.
     pub fn parts(&mut self, system: &LiveSystem) -> (&StartSnapshot, &mut RunProgress) {
         self.start.sync_after_merge(system);
         (&self.start, &mut self.state)
     }
 
-    /// Hands `x` over if its residual, measured against the system as it is now, is smaller than that
-    /// of the `x` that is kept. One product, two if it is not; one pass over `A` more where the system
-    /// has changed and `x` solves that of the start.
+    /// Adopts the run's `x` if its residual for the current system is smaller than that of the
+    /// current `x`. An `x` that `is_refined` for the current system is always adopted, because
+    /// norms are noise at the rounding floor.
     ///
-    /// An `x` that `is_refined` for the current system is always taken: at the rounding floor, norms are noise.
+    /// Costs one matrix-vector product, or two if `x` is rejected, plus a pass over `A` if the
+    /// system has changed and `x` solves the initial version.
     pub fn finish(self, system: &mut LiveSystem, is_refined: bool) -> RunOutcome {
         let norm_before = system.residual_norm();
         let RunProgress { iterate, iterations, monitor } = self.state;
@@ -171,7 +177,8 @@ impl IterationRun {
 }
 
 impl RunProgress {
-    /// Counts an iteration, measures now and then and watches the fall; returns the work of measuring.
+    /// Counts an iteration, periodically measures the true residual, and monitors convergence.
+    /// Returns the work of measuring.
     ///
     /// # Errors
     /// The method diverges or stagnates.

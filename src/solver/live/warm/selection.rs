@@ -1,8 +1,9 @@
-//! Which method is in force: the first that suits the matrix as it was last analysed. When the matrix has
-//! lost what the choice relies on it is analysed anew, on a snapshot in the background where that takes
-//! long; what changes meanwhile is followed.
+//! Method selection for a live system. The current method is the first candidate that suited the
+//! matrix at its last analysis.
 //!
-//! A method that relied on what is lost is not offered until the analysis is home. A method that lost nothing goes on.
+//! When the matrix class changes, the matrix is reanalyzed, in the background if that is slow, and
+//! later updates are replayed on the result. A method that relies on a lost property is unavailable
+//! until the analysis completes. Any other method keeps running.
 
 use super::{WarmGoal, WarmMethod};
 use crate::analysis::Analysis;
@@ -18,18 +19,18 @@ use crate::sparse::system::Rows;
 use crate::types::options::Options;
 use crate::types::outcome::{MethodError, Preparation, Work};
 
-/// Bytes that it takes beside the matrix, for each row and entry.
+/// The memory of an analysis, excluding the matrix, in bytes per row and per entry.
 const ANALYSIS_ROW_BYTES: u64 = 24;
 const ANALYSIS_ENTRY_BYTES: u64 = 4;
 
-/// A look at a matrix, to be taken apart from its engine.
+/// A matrix analysis to run in the background.
 #[derive(Debug)]
 pub(crate) struct AnalysisTask {
     snapshot: Snapshot,
     options: Box<Options>,
 }
 
-/// What a look at a matrix has found.
+/// The matrix class and the candidate methods that an analysis found.
 #[derive(Debug)]
 pub(crate) struct AnalysisResult {
     class_tracker: ClassTracker,
@@ -38,23 +39,23 @@ pub(crate) struct AnalysisResult {
 }
 
 impl AnalysisTask {
-    /// Reads the matrix, O(nnz), and where a method was asked for by name may search for a proof that
-    /// it does not suit.
+    /// Analyzes the snapshot in O(nnz). For an explicitly requested method, it may also search for
+    /// a proof that the method is unsuitable.
     pub fn run(self) -> AnalysisResult {
         AnalysisResult::new(self.snapshot.rows(), &self.options)
     }
 
-    /// Of the snapshot.
+    /// Returns the version of the snapshot.
     pub fn version(&self) -> u64 {
         self.snapshot.version()
     }
 
-    /// What it is foreseen to take.
+    /// Returns the predicted work.
     pub fn work(&self) -> Work {
         analysis_work(self.snapshot.rows().values.len() as u64)
     }
 
-    /// Bytes held at the peak, snapshot included.
+    /// Returns the peak memory in bytes, including the snapshot.
     pub fn peak_bytes(&self) -> u64 {
         let rows = self.snapshot.rows();
         self.snapshot.memory_bytes() + analysis_bytes(rows.count(), rows.values.len())
@@ -71,12 +72,11 @@ impl AnalysisResult {
         }
     }
 
-    /// Bytes held: what is remembered of pairs of entries.
     pub fn memory_bytes(&self) -> u64 {
         size_of::<Self>() as u64
     }
 
-    /// What it took.
+    /// Returns the work that the analysis did.
     pub fn work(&self) -> Work {
         self.work
     }
@@ -92,22 +92,23 @@ fn analysis_bytes(order: usize, nonzeros: usize) -> u64 {
 }
 
 impl WarmMethod {
-    /// Whether the matrix, of class `class` now, is to be analysed before the next run.
+    /// Returns whether the matrix, now of class `class`, must be reanalyzed before the next run.
     pub(super) fn needs_analysis(&self, class: MatrixClass, goal: WarmGoal) -> bool {
         class != self.class && self.run.is_none() && goal.pending != Some(SetupKind::Analysis)
     }
 
-    /// Whether no method is known that may work on the matrix before an analysis comes home.
+    /// Returns whether the current method must wait for the pending analysis, because the matrix
+    /// has lost a property that it may rely on.
     pub(super) fn waits_for_analysis(&self, class: MatrixClass, goal: WarmGoal) -> bool {
         goal.pending == Some(SetupKind::Analysis) && class.lacks_properties_of(self.class)
     }
 
-    /// What an analysis is foreseen to take.
+    /// Returns the predicted work of an analysis.
     pub(super) fn analysis_work(system: &LiveSystem) -> Work {
         analysis_work(system.matrix().nonzeros() as u64)
     }
 
-    /// Whether an analysis is wanted, and may be made apart.
+    /// Returns whether an analysis is needed and can run in the background.
     pub fn can_detach_analysis(
         &self,
         system: &LiveSystem,
@@ -122,7 +123,7 @@ impl WarmMethod {
                 <= self.choice.options.max_memory_bytes
     }
 
-    /// That analysis, on a snapshot.
+    /// Returns an analysis task with a snapshot of the system.
     pub fn detach_analysis(&self, system: &LiveSystem, version: u64) -> AnalysisTask {
         AnalysisTask {
             snapshot: system.snapshot(version),
@@ -130,8 +131,8 @@ impl WarmMethod {
         }
     }
 
-    /// Takes over what an analysis in the background has found; where another method is next, a run of
-    /// the one in force ends.
+    /// Installs the result of a background analysis. If it selects a different method, the current
+    /// run ends.
     pub fn install_analysis(
         &mut self,
         system: &mut LiveSystem,
@@ -143,7 +144,8 @@ impl WarmMethod {
         let mut work = output.work;
         let Some(changes) = change_log.changes(system.matrix()) else {
             self.analyze_in_foreground = true;
-            let description = "more has changed meanwhile than an analysis takes in".to_owned();
+            let description =
+                "analysis discarded: the matrix changed too much while it ran".to_owned();
             return (prepared(description, work), None);
         };
         let class = output.class_tracker.class();
@@ -159,18 +161,18 @@ impl WarmMethod {
                 self.stop = Some(error.clone());
                 return (WorkReport { work, end: WorkEnd::Failed(error) }, outcome);
             }
-            // It may have been mended meanwhile.
-            Err(error) => format!("the matrix was analysed, and has changed since: {error}"),
+            // Later updates may have fixed the problem.
+            Err(error) => format!("the matrix has changed since an analysis that found: {error}"),
         };
         (prepared(description, work), outcome)
     }
 
-    /// An analysis will not come home.
+    /// Records that the background analysis will never complete.
     pub fn on_analysis_lost(&mut self) {
         self.analyze_in_foreground = true;
     }
 
-    /// Analyses the matrix here and now. O(nnz).
+    /// Reanalyzes the matrix in the foreground. O(nnz).
     pub(super) fn reanalyze(
         &mut self,
         system: &LiveSystem,
@@ -195,11 +197,11 @@ impl WarmMethod {
     }
 
     fn analysis_description(&self) -> String {
-        format!("the matrix was analysed anew: {}", self.choice.candidate.method)
+        format!("matrix reanalyzed; using `{}`", self.choice.candidate.method)
     }
 
-    /// Takes the first of the methods that suit a matrix of class `class`, unless it is in force already;
-    /// so many entries have changed since.
+    /// Adopts the candidates for a matrix of class `class`, and switches to the first unless it is
+    /// already in use. `changed` is the number of entries changed since the analysis.
     fn adopt(
         &mut self,
         class: MatrixClass,
@@ -226,10 +228,10 @@ impl WarmMethod {
         self.method = self.choice.new_method();
     }
 
-    /// The method in force would take too long.
+    /// Switches to the next candidate because the current method would be too expensive.
     pub(super) fn switch_to_cheaper(&mut self, reason: String) {
         let next = self.choice.candidates.pop_front();
-        let next = next.expect("the last candidate has no limit of operations");
+        let next = next.expect("the last candidate has no work limit, so another one follows");
         self.switch_to(next);
         self.choice.selection.reasons.push(reason);
     }

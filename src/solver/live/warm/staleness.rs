@@ -1,51 +1,54 @@
-//! How fast a method converges, and when its preconditioner or factor has worn out under changes of
-//! `A`. Never a matter of truth: residuals are measured; only of time.
+//! Tracks how fast a method converges, and decides when updates of `A` have made its preconditioner
+//! or factor stale enough to rebuild. Staleness affects only speed, never correctness, because
+//! residuals are measured.
 
 use crate::live::warm::run::RunOutcome;
 use crate::method::hybrid::Candidate;
 use crate::types::options::MethodName;
 use crate::types::outcome::Work;
 
-/// Weight of the latest run in what is expected of the next.
+/// The weight of the latest run in the moving average of the convergence rate.
 const SMOOTHING: f64 = 0.3;
 
-/// The speed of a method on a matrix under change.
+/// The convergence rate of a method, and the work lost to its stale setup.
 #[derive(Debug, Clone)]
 pub(crate) struct Staleness {
-    /// `−ln` of the factor by which an iteration shrinks the residual, as seen lately and as seen with
-    /// a fresh set-up.
+    /// The convergence rate, as `−ln` of the residual reduction factor per iteration: recently, and
+    /// with a fresh setup.
     rate: f64,
     fresh_rate: Option<f64>,
-    /// No run has shown yet what the set-up is worth, and only a run can: a factor's worth is known.
+    /// Whether no run has measured the rate of the new setup yet. Never set for a factor, whose
+    /// rate is known.
     is_untried: bool,
     is_factor: bool,
-    /// Entries of `A` changed since the set-up.
+    /// Entries of `A` changed since the setup.
     changed: u64,
-    /// Since the snapshot that a set-up in the background works on.
+    /// Entries of `A` changed since the snapshot of the background setup.
     changed_since_snapshot: u64,
-    /// Work of iterations that a fresh set-up would have saved, and what a set-up takes.
+    /// The matrix entries touched by iterations that a fresh setup would have saved.
     wasted: u64,
     setup: Work,
     partial_setup: Work,
     step: Work,
 }
 
-/// Iterations of a run before its pace is taken for what is to come; a factor shows its pace at once.
+/// The minimum number of iterations before the rate of a run is extrapolated. A factor needs only
+/// one.
 const MIN_RATE_ITERATIONS: u64 = 8;
 
 impl Staleness {
-    /// After a solve that took so many iterations.
+    /// Estimates the rate from a cold solve that reached `tolerance` in `iterations` iterations.
     pub fn after_solve(candidate: &Candidate, iterations: u64, tolerance: f64) -> Self {
         let mut staleness = Self::new(candidate);
         if candidate.method != MethodName::Direct && iterations > 0 {
             staleness.rate = -tolerance.ln() / iterations as f64;
-            // The set-up of the solve is fresh.
+            // The cold solve used a fresh setup.
             staleness.fresh_rate = Some(staleness.rate);
         }
         staleness
     }
 
-    /// Of a method that has not run yet.
+    /// Assumes a default rate for a method that has not run yet.
     pub fn new(candidate: &Candidate) -> Self {
         let rate = match candidate.method {
             MethodName::Direct | MethodName::Hybrid => 25.0,
@@ -71,7 +74,7 @@ impl Staleness {
         self.changed_since_snapshot += 1;
     }
 
-    /// A part of a set-up was made.
+    /// Records the work of one stage of a setup.
     pub fn record_setup(&mut self, work: Work) {
         self.partial_setup += work;
     }
@@ -87,18 +90,18 @@ impl Staleness {
         self.wasted = 0;
     }
 
-    /// A snapshot was taken for a set-up in the background.
+    /// Records that a snapshot was taken for a background setup.
     pub fn on_snapshot(&mut self) {
         self.changed_since_snapshot = 0;
     }
 
-    /// The set-up of the snapshot is in force now.
+    /// Records that the background setup was installed. Its staleness counts from its snapshot.
     pub fn on_background_rebuild(&mut self) {
         self.on_rebuild();
         self.changed = self.changed_since_snapshot;
     }
 
-    /// A renewal came to nothing: another has to pay for itself from now on.
+    /// Records a failed rebuild. The next attempt has to pay for itself from scratch.
     pub fn postpone_rebuild(&mut self) {
         self.wasted = 0;
     }
@@ -113,8 +116,8 @@ impl Staleness {
         self.rate += SMOOTHING * (rate - self.rate);
         match self.fresh_rate {
             _ if self.changed == 0 => self.fresh_rate = Some(self.rate),
-            // A warm run has few digits to gain, and begins slowly however fresh the set-up is: another one would bring
-            // no more than this.
+            // A warm run needs few digits and starts slowly even with a fresh setup. Use its rate
+            // as the baseline, because another rebuild would do no better.
             Some(_) if std::mem::take(&mut self.is_untried) => self.fresh_rate = Some(rate),
             Some(fresh_rate) => {
                 let needed = (outcome.reduction.ln() / fresh_rate).ceil() as u64;
@@ -125,33 +128,35 @@ impl Staleness {
         }
     }
 
-    /// Iterations that shrink the residual by `ratio`, at least 1.
+    /// Predicts the iterations needed to reduce the residual by `ratio`. At least 1.
     pub fn iterations(&self, ratio: f64) -> u64 {
         iterations(ratio, self.rate)
     }
 
-    /// The same with a fresh set-up.
+    /// Predicts the iterations needed to reduce the residual by `ratio` with a fresh setup. At
+    /// least 1.
     pub fn fresh_iterations(&self, ratio: f64) -> u64 {
         iterations(ratio, self.fresh_rate.unwrap_or(self.rate))
     }
 
-    /// What the last iteration took; nothing where none was made.
+    /// Returns the work of the last iteration, or zero if there was none.
     pub fn step(&self) -> Work {
         self.step
     }
 
-    /// What a set-up took when it was last made.
+    /// Returns the work of the last setup.
     pub fn setup(&self) -> Work {
         self.setup
     }
 
-    /// Whether `A` has changed since the set-up at all.
+    /// Returns whether `A` has changed since the setup.
     pub fn is_stale(&self) -> bool {
         self.changed > 0
     }
 
-    /// Entries that a run will have touched in vain when it ends at its present pace: after
-    /// `iterations` its residual has fallen by `e^fall`, and is `ratio` times what it is to be.
+    /// Predicts the matrix entries that the current run will waste compared with a fresh setup, if
+    /// it keeps its rate. After `iterations` iterations, its residual has fallen by
+    /// `exp(log_reduction)` and is `ratio` times the target.
     pub fn predicted_waste(
         &self,
         candidate: &Candidate,
@@ -164,7 +169,7 @@ impl Staleness {
         let needed = ((log_reduction + remaining) / fresh_rate).ceil().max(1.0);
         let is_rate_known = match candidate.method {
             MethodName::Direct => iterations > 0,
-            // Residuals may rise before they fall, also with a fresh set-up.
+            // Residuals may rise before they fall, even with a fresh setup.
             _ => iterations >= MIN_RATE_ITERATIONS && iterations as f64 >= needed,
         };
         if !is_rate_known {
@@ -175,8 +180,8 @@ impl Staleness {
         excess as u64 * self.step.nonzeros
     }
 
-    /// Whether a fresh set-up, which would take `setup`, pays: when the iterations that it would have
-    /// saved, and those that it would save on the present run (`foreseen`), cost as much as it does.
+    /// Returns whether a rebuild that costs `setup` pays off: the work wasted so far, plus the
+    /// `predicted` waste of the current run, exceeds that cost.
     pub fn should_rebuild(&self, setup: Work, predicted: u64) -> bool {
         self.is_stale() && self.wasted + predicted > setup.nonzeros
     }
@@ -207,7 +212,8 @@ mod tests {
         }
     }
 
-    /// How many of 50 runs, each after a change and over so many iterations, ask for a set-up first.
+    /// Simulates 50 runs, each after an update, and counts the rebuilds. `iterations` maps the age
+    /// of the setup to the length of a run.
     fn count_rebuilds(method: MethodName, iterations: impl Fn(u64) -> u64) -> usize {
         let candidate = Candidate {
             method,

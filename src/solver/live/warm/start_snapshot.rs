@@ -1,8 +1,8 @@
-//! The system as it was when a run began: what an `x` that is found later leaves of it, by the
-//! residual of the present system and what has changed since.
+//! The system as it was at the start of a run. Its residual for a later `x` is reconstructed from
+//! the current residual and the changes since.
 //!
-//! While changes never stop, the present system may never be solved. The end of a run can still solve the version
-//! that the run started from.
+//! Under a continuous stream of updates, the current version may never be solved, but a run can
+//! still solve the version that it started from.
 
 use std::collections::BTreeMap;
 
@@ -11,46 +11,51 @@ use crate::live::system::{EntryChange, LiveSystem};
 use crate::sparse::iterate::EntryDifference;
 use crate::sparse::kernel;
 
-/// Changed entries of `A` that are remembered, if the system has fewer rows.
+/// The snapshot tracks up to n changed entries of `A`, but at least this many.
 const MIN_TRACKED_ENTRIES: usize = 1_024;
 
-/// More than what rounding of a norm costs.
+/// A factor that covers the rounding error of computing a norm.
 const ROUND_UP: f64 = 1.0 + 1e-9;
 
-/// Bytes of a remembered entry, in its map and as a correction.
+/// Bytes per tracked entry, including its map record and its correction.
 const ENTRY_BYTES: usize = 72;
 
-/// A version of the system: `b` whole, and of `A` the entries that have changed since.
+/// An earlier version of the system: a copy of `b`, and the original values of the entries of `A`
+/// that have changed since.
 #[derive(Debug)]
 pub(crate) struct StartSnapshot {
     version: u64,
     rhs: Vec<f64>,
     /// The residual norm that is certain to meet the tolerance of this version.
     threshold: f64,
-    /// The places of `A` that have changed since; none after more places than are remembered.
+    /// The entries of `A` that have changed since. `None` once there are more than `max_entries`.
     entries: Option<BTreeMap<(u32, u32), ChangedEntry>>,
     max_entries: usize,
-    /// What the rows that are stored lack of this version.
+    /// The differences to add to the compressed rows to obtain this version of `A`.
     corrections: Vec<EntryDifference>,
-    /// Entries in those rows.
+    /// The number of entries in the compressed rows, used to detect a merge.
     stored: usize,
 }
 
 /// An entry of `A` that has changed.
 #[derive(Debug)]
 struct ChangedEntry {
-    /// What it was.
+    /// The value at the start of the run.
     original: f64,
-    /// Where its correction is.
+    /// The index in `corrections`.
     index: usize,
-    /// Whether the rows have it; else it waits in the overlay, and they are right without it.
+    /// Whether the entry is in the compressed rows. An overlay entry needs no correction, because
+    /// methods do not see it.
     is_stored: bool,
 }
 
 impl StartSnapshot {
-    /// From the present system, whose entries are all in the stored rows. O(n).
+    /// Captures the current system, whose overlay must be empty. O(n).
     pub fn new(system: &LiveSystem, version: u64, threshold: f64) -> Self {
-        assert!(system.matrix().overlay_len() == 0, "a run departs from merged rows");
+        assert!(
+            system.matrix().overlay_len() == 0,
+            "the overlay must be merged before a run starts"
+        );
         Self {
             version,
             rhs: system.rhs().to_vec(),
@@ -62,18 +67,19 @@ impl StartSnapshot {
         }
     }
 
-    /// `b`.
+    /// Returns `b` of this version.
     pub fn rhs(&self) -> &[f64] {
         &self.rhs
     }
 
-    /// What makes the stored rows those of this version, after [`sync_after_merge`](Self::sync_after_merge). Empty once too
-    /// many entries have changed.
+    /// Returns the differences that turn the compressed rows into this version of `A`. Call
+    /// [`sync_after_merge`](Self::sync_after_merge) first. Empty once too many entries have
+    /// changed.
     pub fn corrections(&self) -> &[EntryDifference] {
         &self.corrections
     }
 
-    /// Follows one change of `A`. O(log of those remembered).
+    /// Records a change of `A`. O(log(tracked entries)).
     pub fn entry_changed(&mut self, change: &EntryChange) {
         let EntryChange { row, col, old, new, is_new } = *change;
         let Some(entries) = &mut self.entries else { return };
@@ -97,8 +103,8 @@ impl StartSnapshot {
         }
     }
 
-    /// Follows a merge of the overlay into the stored rows, if there was one. O(1), or O(log) for each
-    /// entry remembered.
+    /// Updates the corrections if the overlay has been merged into the compressed rows. O(1)
+    /// without a merge, otherwise one lookup per tracked entry.
     pub fn sync_after_merge(&mut self, system: &LiveSystem) {
         let stored = system.matrix().stored_rows().values.len();
         if stored == self.stored {
@@ -112,12 +118,12 @@ impl StartSnapshot {
         }
     }
 
-    /// Whether the `x` that is kept is certain to meet the tolerance of this version. `live` has been
-    /// measured with it just now. One pass over the changed entries and the rows, and one over `A`
-    /// unless the answer is no before.
+    /// Returns a settlement if the current `x` is certain to meet the tolerance of this version.
+    /// The residual of `system` must be fresh. Costs O(n + changed entries), plus a pass over `A`
+    /// unless the first check fails.
     ///
-    /// With `b₀`, `A₀` of this version, `b₀ − A₀ x = r + (b₀ − b) + (A − A₀) x`; what rounding can have
-    /// done to `r` and to these sums is added to the norm.
+    /// With `b₀` and `A₀` from this version, `b₀ − A₀ x = r + (b₀ − b) + (A − A₀) x`. Bounds on the
+    /// rounding errors of `r` and of these sums are added to the norm.
     pub fn settlement(&self, system: &LiveSystem) -> Option<Settlement> {
         let (residual, rounding) = self.residual(system)?;
         let norm = kernel::norm2(&residual);
@@ -138,8 +144,8 @@ impl StartSnapshot {
         norm * ROUND_UP <= self.threshold
     }
 
-    /// `b₀ − A₀ x` of the `x` that is kept, and at least what rounding of the differences can have moved
-    /// it by. None where entries have been forgotten.
+    /// Returns `b₀ − A₀ x` for the current `x`, and a bound on the rounding error of reconstructing
+    /// it. `None` if too many entries have changed.
     fn residual(&self, system: &LiveSystem) -> Option<(Vec<f64>, f64)> {
         let entries = self.entries.as_ref()?;
         let mut residual = system.copy_residual();

@@ -1,19 +1,21 @@
-//! Which unknowns of a level become one unknown of the next: strength of connection and aggregates.
+//! Strength of connection and aggregation: groups the unknowns of one level into the unknowns of
+//! the next.
 //!
 //! Source: Vaněk, Mandel and Brezina, *Computing* 56 (1996) 179, Algorithm 5.1.
 
 use super::blocks::NONE;
 use super::level_matrix::LevelMatrix;
 
-/// A row without strong entries whose others weigh at most this much, against a diagonal of 1, is solved
-/// by the smoother alone.
+/// Largest off-diagonal weight, relative to the unit diagonal, for which a row without strong
+/// entries is left to the smoother and not aggregated.
 const MAX_DOMINATED_WEIGHT: f64 = 0.7;
 
-/// From which size on an entry of each row is strong: `least`, or `relative` times the row's largest
-/// entry, whichever is more. One pass.
+/// Returns each row's strength threshold: the larger of `absolute` and `relative` times the row's
+/// largest off-diagonal magnitude. One pass over the matrix.
 ///
-/// The second keeps apart what conducts well from what does not on every level, the first keeps hubs, whose
-/// entries are all small, from gathering everything.
+/// The relative threshold separates regions of high and low conductivity on every level. The
+/// absolute one stops hubs, whose scaled entries are all small, from aggregating all their
+/// neighbors.
 pub(super) fn thresholds(matrix: &LevelMatrix, absolute: f32, relative: f32) -> Vec<f32> {
     let largest = |row| {
         matrix.off_diagonal(row).fold(0.0_f32, |largest, (_, value)| largest.max(value.abs()))
@@ -21,7 +23,7 @@ pub(super) fn thresholds(matrix: &LevelMatrix, absolute: f32, relative: f32) -> 
     (0..matrix.rows()).map(|row| absolute.max(relative * largest(row))).collect()
 }
 
-/// A partition of some of the rows.
+/// A partition of a subset of the rows into aggregates.
 #[derive(Debug)]
 pub(super) struct Aggregates {
     /// The aggregate of each row, or [`NONE`].
@@ -29,12 +31,13 @@ pub(super) struct Aggregates {
     pub count: usize,
 }
 
-/// Aggregates of rows that are joined by entries above their row's threshold; `v` is the slowest error,
-/// positive, length n.
+/// Groups strongly connected rows into aggregates. `v` is the near-null-space vector (the slowest
+/// error mode): positive, of length n.
 ///
-/// A row whose strong neighbours are all free takes them with it; what is left joins the aggregate of its
-/// strongest neighbour. Rows without strong entries that are not [`MAX_DOMINATED_WEIGHT`] join their largest entry.
-/// Rows are taken in their order, so the outcome is one. O(entries).
+/// A row whose strong neighbors are all unassigned forms an aggregate with them. The remaining rows
+/// join the aggregate of their strongest neighbor. A row without strong entries joins the neighbor
+/// with its largest entry if its off-diagonal weight exceeds [`MAX_DOMINATED_WEIGHT`]. Rows are
+/// visited in order, so the result is deterministic. O(nnz).
 pub(super) fn aggregate(matrix: &LevelMatrix, v: &[f64], thresholds: &[f32]) -> Aggregates {
     let n = matrix.rows();
     let mut aggregates = Aggregates { by_row: vec![NONE; n], count: 0 };
@@ -45,7 +48,8 @@ pub(super) fn aggregate(matrix: &LevelMatrix, v: &[f64], thresholds: &[f32]) -> 
 }
 
 impl Aggregates {
-    /// Every row whose strong neighbours are free becomes the centre of an aggregate of them.
+    /// Makes each row whose strong neighbors are all unassigned the root of a new aggregate that
+    /// contains them.
     fn form_root_aggregates(&mut self, matrix: &LevelMatrix, thresholds: &[f32]) {
         for (row, &threshold) in thresholds.iter().enumerate() {
             if self.by_row[row] != NONE {
@@ -70,8 +74,8 @@ impl Aggregates {
         }
     }
 
-    /// Free rows join the star of their strongest strong neighbour. Each has one, or it would have become
-    /// a centre.
+    /// Attaches each unassigned row to the aggregate of its strongest assigned neighbor. A row with
+    /// strong entries has such a neighbor, or it would have become a root.
     fn attach_strong(&mut self, matrix: &LevelMatrix, thresholds: &[f32]) {
         let mut attached: Vec<(u32, u32)> = vec![];
         for (row, &threshold) in thresholds.iter().enumerate() {
@@ -89,13 +93,15 @@ impl Aggregates {
                 attached.push((row as u32, id));
             }
         }
-        // Only now, so that nobody joins one who has just joined.
+        // Assigned after the scan, so that no row attaches to a row that was itself attached in
+        // this pass.
         for (row, id) in attached {
             self.by_row[row as usize] = id;
         }
     }
 
-    /// Rows with weak entries only, such as those that hang on a hub, join the largest of them.
+    /// Attaches rows that have only weak entries, such as the neighbors of a hub, along their
+    /// largest entry.
     fn attach_weak(&mut self, matrix: &LevelMatrix, v: &[f64], thresholds: &[f32]) {
         for (row, &threshold) in thresholds.iter().enumerate() {
             if self.by_row[row] != NONE {

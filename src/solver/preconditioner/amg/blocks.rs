@@ -1,5 +1,5 @@
-//! Sparse rows computed block by block, on all threads, each block in memory of its own. Blocks have a
-//! fixed number of rows, so that the number of threads never changes a bit.
+//! Parallel construction of a sparse matrix in separately allocated blocks of rows. The block size
+//! is fixed, so the result is bitwise independent of the thread count.
 
 use std::ops::Range;
 
@@ -8,57 +8,57 @@ use super::error::AmgError;
 use crate::sparse::parallel;
 use crate::sparse::parallel::prelude::*;
 
-/// Rows in a block.
+/// Number of rows per block.
 const BLOCK_ROWS: usize = 1_024;
 
-/// Blocks that are computed before the memory of the next ones is asked for.
+/// Number of blocks computed per memory reservation.
 const BATCH_BLOCKS: usize = 4;
 
-/// No column, row or aggregate.
+/// Sentinel for a missing column, row or aggregate.
 pub(super) const NONE: u32 = u32::MAX;
 
-/// Some rows of a sparse matrix; columns in the order in which they first occurred.
+/// Consecutive rows of a sparse matrix in CSR form. The columns of a row are in insertion order.
 #[derive(Debug)]
 pub(super) struct Block<T> {
-    /// One more than rows.
+    /// Row pointers; one more than there are rows.
     pub pointers: Vec<u32>,
     pub cols: Vec<u32>,
     pub values: Vec<T>,
 }
 
-/// A sparse matrix in blocks of rows.
+/// A sparse matrix stored as blocks of rows.
 #[derive(Debug)]
 pub(super) struct BlockedRows<T> {
     blocks: Vec<Block<T>>,
 }
 
-/// Where a column of the row under way stands, so that what comes to it again is added there.
+/// The last row that had an entry in a column, and that entry's position. Used to sum duplicates.
 #[derive(Debug, Clone, Copy)]
 struct Marker {
     row: u32,
     index: u32,
 }
 
-/// What one thread computes blocks with.
+/// Per-thread scratch buffers for computing blocks.
 struct Workspace<T> {
     markers: Vec<Marker>,
     cols: Vec<u32>,
     values: Vec<T>,
 }
 
-/// Adds up the rows of a block.
+/// A sparse accumulator that sums the contributions to one row of a block.
 pub(super) struct RowAccumulator<'a, T> {
     markers: &'a mut [Marker],
     cols: &'a mut [u32],
     values: &'a mut [T],
-    /// Where the present row starts and ends.
+    /// Start of the current row in `cols` and `values`.
     start: usize,
     end: usize,
     row: u32,
 }
 
 impl<T: Copy + std::ops::AddAssign> RowAccumulator<'_, T> {
-    /// Adds `value` at `col` of the present row.
+    /// Adds `value` to column `col` of the current row.
     #[inline(always)]
     pub fn add(&mut self, col: u32, value: T) {
         let marker = &mut self.markers[col as usize];
@@ -72,7 +72,7 @@ impl<T: Copy + std::ops::AddAssign> RowAccumulator<'_, T> {
         }
     }
 
-    /// Columns and values of the present row so far.
+    /// Returns the columns and values accumulated so far in the current row.
     pub fn current_row(&mut self) -> (&mut [u32], &mut [T]) {
         let range = self.start..self.end;
         (&mut self.cols[range.clone()], &mut self.values[range])
@@ -80,11 +80,13 @@ impl<T: Copy + std::ops::AddAssign> RowAccumulator<'_, T> {
 }
 
 impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
-    /// `rows` rows of a matrix with `cols` columns: `add_row(i, sum)` adds the entries of row `i`, of
-    /// which there are at most `max_entries(i)`. `check_entries` is shown now and then how many there are.
+    /// Builds a `rows` × `cols` matrix. `add_row(i, sum)` adds the entries of row `i`, of which
+    /// there are at most `max_entries(i)`. `check_entries` is called with the running entry count
+    /// after each batch of blocks.
     ///
     /// # Errors
-    /// [`AmgError::OutOfMemoryBudget`], asked before each wave of blocks; what `check_entries` says.
+    /// Returns [`AmgError::OutOfMemoryBudget`] if the next batch does not fit, or any error from
+    /// `check_entries`.
     pub fn compute(
         rows: usize,
         cols: usize,
@@ -111,7 +113,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
             };
             let bounds: Vec<Vec<u32>> = ranges.par_iter().map(bound).collect();
             let totals = || bounds.iter().map(|rows| total(rows));
-            // The blocks are no larger than their bounds; each desk drafts one at a time.
+            // Reserve the upper bound for the blocks, plus one block of scratch space per thread.
             let max_entries: usize = totals().sum();
             let max_scratch_entries = threads * totals().max().unwrap_or(0);
             let bound_bytes = (4 + size_of::<T>() as u64)
@@ -143,7 +145,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
 }
 
 impl<T: Copy> BlockedRows<T> {
-    /// Columns and values of one row.
+    /// Returns the columns and values of one row.
     #[inline(always)]
     pub fn row(&self, row: usize) -> (&[u32], &[T]) {
         let block = &self.blocks[row / BLOCK_ROWS];
@@ -152,7 +154,7 @@ impl<T: Copy> BlockedRows<T> {
         (&block.cols[range.clone()], &block.values[range])
     }
 
-    /// Stored entries.
+    /// Returns the number of stored entries.
     pub fn entries(&self) -> usize {
         self.blocks.iter().map(|block| block.cols.len()).sum()
     }
@@ -171,7 +173,7 @@ impl<T: Copy + Default + std::ops::AddAssign> Workspace<T> {
         Self { markers: vec![Marker { row: NONE, index: 0 }; cols], cols: vec![], values: vec![] }
     }
 
-    /// Computes the rows of `range`, which have at most `bounds` entries each.
+    /// Computes the rows in `range`. `bounds` holds the maximum number of entries of each row.
     fn compute(
         &mut self,
         range: Range<usize>,
@@ -191,11 +193,12 @@ impl<T: Copy + Default + std::ops::AddAssign> Workspace<T> {
             end = sum.end;
             pointers.push(end as u32);
         }
-        // Exactly as large as needed; the desk keeps its room for the next block.
+        // The block is copied out at its exact size; the workspace keeps its capacity for the next
+        // block.
         Block { pointers, cols: self.cols[..end].to_vec(), values: self.values[..end].to_vec() }
     }
 
-    /// Sees to room for `needed` entries, but never for more than `max_entries` because of it.
+    /// Grows the buffers to hold `needed` entries, but never beyond `max_entries`.
     #[inline(always)]
     fn reserve(&mut self, needed: usize, max_entries: usize) {
         if self.cols.len() < needed {

@@ -1,9 +1,10 @@
-//! What a set-up holds, counted before it is allocated, and whether anybody still wants it.
+//! Memory accounting and cancellation checks for the multigrid setup. Memory is reserved before it
+//! is allocated.
 
 use super::error::AmgError;
 use crate::types::cancel::CancelToken;
 
-/// Bytes held by a set-up and how many there may be.
+/// The current and peak memory use of a setup, and its limit.
 #[derive(Debug, Clone)]
 pub(super) struct MemoryBudget {
     used_bytes: u64,
@@ -17,11 +18,11 @@ impl MemoryBudget {
         Self { used_bytes: 0, peak_bytes: 0, limit_bytes, cancel }
     }
 
-    /// Counts `bytes` that are about to be allocated.
+    /// Reserves `bytes` that are about to be allocated.
     ///
     /// # Errors
-    /// [`AmgError::OutOfMemoryBudget`] when they do not fit; then they are not counted.
-    /// [`AmgError::Cancelled`] when nobody wants the hierarchy any more.
+    /// Returns [`AmgError::OutOfMemoryBudget`] if the limit would be exceeded, or
+    /// [`AmgError::Cancelled`] if the setup was cancelled. Nothing is reserved in either case.
     pub fn reserve(&mut self, bytes: u64) -> Result<(), AmgError> {
         if self.cancel.is_cancelled() {
             return Err(AmgError::Cancelled);
@@ -36,9 +37,9 @@ impl MemoryBudget {
         Ok(())
     }
 
-    /// Counts `bytes` off that were freed, or never allocated after all.
+    /// Releases reserved `bytes` that were freed or never allocated.
     pub fn release(&mut self, bytes: u64) {
-        assert!(bytes <= self.used_bytes, "more is given back than was taken");
+        assert!(bytes <= self.used_bytes, "released more bytes than were reserved");
         self.used_bytes -= bytes;
     }
 

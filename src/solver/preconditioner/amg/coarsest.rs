@@ -1,28 +1,29 @@
-//! The coarsest level, solved directly by a dense factorisation in f64.
+//! Direct solver for the coarsest level: a dense LU factorization in f64.
 
 use super::error::AmgError;
 use super::level_matrix::{LevelMatrix, Symmetry};
 
-/// Pivots below this, beside a unit diagonal, count as vanished.
+/// Pivots below this value are treated as zero. The matrix has a unit diagonal.
 const MIN_PIVOT: f64 = 1e-12;
 
-/// `P A = L U`, n by n, row by row in one array: `L` left of the diagonal, `U` from it on, with the
-/// inverses of the pivots in its place.
+/// The dense factorization `P A = L U` in one row-major n × n array: `L` below the diagonal, `U`
+/// above it, and the reciprocals of the pivots on it.
 #[derive(Debug)]
 pub(super) struct DenseFactor {
     n: usize,
     factors: Vec<f64>,
-    /// Row `i` of the factors is row `order[i]` of the matrix.
+    /// Row `i` of the factors corresponds to row `permutation[i]` of the matrix.
     permutation: Vec<u32>,
     y: Vec<f64>,
 }
 
 impl DenseFactor {
-    /// Factorises in O(n³): without exchanging rows where the matrix is symmetric, whose pivots then tell
-    /// whether it is definite.
+    /// Factorizes `matrix` in O(n³). A symmetric matrix is factorized without pivoting, so that its
+    /// pivots show whether it is positive definite.
     ///
     /// # Errors
-    /// [`AmgError::Indefinite`] or [`AmgError::Singular`].
+    /// Returns [`AmgError::Indefinite`] (symmetric) or [`AmgError::Singular`] (general) if a pivot
+    /// is too small.
     pub fn compute(
         matrix: &LevelMatrix,
         symmetry: Symmetry,
@@ -53,7 +54,8 @@ impl DenseFactor {
         Ok(factor)
     }
 
-    /// Brings the largest entry of column `step` at or below the diagonal onto it.
+    /// Swaps rows to move the largest entry on or below the diagonal of column `step` to the
+    /// diagonal.
     fn partial_pivot(&mut self, step: usize, level: usize) -> Result<(), AmgError> {
         let n = self.n;
         let magnitude = |row: usize| self.factors[row * n + step].abs();
@@ -88,7 +90,7 @@ impl DenseFactor {
         }
     }
 
-    /// `x = A⁻¹ b`, n² operations.
+    /// Computes `x = A⁻¹ b` in O(n²).
     pub fn solve(&mut self, b: &[f32], x: &mut [f32]) {
         let Self { n, factors, permutation, y } = self;
         for (row, factor) in factors.chunks_exact(*n).enumerate() {
@@ -100,18 +102,17 @@ impl DenseFactor {
         }
     }
 
-    /// n.
     pub fn rows(&self) -> usize {
         self.n
     }
 
-    /// Bytes of the factor of n rows.
+    /// Returns the size in bytes of a factorization with `n` rows.
     pub fn predicted_bytes(n: usize) -> u64 {
         (8 * n * n + 12 * n) as u64
     }
 }
 
-/// In four lanes, whose order is fixed.
+/// Returns the dot product, summed in four lanes in a fixed order.
 fn dot(x: &[f64], y: &[f64]) -> f64 {
     let mut lanes = [0.0; 4];
     let (x, x_rest) = x.as_chunks::<4>();

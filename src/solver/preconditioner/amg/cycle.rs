@@ -1,18 +1,19 @@
-//! The loops of a cycle on one level: sweeps of Gauss-Seidel and transfers, each one pass over f32.
+//! The per-level kernels of a V-cycle: Gauss-Seidel sweeps, restriction and prolongation. Each is a
+//! single pass in f32.
 
 use super::level_matrix::{LevelMatrix, SparseRows};
 use super::prolongation::Transfer;
 use crate::sparse::kernel::prefetch;
 
-/// How many entries ahead a pass asks for its matrix; see `kernel::prefetch_entries`.
+/// Prefetch distance in matrix entries; see `kernel::prefetch_entries`.
 const PREFETCH_DISTANCE: usize = 256;
 
-/// Smaller values become 0. An error that has decayed that far is worth nothing, and numbers below the
-/// normal range of f32 cost a hundred cycles each.
+/// Values of smaller magnitude are flushed to zero. They are negligible, and subnormal f32
+/// arithmetic costs about a hundred CPU cycles per operation.
 const FLUSH_THRESHOLD: f32 = 1e-30;
 
-/// `x = (I + L)⁻¹ b`, a forward sweep that starts from zero; `b(i)` is asked for in ascending order. One
-/// pass over `L`.
+/// Computes `x = (I + L)⁻¹ b`, a forward Gauss-Seidel sweep from zero. Calls `b(i)` in ascending
+/// order. One pass over `L`.
 pub(super) fn sweep_forward(matrix: &LevelMatrix, mut b: impl FnMut(usize) -> f32, x: &mut [f32]) {
     let n = matrix.rows();
     assert!(x.len() == n);
@@ -22,7 +23,8 @@ pub(super) fn sweep_forward(matrix: &LevelMatrix, mut b: impl FnMut(usize) -> f3
         // SAFETY: `i < n`, and the columns of a level's matrix are below n, the length of `x`.
         unsafe {
             let (start, end) = lower.range::<1>(i);
-            // What was just found is handed on in a register: the way through memory takes longer.
+            // The previous unknown is passed in a register, which is faster than reloading it from
+            // memory.
             let (end, adjacent) = match end > start && lower.col(end - 1) + 1 == i {
                 true => (end - 1, lower.value(end - 1)),
                 false => (end, 0.0),
@@ -34,7 +36,7 @@ pub(super) fn sweep_forward(matrix: &LevelMatrix, mut b: impl FnMut(usize) -> f3
     }
 }
 
-/// `r = b − A x` after [`sweep_forward`], which is `−U x`. One pass over `U`.
+/// Computes `r = b − A x`, which equals `−U x` after [`sweep_forward`]. One pass over `U`.
 pub(super) fn residual(matrix: &LevelMatrix, x: &[f32], r: &mut [f32]) {
     let n = matrix.rows();
     assert!(x.len() == n && r.len() == n);
@@ -48,11 +50,12 @@ pub(super) fn residual(matrix: &LevelMatrix, x: &[f32], r: &mut [f32]) {
     }
 }
 
-/// `coarse = Qᵀ r`.
+/// Computes `coarse = Qᵀ r`.
 pub(super) fn restrict(restriction: &Transfer, r: &[f32], coarse: &mut [f32]) {
     assert!(r.len() == restriction.fine_rows && coarse.len() == restriction.rows.row_count());
     for (row, coarse) in coarse.iter_mut().enumerate() {
-        // SAFETY: the row exists, and its columns are below the number of fine rows, the length of `r`.
+        // SAFETY: the row exists, and its columns are below the number of fine rows, the length of
+        // `r`.
         *coarse = unsafe {
             let (start, end) = restriction.rows.range::<1>(row);
             restriction.rows.dot(start, end, r)
@@ -60,7 +63,7 @@ pub(super) fn restrict(restriction: &Transfer, r: &[f32], coarse: &mut [f32]) {
     }
 }
 
-/// `x += P e`.
+/// Computes `x += P e`.
 pub(super) fn prolong(prolongation: &Transfer, e: &[f32], x: &mut [f32]) {
     assert!(x.len() == prolongation.fine_rows && e.len() == prolongation.rows.row_count());
     let rows = &prolongation.rows;
@@ -75,8 +78,8 @@ pub(super) fn prolong(prolongation: &Transfer, e: &[f32], x: &mut [f32]) {
     }
 }
 
-/// A backward sweep `x = (I + U)⁻¹ (b − L x)`; `store(i, xᵢ)` is told each new value in descending order.
-/// One pass over `A`.
+/// Runs the backward Gauss-Seidel sweep `x = (I + U)⁻¹ (b − L x)`, and calls `store(i, xᵢ)` with
+/// each new value in descending order. One pass over `A`.
 pub(super) fn sweep_backward(
     matrix: &LevelMatrix,
     b: &[f32],
@@ -105,10 +108,11 @@ pub(super) fn sweep_backward(
     }
 }
 
-/// `value`, or 0 where it is [`FLUSH_THRESHOLD`].
+/// Returns `value`, or 0 if its magnitude is below [`FLUSH_THRESHOLD`].
 #[inline(always)]
 fn flush_to_zero(value: f32) -> f32 {
-    // A jump, which is nearly always guessed right; a selection would lengthen the chain from row to row.
+    // The branch is almost always predicted; a conditional move would lengthen the dependency chain
+    // between rows.
     if value.abs() < FLUSH_THRESHOLD { cold_zero() } else { value }
 }
 
@@ -119,13 +123,14 @@ fn cold_zero() -> f32 {
 }
 
 impl SparseRows {
-    /// Where row `i` lies; asks for the entries that a pass in `DIRECTION` comes to later.
+    /// Returns the entry range of row `i`, and prefetches the entries ahead of it in `DIRECTION`.
     ///
     /// # Safety
-    /// Row `i` exists.
+    /// Row `i` must exist.
     #[inline(always)]
     unsafe fn range<const DIRECTION: isize>(&self, i: usize) -> (usize, usize) {
-        // SAFETY: the caller's promise; there is one pointer more than rows.
+        // SAFETY: the caller guarantees that row `i` exists, and `pointers` has one more element
+        // than there are rows.
         let start = unsafe { *self.pointers.get_unchecked(i) } as usize;
         let end = unsafe { *self.pointers.get_unchecked(i + 1) } as usize;
         let ahead = start.wrapping_add_signed(DIRECTION * PREFETCH_DISTANCE as isize);
@@ -135,30 +140,30 @@ impl SparseRows {
     }
 
     /// # Safety
-    /// Entry `at` exists.
+    /// Entry `k` must exist.
     #[inline(always)]
     unsafe fn col(&self, k: usize) -> usize {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { *self.cols.get_unchecked(k) as usize }
     }
 
     /// # Safety
-    /// Entry `at` exists.
+    /// Entry `k` must exist.
     #[inline(always)]
     unsafe fn value(&self, k: usize) -> f32 {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { *self.values.get_unchecked(k) }
     }
 
-    /// `Σ tᵢⱼ xⱼ` over the entries from `start` to `end`, in two lanes.
+    /// Returns `Σ tᵢⱼ xⱼ` over the entries `start..end`, summed in two lanes.
     ///
     /// # Safety
-    /// The entries exist and their columns are below the length of `x`.
+    /// The entries must exist, and their columns must be less than `x.len()`.
     #[inline(always)]
     unsafe fn dot(&self, start: usize, end: usize, x: &[f32]) -> f32 {
         let mut sums = [0.0_f32; 2];
         let mut k = start;
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe {
             while k + 1 < end {
                 sums[0] += self.value(k) * *x.get_unchecked(self.col(k));

@@ -1,4 +1,4 @@
-//! The matrix of the coarse level, `Qᵀ A P`, with `Q = P` for a symmetric `A`.
+//! The Galerkin coarse-level operator `Qᵀ A P`, with `Q = P` for symmetric `A`.
 
 use super::blocks::BlockedRows;
 use super::budget::MemoryBudget;
@@ -6,14 +6,15 @@ use super::error::AmgError;
 use super::level_matrix::{LevelMatrix, SparseRows};
 use super::prolongation::Transfer;
 
-/// Columns of a short row are sorted by insertion.
+/// Longest row that is sorted by insertion sort.
 const MAX_INSERTION_SORT_LEN: usize = 48;
 
-/// `Qᵀ A P` with `coarse_rows` rows, columns ascending; summed in f64. Two products, each row by row with
-/// an array that says where a column stands (Gustavson 1978).
+/// Computes `Qᵀ A P`, with `coarse_rows` rows and sorted columns, as two row-wise sparse products
+/// (Gustavson 1978). The second product is accumulated in f64.
 ///
 /// # Errors
-/// [`AmgError::OutOfMemoryBudget`]; what `check_entries` says to the entries of the product so far.
+/// Returns [`AmgError::OutOfMemoryBudget`], or any error from `check_entries`, which receives the
+/// running entry count of the result.
 pub(super) fn triple_product(
     matrix: &LevelMatrix,
     restriction: &Transfer,

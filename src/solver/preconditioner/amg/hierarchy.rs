@@ -1,8 +1,9 @@
-//! The levels: set up from `A` down to a matrix that is factorised, and run through as one V-cycle.
+//! The multigrid hierarchy: its setup, from `A` down to a dense coarsest level, and the V-cycle.
 //!
-//! A matrix that is not symmetric is restricted with the smoothed aggregates of its transpose. With its own
-//! aggregates, coarse levels lose their stability under wind. With a wind of 2,000 on 270 × 270 cells BiCGStab then
-//! made no progress in 60 iterations; now it takes 7.
+//! For a nonsymmetric matrix, the restriction is smoothed with the transpose. Reusing the
+//! prolongator makes the coarse levels unstable under strong convection: at a velocity of 2,000 on
+//! 270 × 270 cells, BiCGStab then makes no progress in 60 iterations, whereas it converges in 7
+//! with the transpose.
 
 use super::aggregation::{aggregate, thresholds};
 use super::budget::MemoryBudget;
@@ -17,77 +18,83 @@ use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::Work;
 
-/// Entries above this size, beside a unit diagonal, are strong on level 0; half of it on the next, and so
-/// on, because aggregation makes entries more alike.
+/// Absolute strength threshold on level 0, relative to the unit diagonal. It is halved on each
+/// coarser level, because aggregation makes the entries more uniform.
 const STRENGTH_THRESHOLD: f32 = 0.08;
 
+/// Strength threshold as a fraction of the row's largest off-diagonal entry.
 const RELATIVE_THRESHOLD: f32 = 0.25;
+/// Relative strength threshold for nonsymmetric matrices.
 const RELATIVE_THRESHOLD_GENERAL: f32 = 0.05;
 
-/// The same for a matrix that is not symmetric: what a wind weakens in its face still counts.
+/// Absolute strength threshold for nonsymmetric matrices. It is lower so that couplings weakened by
+/// convection remain strong.
 const STRENGTH_THRESHOLD_GENERAL: f32 = 0.04;
 
-/// A level of at most this many rows is factorised.
+/// Largest level, in rows, that is factorized instead of coarsened.
 const MAX_DENSE_ROWS: usize = 256;
 
-/// All levels together may have this many times the entries of `A`.
+/// Limit on the total entries of all levels, as a multiple of the entries of `A`.
 const MAX_OPERATOR_COMPLEXITY: u64 = 3;
 
-/// A set-up takes about as long as this many products with `A`.
+/// Approximate duration of a setup, in matrix-vector products.
 const SETUP_PASSES: u64 = 80;
 
-/// A level, counted.
+/// The dimensions of one level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LevelSize {
     pub rows: usize,
-    /// With the diagonal.
+    /// Number of entries, including the diagonal.
     pub entries: usize,
 }
 
-/// `z ≈ A⁻¹ r` as one V-cycle: a forward sweep of Gauss-Seidel on the way down, a backward one on the way
-/// up, so that the cycle of a symmetric matrix is symmetric. Its bits depend on nothing but `A` and `r`.
+/// A multigrid hierarchy that computes `z ≈ A⁻¹ r` with one V-cycle.
+///
+/// Pre-smoothing is a forward Gauss-Seidel sweep and post-smoothing a backward one, so the cycle is
+/// symmetric if `A` is. The result depends bitwise only on `A` and `r`.
 #[derive(Debug)]
 pub struct Hierarchy {
     /// `diag(A)^(−1/2)`, length n.
     scale: Vec<f64>,
     levels: Vec<Level>,
-    /// Scratch of the length of the largest level.
+    /// Scratch vector with the length of the finest level.
     residual: Vec<f32>,
-    /// What follows the last level, unless its rows are solved by smoothing alone.
+    /// Factorization of the coarsest level. `None` if the last of `levels` is solved by smoothing
+    /// alone.
     coarsest: Option<DenseFactor>,
     coarsest_b: Vec<f32>,
     coarsest_x: Vec<f32>,
     level_sizes: Vec<LevelSize>,
     memory_bytes: u64,
-    #[cfg_attr(not(test), expect(dead_code, reason = "only tests read it"))]
+    #[cfg_attr(not(test), expect(dead_code, reason = "read only by tests"))]
     peak_bytes: u64,
 }
 
 #[derive(Debug)]
 struct Level {
     matrix: LevelMatrix,
-    /// To this level from the next.
-    /// None where no level follows.
+    /// Transfer operators to and from the next coarser level; `None` if there is none.
     transfers: Option<Transfers>,
     b: Vec<f32>,
     x: Vec<f32>,
 }
 
-/// The ways between a level and the next.
+/// The prolongation and restriction between a level and the next coarser one.
 #[derive(Debug)]
 struct Transfers {
     prolongation: Transfer,
-    /// `Q`, whose transpose leads down; the prolongation for a symmetric matrix.
+    /// `Q`, whose transpose is the restriction. `None` for a symmetric matrix, where `Q = P`.
     restriction: Option<Transfer>,
 }
 
 impl Hierarchy {
-    /// Sets the levels up for `A`, whose columns ascend within a row. About as much work as 30 products
-    /// with `A`; the set-up never holds more than `max_memory_bytes` beyond `A`.
+    /// Builds the hierarchy for `A`, whose rows must have sorted columns. Does about as much work
+    /// as 30 matrix-vector products, and never uses more than `max_memory_bytes` in addition to
+    /// `A`.
     ///
     /// # Errors
-    /// See [`AmgError`]. A matrix may be unfit without being refused: then the drivers make no progress
-    /// and say so.
+    /// See [`AmgError`]. Not every unsuitable matrix is rejected here; the outer method then
+    /// reports stagnation.
     #[cfg(test)]
     pub fn build(
         rows: Rows<'_>,
@@ -97,7 +104,7 @@ impl Hierarchy {
         Self::build_cancellable(rows, symmetry, max_memory_bytes, &CancelToken::new())
     }
 
-    /// [`build`](Self::build), left off soon after `unwanted` is set.
+    /// Like [`build`](Self::build), but returns early once `cancel` is set.
     pub fn build_cancellable(
         rows: Rows<'_>,
         symmetry: Symmetry,
@@ -205,28 +212,30 @@ impl Hierarchy {
         })
     }
 
-    /// What a hierarchy will hold, as [`predicted_peak_bytes`](Self::predicted_peak_bytes) predicts it.
+    /// Returns the predicted size in bytes of a finished hierarchy, under the assumptions of
+    /// [`predicted_peak_bytes`](Self::predicted_peak_bytes).
     pub fn predicted_bytes(nonzeros: u64) -> u64 {
         nonzeros.saturating_mul(26).saturating_add(1 << 20)
     }
 
-    /// What a set-up is expected to cost.
+    /// Returns the predicted work of the setup.
     pub fn build_work(nonzeros: u64) -> Work {
         let nonzeros = nonzeros.saturating_mul(SETUP_PASSES);
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
-    /// What a set-up will hold at its peak for a matrix of a grid or a similar graph with so many entries;
-    /// other graphs may need more, up to the limit given to [`build`](Self::build), or be refused.
+    /// Returns the predicted peak memory of the setup for a grid-like matrix with `nonzeros`
+    /// entries. Other graphs may need more, up to the limit passed to
+    /// [`build_cancellable`](Self::build_cancellable), or be rejected.
     pub fn predicted_peak_bytes(nonzeros: u64) -> u64 {
         nonzeros.saturating_mul(96).saturating_add(1 << 20)
     }
 
-    /// `z = M⁻¹ r`; both of length n. Linear in `r` up to the rounding of f32, whatever the size of `r`.
-    /// `z` is NaN where `r` is not finite.
+    /// Computes `z = M⁻¹ r` for vectors of length n. The result is linear in `r` up to f32
+    /// rounding, at any magnitude of `r`. Fills `z` with NaN if `r` is not finite.
     pub fn apply(&mut self, r: &[f64], z: &mut [f64]) {
         let n = self.scale.len();
-        assert!(r.len() == n && z.len() == n, "vectors have the length of the matrix");
+        assert!(r.len() == n && z.len() == n, "`r` and `z` must have length n");
         let largest = max_abs_product(r, &self.scale);
         if largest == 0.0 {
             return z.fill(0.0);
@@ -286,18 +295,18 @@ impl Hierarchy {
         }
     }
 
-    /// The levels from `A` down.
+    /// Returns the size of each level, starting with `A`.
     pub fn level_sizes(&self) -> &[LevelSize] {
         &self.level_sizes
     }
 
-    /// Entries of all levels over those of `A`.
+    /// Returns the total entries of all levels divided by the entries of `A`.
     pub fn operator_complexity(&self) -> f64 {
         let entries: usize = self.level_sizes.iter().map(|size| size.entries).sum();
         entries as f64 / self.level_sizes[0].entries as f64
     }
 
-    /// The work of one [`apply`](Self::apply).
+    /// Returns the work of one call to [`apply`](Self::apply).
     pub fn apply_work(&self) -> Work {
         let level = |level: &Level| {
             let transfers = level.transfers.as_ref();
@@ -308,12 +317,11 @@ impl Hierarchy {
         Work { nonzeros: entries, flops: 2 * entries }
     }
 
-    /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
         self.memory_bytes
     }
 
-    /// Bytes that the set-up held at its peak.
+    /// Returns the peak memory use of the setup.
     #[cfg(test)]
     pub fn peak_bytes(&self) -> u64 {
         self.peak_bytes
@@ -334,7 +342,7 @@ impl Level {
 }
 
 impl Transfers {
-    /// Entries that a cycle reads.
+    /// Returns the number of transfer entries that one cycle reads.
     fn entries(&self) -> usize {
         let restriction = self.restriction.as_ref().unwrap_or(&self.prolongation);
         self.prolongation.rows.cols.len() + restriction.rows.cols.len()
@@ -347,9 +355,9 @@ impl LevelSize {
     }
 }
 
-/// `max |rᵢ sᵢ|`, NaN when any is.
+/// Returns `max |rᵢ sᵢ|`, or NaN if any product is NaN.
 fn max_abs_product(r: &[f64], s: &[f64]) -> f64 {
-    // Without the sign, bit patterns are ordered as the numbers are, with NaN above infinity.
+    // With the sign bit cleared, floats sort like their bit patterns, with NaN above infinity.
     let bits = |r: f64, s: f64| (r * s).to_bits() & !(1 << 63);
     let mut lanes = [0_u64; 4];
     let ((r, r_rest), (s, s_rest)) = (r.as_chunks::<4>(), s.as_chunks::<4>());
@@ -362,7 +370,7 @@ fn max_abs_product(r: &[f64], s: &[f64]) -> f64 {
     f64::from_bits(lanes.into_iter().chain(rest).max().unwrap_or(0))
 }
 
-/// A power of two that brings `largest` near 1, and its inverse.
+/// Returns the power of two that scales `largest` to about 1, and its reciprocal.
 fn power_of_two_scales(largest: f64) -> (f64, f64) {
     let exponent = (largest.to_bits() >> 52) as i32 - 1023;
     let exponent = exponent.clamp(-1022, 1022);

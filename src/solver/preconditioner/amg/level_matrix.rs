@@ -1,4 +1,5 @@
-//! The matrix of one level: f32, unit diagonal, its two strict triangles apart, as the smoother reads them.
+//! The matrix of one multigrid level, laid out for the smoother: f32 values, an implicit unit
+//! diagonal and separate strict triangles.
 
 use super::blocks::BlockedRows;
 use super::budget::MemoryBudget;
@@ -6,33 +7,35 @@ use super::error::AmgError;
 use crate::sparse::huge_pages;
 use crate::sparse::system::Rows;
 
-/// What is known of `A`.
+/// Whether `A` is known to be symmetric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Symmetry {
-    /// Symmetric in pattern and values. Whether it is definite is found out.
+    /// Symmetric in pattern and values. Definiteness is checked during the setup.
     Symmetric,
     General,
 }
 
-/// Entries off the diagonal are kept this much smaller. Rounding to f32 could otherwise make a nearly
-/// singular matrix indefinite: it moves eigenvalues by up to 2⁻²⁴ times a row's weight, this moves them
-/// up by 2⁻²².
-/// Jumps of 10⁶ and more between coefficients therefore cost iterations.
+/// Factor applied to all off-diagonal entries, so that rounding to f32 cannot make a nearly
+/// singular matrix indefinite. Rounding moves eigenvalues by up to 2⁻²⁴ times a row's weight, and
+/// this factor raises them by 2⁻²². As a result, coefficient jumps of 10⁶ or more cost extra
+/// iterations.
 const SHRINK_FACTOR: f64 = 1.0 - 1.0 / 4_194_304.0;
 
-/// Scaled entries below this count as zero: products of two would leave the range of f32.
+/// Scaled entries below this magnitude are dropped, because the product of two would underflow f32.
 const DROP_THRESHOLD: f64 = 1e-18;
 
-/// Largest scaled entry of a matrix that need not be definite: products of two stay in the range of f32.
+/// Largest scaled entry of a general matrix, chosen so that the product of two does not overflow
+/// f32.
 const MAX_GENERAL_ENTRY: f64 = 1e18;
 
-/// Largest scaled entry of a definite matrix, with room for the rounding of its entries.
+/// Largest scaled entry of a positive definite matrix, with a margin for rounding.
 const MAX_DEFINITE_ENTRY: f64 = 1.0 + 1e-12;
 
-/// Positive entries beyond this share of the weight off the diagonal make constants useless.
+/// Largest fraction of the off-diagonal weight that may be positive. Beyond it, constants no longer
+/// approximate the slowest error mode.
 const MAX_POSITIVE_FRACTION: f64 = 0.3;
 
-/// Compressed rows in f32.
+/// A CSR matrix with f32 values.
 #[derive(Debug, Default)]
 pub(super) struct SparseRows {
     pub pointers: Vec<u32>,
@@ -40,7 +43,7 @@ pub(super) struct SparseRows {
     pub values: Vec<f32>,
 }
 
-/// `I + L + U`, n by n; columns ascend in the triangles.
+/// The n × n matrix `I + L + U`. The columns of each row are sorted.
 #[derive(Debug)]
 pub(super) struct LevelMatrix {
     pub lower: SparseRows,
@@ -58,7 +61,7 @@ impl SparseRows {
         }
     }
 
-    /// The transpose of a matrix with `col_count` columns; columns ascend in its rows.
+    /// Returns the transpose, with sorted columns. `col_count` is the number of columns of `self`.
     pub fn transposed(&self, col_count: usize) -> Self {
         let mut pointers = vec![0_u32; col_count + 1];
         for &col in &self.cols {
@@ -83,7 +86,6 @@ impl SparseRows {
         Self { pointers, cols, values }
     }
 
-    /// Rows.
     pub fn row_count(&self) -> usize {
         self.pointers.len() - 1
     }
@@ -98,25 +100,26 @@ impl SparseRows {
         self.pointers.push(self.cols.len() as u32);
     }
 
-    /// Columns and values of one row.
+    /// Returns the columns and values of one row.
     #[inline(always)]
     pub fn row(&self, row: usize) -> (&[u32], &[f32]) {
         let range = self.pointers[row] as usize..self.pointers[row + 1] as usize;
         (&self.cols[range.clone()], &self.values[range])
     }
 
-    /// Bytes of so many rows and entries.
+    /// Returns the size in bytes of a matrix with `rows` rows and `entries` entries.
     pub fn bytes(rows: usize, entries: usize) -> u64 {
         8 * entries as u64 + 4 * (rows as u64 + 1)
     }
 }
 
 impl LevelMatrix {
-    /// `S A S` with `S = diag(A)^(−1/2)`, and the diagonal of `S`, length n. Two passes over `A`.
+    /// Returns `S A S` with `S = diag(A)^(−1/2)`, and the diagonal of `S` (length n). Two passes
+    /// over `A`.
     ///
     /// # Errors
-    /// A diagonal entry is not positive, an entry is too large beside its diagonals, the entries off the
-    /// diagonal are too positive, or memory is short.
+    /// Fails if a diagonal entry is not positive, an entry is too large relative to its diagonal
+    /// entries, too much of the off-diagonal weight is positive, or the memory budget is exceeded.
     pub fn scaled(
         rows: Rows<'_>,
         symmetry: Symmetry,
@@ -172,10 +175,12 @@ impl LevelMatrix {
         Ok((matrix, scale))
     }
 
-    /// A coarse matrix scaled to a unit diagonal, and the diagonal of the scaling.
+    /// Scales a Galerkin product to a unit diagonal. Returns the coarse matrix and the scale
+    /// factors.
     ///
     /// # Errors
-    /// A diagonal entry is not positive, so that the matrix is not an M-matrix nor definite; or memory.
+    /// Fails if a diagonal entry is not positive (the matrix is then neither an M-matrix nor
+    /// positive definite), a scaled entry is out of range, or the memory budget is exceeded.
     pub fn from_product(
         product: &BlockedRows<f64>,
         n: usize,
@@ -239,34 +244,33 @@ impl LevelMatrix {
         self.upper.end_row();
     }
 
-    /// The transpose.
+    /// Returns the transpose.
     ///
     /// # Errors
-    /// [`AmgError::OutOfMemoryBudget`].
+    /// Returns [`AmgError::OutOfMemoryBudget`] if the copy does not fit.
     pub fn transposed(&self, budget: &mut MemoryBudget) -> Result<Self, AmgError> {
         budget.reserve(self.bytes())?;
         let n = self.rows();
         Ok(Self { lower: self.upper.transposed(n), upper: self.lower.transposed(n) })
     }
 
-    /// n.
     pub fn rows(&self) -> usize {
         self.lower.pointers.len() - 1
     }
 
-    /// Entries with the diagonal.
+    /// Returns the number of entries, including the diagonal.
     pub fn entries(&self) -> usize {
         self.rows() + self.lower.cols.len() + self.upper.cols.len()
     }
 
-    /// Entries of one row with the diagonal.
+    /// Returns the number of entries in one row, including the diagonal.
     #[inline(always)]
     pub fn row_entries(&self, row: usize) -> usize {
         let count = |triangle: &SparseRows| triangle.pointers[row + 1] - triangle.pointers[row];
         1 + (count(&self.lower) + count(&self.upper)) as usize
     }
 
-    /// The entries of one row off the diagonal, columns ascending.
+    /// Iterates over the off-diagonal entries of one row in column order.
     #[inline(always)]
     pub fn off_diagonal(&self, row: usize) -> impl Iterator<Item = (u32, f32)> {
         let pairs =
@@ -274,8 +278,8 @@ impl LevelMatrix {
         pairs(self.lower.row(row)).chain(pairs(self.upper.row(row)))
     }
 
-    /// Bytes that [`scaled`](Self::scaled) and [`from_product`](Self::from_product) counted, without the
-    /// scaling.
+    /// Returns the bytes that [`scaled`](Self::scaled) or [`from_product`](Self::from_product)
+    /// reserved for this matrix, excluding the scale factors.
     pub fn bytes(&self) -> u64 {
         let triangle =
             |triangle: &SparseRows| SparseRows::bytes(self.rows(), triangle.cols.capacity());
@@ -283,7 +287,7 @@ impl LevelMatrix {
     }
 }
 
-/// How many ascending columns lie left of the diagonal.
+/// Returns how many of the sorted `cols` lie left of the diagonal.
 fn lower_count(cols: &[u32], row: usize) -> usize {
     const MAX_LINEAR_SCAN_LEN: usize = 32;
     match cols.len() <= MAX_LINEAR_SCAN_LEN {

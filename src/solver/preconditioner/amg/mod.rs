@@ -1,10 +1,10 @@
-//! Smoothed-aggregation algebraic multigrid: `z ≈ A⁻¹ r` in a number of operations that follows the
-//! entries of `A`, with a quality that hardly depends on n. For M-matrices and their kin (Poisson,
-//! heat, resistor networks, graph Laplacians, upwind convection), symmetric or not.
+//! Smoothed-aggregation algebraic multigrid (AMG). Computes `z ≈ A⁻¹ r` in O(nnz), with a quality
+//! that is nearly independent of n. It suits symmetric and nonsymmetric M-matrices and similar
+//! ones: Poisson and heat equations, resistor networks, graph Laplacians and upwind convection.
 //!
-//! The hierarchy is kept in f32, because it is only a preconditioner: the method in f64 around it decides
-//! how exact the answer is. Each level is scaled to a unit diagonal, which keeps its numbers near 1 and takes
-//! the division out of the smoother. Owns set-up and cycle; which system deserves it is decided elsewhere.
+//! The hierarchy is stored in f32, because it is only a preconditioner: the outer f64 method
+//! determines the accuracy. Each level is scaled to a unit diagonal, which keeps values near 1 and
+//! removes the division from the smoother. `method::hybrid` decides when multigrid is used.
 //!
 //! Source: Vaněk, Mandel and Brezina, *Computing* 56 (1996) 179.
 

@@ -1,4 +1,5 @@
-//! From a coarse level to the finer one: aggregates' vectors, smoothed once.
+//! The smoothed prolongator, which interpolates from a coarse level to the next finer one: a
+//! tentative prolongator followed by one damped Jacobi step.
 
 use super::aggregation::Aggregates;
 use super::blocks::{BlockedRows, NONE};
@@ -7,33 +8,35 @@ use super::error::AmgError;
 use super::level_matrix::{LevelMatrix, SparseRows};
 use crate::sparse::huge_pages;
 
-/// Damping of the Jacobi step, over the spectral radius.
+/// Jacobi damping factor, before division by the spectral radius.
 const DAMPING: f64 = 4.0 / 3.0;
 
-/// Least part of the diagonal that a row's smoothing is divided by. Rows of which weak entries take more,
-/// such as hubs, are smoothed less: smoothing them in full would fill the coarse matrix.
+/// Lower bound on the filtered diagonal that a row's smoothing divides by. Rows with many weak
+/// entries, such as hubs, are thus smoothed less; smoothing them fully would fill in the coarse
+/// matrix.
 const MIN_FILTERED_DIAGONAL: f64 = 0.3;
 
-/// `P`, n by coarse n, by columns: row `j` of `rows` is column `j` of `P`. Rows of `P` are too short and
-/// too uneven to be run through fast.
+/// A transfer operator `P` (fine rows × coarse rows) stored by columns: row `j` of `rows` is column
+/// `j` of `P`. The rows of `P` are too short and irregular to traverse quickly.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
     pub rows: SparseRows,
-    /// n.
+    /// Number of rows of the fine level.
     pub fine_rows: usize,
 }
 
-/// Where the slowest error lies on the coarse level, and the tentative prolongator that says so.
+/// The unsmoothed prolongator `T`, and the near-null-space vector of the coarse level.
 #[derive(Debug)]
 struct TentativeProlongator {
-    /// `vᵢ` over the norm of `v` on its aggregate; 0 where there is none. Length n.
+    /// `vᵢ` divided by the norm of `v` on its aggregate, or 0 if row `i` has no aggregate. Length
+    /// n.
     values: Vec<f32>,
     /// The norm of `v` on each aggregate.
     coarse: Vec<f64>,
 }
 
 impl Transfer {
-    /// `P` by columns, once its rows are no longer needed.
+    /// Converts `P` from storage by rows to storage by columns.
     pub fn from_rows(by_rows: &SparseRows, coarse_rows: usize) -> Self {
         Self { rows: by_rows.transposed(coarse_rows), fine_rows: by_rows.row_count() }
     }
@@ -50,14 +53,15 @@ impl Transfer {
 }
 
 impl SparseRows {
-    /// `P = (I − Ω D_F⁻¹ A_F) T`: `T` holds `v` on each aggregate, normed, and `A_F` is the matrix without
-    /// weak entries, which are added to its diagonal `D_F` so that `A_F v = A v`. Also returns `v` of the coarse level.
+    /// Returns `P = (I − Ω D_F⁻¹ A_F) T` and the near-null-space vector of the coarse level.
     ///
-    /// Row `i` of `Ω` is 4/3 over the row's weight, at least 2: by Gershgorin's circles, weighted with `v`,
-    /// no eigenvalue of `Ω D_F⁻¹ A_F` exceeds 4/3, whatever the signs.
+    /// `T` holds `v`, normalized on each aggregate. The filtered matrix `A_F` has its weak entries
+    /// lumped into its diagonal `D_F`, so that `A_F v = A v`. `Ωᵢᵢ` is 4/3 divided by the larger of
+    /// 2 and the weight of row `i`. By Gershgorin's theorem, weighted with `v`, no eigenvalue of
+    /// `Ω D_F⁻¹ A_F` then exceeds 4/3, whatever the signs of the entries.
     ///
     /// # Errors
-    /// [`AmgError::OutOfMemoryBudget`].
+    /// Returns [`AmgError::OutOfMemoryBudget`] if the prolongator does not fit.
     pub fn smoothed_prolongator(
         matrix: &LevelMatrix,
         aggregates: &Aggregates,
@@ -120,7 +124,8 @@ impl SparseRows {
 
 impl TentativeProlongator {
     fn new(aggregates: &Aggregates, v: &[f64]) -> Self {
-        // Largest first, so that no square leaves the range.
+        // Each aggregate is scaled by its largest entry, so that the squares neither overflow nor
+        // underflow.
         let mut largest = vec![0.0_f64; aggregates.count];
         let mut coarse = vec![0.0_f64; aggregates.count];
         let members = || std::iter::zip(&aggregates.by_row, v).filter(|(id, _)| **id != NONE);
@@ -142,10 +147,11 @@ impl TentativeProlongator {
     }
 }
 
-/// How one row is smoothed: `Tᵢ − factor (diagonal Tᵢ + Σ aᵢⱼ Tⱼ)` over its strong entries.
+/// The coefficients for smoothing one row: `Tᵢ − factor (diagonal Tᵢ + Σ aᵢⱼ Tⱼ)`, summed over its
+/// strong entries.
 #[derive(Debug, Clone, Copy)]
 struct RowSmoothing {
-    /// The diagonal with the entries that do not take part.
+    /// The filtered diagonal entry, which includes the lumped weak entries.
     diagonal: f64,
     factor: f64,
 }
@@ -168,9 +174,9 @@ impl RowSmoothing {
     }
 }
 
-/// Whether an entry takes part in its row's smoothing: it is strong beside both diagonals, or beside that
-/// of its own row, as that of a poor conductor next to a good one. (In units of the unknowns,
-/// `v` is the root of the diagonal.)
+/// Returns whether an entry is used in smoothing its row. It must be strong relative to both
+/// diagonal entries, or to that of its own row alone, as for a poor conductor next to a good one.
+/// (In the scaled variables, `v` is the square root of the diagonal.)
 #[inline(always)]
 fn is_strong(value: f32, v_row: f64, v_col: f64, threshold: f32) -> bool {
     f64::from(value.abs()) * v_col.max(v_row) > f64::from(threshold) * v_row

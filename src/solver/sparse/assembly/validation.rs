@@ -1,13 +1,15 @@
-//! Everything that can be wrong with the arrays of a matrix, found before anything is made of them.
+//! Validation of a matrix's input arrays, before anything is allocated for it.
 
 use crate::sparse::system::{MatrixArrays, SystemError, SystemField};
 
-/// A matrix of `m` rows and fewer than `m - MAX_EMPTY_ROWS` entries is not built: nothing but
-/// the claim bounds its size.
+/// Maximum amount by which the row count of COO input may exceed its entry count. Without this
+/// limit, a tiny input could claim a huge size and cause a huge allocation.
 pub const MAX_EMPTY_ROWS: usize = 1_000_000;
 
-/// All that is wrong with the arrays of a system's matrix; empty means that they can be converted.
-/// O(nnz) time, no allocation that depends on the input.
+/// Returns all errors in the arrays of a square matrix. If there are none, the arrays can be
+/// converted.
+///
+/// O(nnz) time. Allocation does not depend on the size of the input.
 pub fn matrix_errors(rows: usize, cols: usize, arrays: &MatrixArrays) -> Vec<SystemError> {
     use SystemField as M;
     let mut errors = shape_errors(rows, cols);
@@ -44,8 +46,8 @@ pub fn matrix_errors(rows: usize, cols: usize, arrays: &MatrixArrays) -> Vec<Sys
                 expected => errors.push(SystemError::new(
                     M::Values,
                     match expected {
-                        Some(count) => format!("{rows} by {cols} = {count} values"),
-                        None => format!("{rows} by {cols} values, which no machine can hold"),
+                        Some(count) => format!("{rows} × {cols} = {count} values"),
+                        None => format!("{rows} × {cols} values (too many to store densely)"),
                     },
                     format!("{} values", values.len()),
                 )),
@@ -56,28 +58,29 @@ pub fn matrix_errors(rows: usize, cols: usize, arrays: &MatrixArrays) -> Vec<Sys
     errors
 }
 
-/// What is wrong with the numbers of rows and columns alone.
+/// Returns the errors in the dimensions: the matrix must be square, nonempty and indexable with
+/// `u32`.
 pub(crate) fn shape_errors(rows: usize, cols: usize) -> Vec<SystemError> {
     let mut errors = vec![];
     for (field, count, noun) in
         [(SystemField::Rows, rows, "rows"), (SystemField::Cols, cols, "columns")]
     {
         if count == 0 {
-            errors.push(SystemError::new(field, format!("at least 1 of {noun}"), "0".to_owned()));
+            errors.push(SystemError::new(field, format!("1 or more {noun}"), "0".to_owned()));
         } else if count > u32::MAX as usize {
             let expected = format!("at most {} {noun}", u32::MAX);
             errors.push(SystemError::new(field, expected, count.to_string()));
         }
     }
     if rows != cols {
-        let expected = format!("as many columns as rows, {rows}");
+        let expected = format!("{rows} (the matrix must be square)");
         errors.push(SystemError::new(SystemField::Cols, expected, cols.to_string()));
     }
     errors
 }
 
-/// The shape against which a compressed form is checked: `lines` rows (or columns), each with indices
-/// below `across`.
+/// The dimensions against which CSR or CSC arrays are checked: `major_dim` rows (or columns), each
+/// with indices below `minor_dim`.
 struct CompressedShape {
     major_dim: usize,
     minor_dim: usize,
@@ -108,7 +111,7 @@ impl CompressedShape {
             errors.push(SystemError::new(
                 field,
                 format!(
-                    "{} pointers, one more than {}s",
+                    "{} pointers (the number of {}s plus 1)",
                     self.major_dim.saturating_add(1),
                     self.major_name
                 ),
@@ -124,7 +127,7 @@ impl CompressedShape {
             errors.push(SystemError::at(
                 field,
                 position + 1,
-                format!("at least {}, the pointer before", pointers[position]),
+                format!("at least {} (pointers must not decrease)", pointers[position]),
                 pointers[position + 1].to_string(),
             ));
         }
@@ -134,7 +137,7 @@ impl CompressedShape {
             errors.push(SystemError::at(
                 field,
                 pointers.len() - 1,
-                format!("{entries}, the number of entries"),
+                format!("{entries} (the number of entries)"),
                 last.to_string(),
             ));
         }
@@ -143,19 +146,19 @@ impl CompressedShape {
 
 fn check_lengths(field: SystemField, indices: usize, values: usize, errors: &mut Vec<SystemError>) {
     if indices != values {
-        let expected = format!("{values} indices, one for each value");
-        errors.push(SystemError::new(field, expected, format!("{indices} indices")));
+        let expected = format!("length {values} (one index per value)");
+        errors.push(SystemError::new(field, expected, format!("length {indices}")));
     }
 }
 
 fn check_range(field: SystemField, indices: &[u32], bound: usize, errors: &mut Vec<SystemError>) {
     if let Some(position) = indices.iter().position(|&index| index as usize >= bound) {
-        let expected = format!("an index below {bound}");
+        let expected = format!("an index less than {bound}");
         errors.push(SystemError::at(field, position, expected, indices[position].to_string()));
     }
 }
 
-/// Finite, and not more of them than 32-bit pointers can count.
+/// Checks that all values are finite and that their count fits in `u32`.
 pub(crate) fn check_values(field: SystemField, values: &[f64], errors: &mut Vec<SystemError>) {
     if values.len() > u32::MAX as usize {
         let expected = format!("at most {} values", u32::MAX);

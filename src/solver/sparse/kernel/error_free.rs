@@ -1,8 +1,8 @@
-//! Sums and products with the error that their rounding made.
+//! Error-free transformations and compensated dot products.
 //!
 //! Source: Ogita, Rump and Oishi, *Accurate sum and dot product*, SIAM J. Sci. Comput. 2005.
 
-/// `a + b` as rounded, and what rounding lost.
+/// Returns the rounded sum `a + b` and its exact rounding error.
 #[inline(always)]
 pub(crate) fn two_sum(a: f64, b: f64) -> (f64, f64) {
     let sum = a + b;
@@ -10,7 +10,7 @@ pub(crate) fn two_sum(a: f64, b: f64) -> (f64, f64) {
     (sum, (a - (sum - part)) + (b - part))
 }
 
-/// `start − Σ aᵢ xᵢ`, as if it was computed with twice the digits and rounded once.
+/// Returns `start − Σ aᵢ xᵢ` as if computed in twice the working precision and rounded once.
 #[inline(always)]
 pub(crate) fn subtract_products(start: f64, terms: impl Iterator<Item = (f64, f64)>) -> f64 {
     let (mut sum, mut error) = (start, 0.0);
@@ -29,7 +29,7 @@ mod tests {
 
     #[test]
     fn compensated_sum_survives_cancellation() {
-        // 1 + 2⁻⁶⁰ − 1 · 1, and a product whose last bits alone are left.
+        // First 1 + 2⁻⁶⁰ − 1 · 1, then a product of which only the rounding error remains.
         assert_eq!(
             subtract_products(1.0, [(1.0, 1.0), (-1.0, 2.0_f64.powi(-60))].into_iter()),
             2.0_f64.powi(-60)

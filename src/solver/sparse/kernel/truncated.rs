@@ -1,12 +1,13 @@
-//! Numbers in half or a quarter of their room: sign, the full range of exponents and 20 or 4 bits, rounded
-//! towards 0. For what is compared or scaled with, and need not be exact.
+//! Truncation of `f64` to 32 or 16 bits, rounding toward 0. Retains the sign, the full exponent
+//! range and 20 or 4 mantissa bits. Saves memory for thresholds and scale factors, which need not
+//! be exact.
 
 #[inline(always)]
 pub(crate) fn to_u32(value: f64) -> u32 {
     (value.to_bits() >> 32) as u32
 }
 
-/// What is left of the number: less than one part in a million below it, for a normal one.
+/// Expands a 32-bit truncated value. For a normal number, the relative error is less than 10⁻⁶.
 #[inline(always)]
 pub(crate) fn from_u32(bits: u32) -> f64 {
     f64::from_bits(u64::from(bits) << 32)
@@ -17,7 +18,7 @@ pub(crate) fn to_u16(value: f64) -> u16 {
     (value.to_bits() >> 48) as u16
 }
 
-/// What is left of the number: less than one part in sixteen below it, for a normal one.
+/// Expands a 16-bit truncated value. For a normal number, the relative error is less than 1/16.
 #[inline(always)]
 pub(crate) fn from_u16(bits: u16) -> f64 {
     f64::from_bits(u64::from(bits) << 48)

@@ -1,10 +1,11 @@
-//! Passes over whole vectors, each fused with the sums that fall out of it.
+//! Dense vector kernels. Updates are fused with the reductions that follow them, to save passes
+//! over memory.
 
 use crate::sparse::kernel::{CHUNK, fold_chunks, is_parallel, sum_in_order};
 use crate::sparse::parallel::prelude::*;
 
-/// Sum over `part` of `term(offset)`, in eight interleaved lanes that the compiler can vectorise. The
-/// order depends on the length only.
+/// Sums `term(offset)` over `0..len` in eight interleaved lanes, so that the compiler can vectorize
+/// the loop. The summation order depends only on `len`.
 #[inline(always)]
 pub(crate) fn chunk_sum(len: usize, term: impl Fn(usize) -> f64) -> f64 {
     let mut lanes = [0.0; 8];
@@ -22,7 +23,7 @@ pub(crate) fn chunk_sum(len: usize, term: impl Fn(usize) -> f64) -> f64 {
     ((a + b) + (c + d)) + ((e + f) + (g + h)) + rest
 }
 
-/// `x · y`.
+/// Returns `x · y`.
 pub(crate) fn dot(x: &[f64], y: &[f64]) -> f64 {
     assert!(x.len() == y.len());
     let part = |(a, b): (&[f64], &[f64])| {
@@ -38,13 +39,15 @@ pub(crate) fn dot(x: &[f64], y: &[f64]) -> f64 {
     sum
 }
 
-/// `‖x‖₂`, finite for every finite `x` (saturating at the largest f64), never zero for `x ≠ 0`.
+/// Returns `‖x‖₂`. The result is finite for every finite `x` (it saturates at `f64::MAX`) and
+/// nonzero for every `x ≠ 0`.
 pub(crate) fn norm2(x: &[f64]) -> f64 {
     norm_from_square(dot(x, x), x)
 }
 
-/// `‖x‖₂` from `x · x` where that is usable, from a scaled second pass where it over- or underflowed.
-/// NaN when `x` holds a NaN, infinite when it holds an infinity.
+/// Returns `‖x‖₂` given `square = x · x`. Makes a second, scaled pass if `square` overflowed or
+/// underflowed. The result is NaN if `x` contains a NaN, and otherwise infinite if it contains an
+/// infinity.
 pub(crate) fn norm_from_square(square: f64, x: &[f64]) -> f64 {
     // Below 1e-280 some squares may have been lost to underflow.
     if (1e-280..=f64::MAX).contains(&square) {
@@ -62,9 +65,9 @@ fn scaled_square(part: &[f64], scale: f64) -> f64 {
     part.iter().map(|value| (value / scale) * (value / scale)).sum()
 }
 
-/// `maxᵢ |xᵢ|`; NaN when any entry is.
+/// Returns `maxᵢ |xᵢ|`, or NaN if any entry is NaN.
 pub(crate) fn max_abs(x: &[f64]) -> f64 {
-    // Without the sign, bit patterns are ordered as the numbers are, with NaN above infinity.
+    // With the sign bit cleared, bit patterns are ordered like magnitudes, with NaN above infinity.
     let bits = |value: &f64| value.to_bits() & !(1 << 63);
     let mut lanes = [0_u64; 4];
     let (groups, rest) = x.as_chunks::<4>();
@@ -77,7 +80,7 @@ pub(crate) fn max_abs(x: &[f64]) -> f64 {
     f64::from_bits(largest.unwrap_or(0))
 }
 
-/// `y += a x`.
+/// Computes `y += a x`.
 pub(crate) fn add_scaled(y: &mut [f64], a: f64, x: &[f64]) {
     assert!(x.len() == y.len());
     let entries = y.len();
@@ -90,7 +93,7 @@ pub(crate) fn add_scaled(y: &mut [f64], a: f64, x: &[f64]) {
     });
 }
 
-/// `y += a x`; returns `y · y` after the addition.
+/// Computes `y += a x` and returns `y · y` for the updated `y`.
 pub(crate) fn add_scaled_square(y: &mut [f64], a: f64, x: &[f64]) -> f64 {
     assert!(x.len() == y.len());
     let entries = y.len();
@@ -105,7 +108,8 @@ pub(crate) fn add_scaled_square(y: &mut [f64], a: f64, x: &[f64]) -> f64 {
     square
 }
 
-/// `vₖ · w` for every `k`, and `w · w`. Reads each `vₖ` once and `w` once for four of them.
+/// Returns `vₖ · w` for every `k`, and `w · w`. Reads each `vₖ` once, and `w` once per group of
+/// four vectors.
 pub(crate) fn dots_and_square(vectors: &[Vec<f64>], w: &[f64]) -> (Vec<f64>, f64) {
     assert!(vectors.iter().all(|v| v.len() == w.len()));
     let chunk = |(index, w): (usize, &[f64])| {
@@ -131,11 +135,11 @@ pub(crate) fn dots_and_square(vectors: &[Vec<f64>], w: &[f64]) -> (Vec<f64>, f64
     for part in parts {
         sums.iter_mut().zip(part).for_each(|(sum, part)| *sum += part);
     }
-    let square = sums.pop().expect("one sum more than vectors");
+    let square = sums.pop().expect("the last sum is w · w");
     (sums, square)
 }
 
-/// The dot products of one chunk, in four lanes each.
+/// Returns the dot products of `K` vectors with one chunk of `w`, each accumulated in four lanes.
 #[inline(always)]
 fn group_dots<const K: usize>(vectors: [&Vec<f64>; K], start: usize, w: &[f64]) -> [f64; K] {
     let parts = vectors.map(|v| &v[start..start + w.len()]);
@@ -155,7 +159,8 @@ fn group_dots<const K: usize>(vectors: [&Vec<f64>; K], start: usize, w: &[f64]) 
     })
 }
 
-/// `w −= Σ cₖ vₖ`; returns `w · w` after it. Reads each `vₖ` once and `w` once for four of them.
+/// Computes `w −= Σ cₖ vₖ` and returns `w · w` for the updated `w`. Reads each `vₖ` once, and `w`
+/// once per group of four vectors.
 pub(crate) fn subtract_combination(w: &mut [f64], vectors: &[Vec<f64>], factors: &[f64]) -> f64 {
     assert!(vectors.iter().all(|v| v.len() == w.len()) && factors.len() == vectors.len());
     let entries = vectors.len() * w.len();

@@ -1,4 +1,5 @@
-//! Single entries: proven bounds against the exact solution, probable ones against their confidence.
+//! Tests of backward push and the bidirectional estimator for single entries. Proven bounds are
+//! checked against the exact solution, and probabilistic bounds against their confidence level.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
@@ -23,7 +24,8 @@ struct Fixture {
 
 impl Fixture {
     fn new(system: LinearSystem) -> Self {
-        let scaling = find(system.rows(), SearchLimits::default()).expect("an H-matrix");
+        let scaling =
+            find(system.rows(), SearchLimits::default()).expect("the fixture is an H-matrix");
         let zero = vec![0.0; system.order()];
         let quotient = quotient(&system, &scaling, &zero);
         Self { system, scaling, quotient, zero }
@@ -55,7 +57,7 @@ impl Fixture {
                 dense[row * n + col as usize] = value;
             }
         }
-        exact::solution(&dense, self.system.rhs()).expect("not singular")
+        exact::solution(&dense, self.system.rhs()).expect("an H-matrix is nonsingular")
     }
 }
 
@@ -63,7 +65,7 @@ fn quotient(system: &LinearSystem, scaling: &ScalingVector, x: &[f64]) -> f64 {
     ComponentwiseBound::new(scaling, system.rows(), system.rhs(), x).quotient_max()
 }
 
-/// A small H-matrix, not dominant, scaled.
+/// Returns a system with a small, randomly scaled H-matrix that need not be diagonally dominant.
 fn random_h_matrix(rng: &mut ChaCha8Rng) -> LinearSystem {
     let n = 1 + uniform_index(rng, 9);
     let v: Vec<f64> = (0..n).map(|_| 0.1 + uniform(rng)).collect();
@@ -113,7 +115,7 @@ fn push_bound_always_holds() {
         check_proven(&estimate, &exact[entry], accuracy);
         assert!(estimate.touched_entries <= max_entries);
         reached += u32::from(estimate.outcome == EntryOutcome::Reached);
-        // The same again, for an x that is known to a few digits.
+        // Repeat the query, starting from an `x` that is accurate to five digits.
         let x: Vec<f64> =
             exact.iter().map(|x| x.to_f64() * (1.0 + 1e-5 * uniform_signed(&mut rng))).collect();
         let source = fixture.source(Basis::Solution { rhs: fixture.system.rhs(), x: &x });
@@ -154,7 +156,8 @@ fn push_cost_is_independent_of_n() {
     assert!(touched[1] < 150_000 && touched[1] <= touched[0] * 5 / 4, "{touched:?}");
 }
 
-/// How often the bound failed over `seeds`, which may be `failure` of them and chance.
+/// Asserts that over `seeds` runs the bound fails no more often than `failure_probability` allows,
+/// up to sampling error.
 fn check_coverage(
     estimate: impl Fn(u64, &mut PushWorkspace) -> EntryEstimate,
     exact: &exact::Exact,
@@ -174,15 +177,20 @@ fn check_coverage(
         squares += error * error;
         expected_squares += estimate.standard_error.powi(2);
     }
-    // Four standard deviations of a binomial.
+    // Allow four standard deviations of the binomial distribution.
     let mean = seeds as f64 * failure_probability;
-    assert!(failed as f64 <= mean + 4.0 * mean.sqrt(), "{failed} of {seeds}");
-    // The standard error is the spread that is seen, so the walks are unbiased as well.
+    assert!(
+        failed as f64 <= mean + 4.0 * mean.sqrt(),
+        "the bound failed for {failed} of {seeds} seeds"
+    );
+    // The observed RMS error must match the reported standard error, which also shows that the
+    // walks are unbiased.
     let ratio = (squares / expected_squares).sqrt();
     assert!((0.8..1.25).contains(&ratio), "{ratio}");
 }
 
-/// Large enough that pushes alone would reach far; two signs, rows that are not dominant, v far from 1.
+/// Returns a PageRank system that is large enough to make push alone expensive. `b` has mixed
+/// signs, the rows are not dominant, and the scaling vector is far from uniform.
 fn page_rank_fixture() -> Fixture {
     let mut rng = ChaCha8Rng::seed_from_u64(3);
     let system = gallery::page_rank(12, 60_000, 2).unwrap();
@@ -277,5 +285,5 @@ fn invalid_queries_are_rejected() {
     let query = EntryQuery { scaling: &invalid, ..fixture.query(1, 0.1) };
     assert_eq!(push_error(&query), EntryQueryError::InvalidScaling { rows: 1 });
     let error = bidirectional(&fixture.query(1, 0.1), 1.0, 1, &mut workspace).unwrap_err();
-    assert!(matches!(error, EntryQueryError::Option { field: "failure", .. }));
+    assert!(matches!(error, EntryQueryError::Option { field: "failure_probability", .. }));
 }

@@ -1,4 +1,5 @@
-//! Entries of whole systems, whichever way they are found: every bound against an independent solution.
+//! Tests of `EntrySolver`: whichever method computes an entry, its bound is checked against an
+//! independent solution.
 
 use std::cell::Cell;
 
@@ -39,7 +40,7 @@ fn to_dense(system: &LinearSystem) -> Dense {
 }
 
 fn oracle(system: &LinearSystem) -> Vec<f64> {
-    dense_solution(&to_dense(system), system.rhs()).expect("not singular")
+    dense_solution(&to_dense(system), system.rhs()).expect("the test matrix is nonsingular")
 }
 
 fn solve_directly(system: &LinearSystem) -> Vec<f64> {
@@ -58,11 +59,12 @@ fn solve_entries(
     entries.iter().enumerate().map(|(k, &i)| solver.solve_entry(i, remaining(k)).unwrap()).collect()
 }
 
-/// Every bound holds, `rounding` of the oracle's own aside, and suffices.
+/// Asserts that every bound holds and meets `accuracy`. `rounding` is the allowance for the
+/// oracle's own rounding error.
 fn check(system: &LinearSystem, results: &[EntryResult], accuracy: AccuracyTarget, rounding: f64) {
     let x = oracle(system);
     for result in results {
-        let value = result.value.expect("a value");
+        let value = result.value.expect("the query returns a value");
         let error = (value - x[result.entry]).abs();
         assert!(error <= result.bound + rounding, "{error:e}: {result:?}");
         assert_eq!(result.outcome, EntryOutcome::Reached, "{result:?}");
@@ -71,7 +73,8 @@ fn check(system: &LinearSystem, results: &[EntryResult], accuracy: AccuracyTarge
     }
 }
 
-/// Matrix entries that a solve touches which bounds every entry as closely as this, its analysis included.
+/// Returns the number of matrix entries that a full solve, including its analysis, touches to reach
+/// the error bound `bound`.
 fn full_solve_cost(system: &LinearSystem, bound: f64) -> u64 {
     let mut touched = 0;
     for digits in 8..=14 {
@@ -93,7 +96,7 @@ fn full_solve_cost(system: &LinearSystem, bound: f64) -> u64 {
     touched
 }
 
-/// A system of a kind that people solve.
+/// Returns a realistic system of random size from the family with index `kind`.
 fn random_system(rng: &mut ChaCha8Rng, kind: usize) -> LinearSystem {
     let seed = rng.next_u64();
     let side = 10 + uniform_index(rng, 200);
@@ -137,7 +140,8 @@ fn entry_queries_never_cost_much_more_than_full_solve() {
         let is_cheap = touched as f64 <= 1.2 * full_cost as f64 + 1_000.0;
         assert!(
             is_cheap,
-            "kind {kind}, {accuracy:?}: {touched} entries, a solve takes {full_cost}"
+            "kind {kind}, {accuracy:?}: touched {touched} entries, but a full solve touches \
+             {full_cost}"
         );
     }
 }
@@ -181,8 +185,9 @@ fn random_walks_meet_requested_confidence() {
         assert!(result.kind == BoundKind::Proven || result.failure_probability == 0.1);
         failed += u32::from((result.value.unwrap() - reference).abs() > result.bound);
     }
-    // The rate allows 10; four standard deviations above it 22.
-    assert!(sampled == 100 && failed <= 22, "{failed} of {sampled}");
+    // The failure probability allows 10 failures on average, and 22 is four standard deviations
+    // above that.
+    assert!(sampled == 100 && failed <= 22, "{failed} of {sampled} probabilistic bounds failed");
 }
 
 #[test]
@@ -202,7 +207,7 @@ fn indefinite_grids_get_estimated_bounds() {
     }
 }
 
-/// Asymmetric, no H-matrix, a few hundred rows; the judge is exact.
+/// The matrix is nonsymmetric and not an H-matrix. The reference solution uses exact arithmetic.
 #[test]
 fn estimated_bound_covers_true_error() {
     let n = 40;
@@ -229,7 +234,7 @@ fn estimated_bound_covers_true_error() {
 #[test]
 fn error_is_estimated_when_factor_exceeds_memory() {
     let (mut matrix, rhs) = power_grid("case1354pegase").into_parts();
-    // One negative diagonal entry, and far below what stands beside it.
+    // Make one diagonal entry negative and much smaller than the off-diagonal entries in its row.
     *matrix.get_mut(5, 5).unwrap() *= -0.01;
     let system = LinearSystem::new(matrix, rhs).unwrap();
     let limited =
@@ -253,7 +258,7 @@ fn weakly_dominant_grids_are_solved_once() {
     assert!(results[1].touched_entries * 20 < results[0].touched_entries, "{results:?}");
 }
 
-/// Every row meets one row in two steps, so that a push reaches all of them at once.
+/// Returns a star graph. Every row is adjacent to the hub, so a push reaches all rows in two steps.
 fn hub(n: usize) -> LinearSystem {
     let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
     let mut push = |row: usize, col: usize, value: f64| {
@@ -281,7 +286,7 @@ fn hub_exceeding_push_budget_falls_back_to_full_solve() {
     check(&system, &results, accuracy, 1e-11);
     let first = &results[0];
     assert_eq!(first.method, EntryMethod::Solve, "{first:?}");
-    assert!(first.reasons[0].contains("their share"), "{first:?}");
+    assert!(first.reasons[0].contains("used up its budget"), "{first:?}");
     assert!(results.iter().all(|result| result.kind == BoundKind::Proven), "{results:?}");
 }
 
@@ -340,7 +345,7 @@ fn handles_zero_rhs_1x1_and_singular_systems() {
 fn large_grid_is_solved_iteratively_when_factor_exceeds_memory() {
     let system = gallery::poisson_2d(150, 3).unwrap();
     let x = solve_directly(&system);
-    // Too little for a factor's path, enough for an iteration.
+    // Too little memory for a factorization, but enough for an iterative method.
     let limited =
         EntryOptions { max_memory_bytes: 6 << 20, ..options(AccuracyTarget::Relative(1e-6)) };
     let result = solve_entries(&system, &[11_175], limited).remove(0);

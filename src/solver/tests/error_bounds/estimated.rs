@@ -1,4 +1,4 @@
-//! Bounds that are estimated, where nothing is proven: how often they are below the true error.
+//! Tests of how often estimated error bounds fall below the true error.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
@@ -10,7 +10,8 @@ use crate::advanced::{LinearSystem, Strategy};
 use crate::tests::support::{Dense, LiveSolver, dense_solution, solve, system_from_dense};
 use crate::{BoundKind, Change, MethodName, Options, Update, gallery};
 
-/// Indefinite, or not symmetric: with a diagonal of both signs and no dominance, but pivots to go by.
+/// Returns a random matrix, symmetric or not, with a mixed-sign diagonal. The diagonal is not
+/// dominant, but is large enough to provide pivots.
 fn random_matrix(rng: &mut ChaCha8Rng, is_symmetric: bool) -> Dense {
     let n = 12 + uniform_index(rng, 40);
     let mut a = vec![vec![0.0; n]; n];
@@ -26,7 +27,8 @@ fn random_matrix(rng: &mut ChaCha8Rng, is_symmetric: bool) -> Dense {
     a
 }
 
-/// With a factor, and an estimate that has come to its end.
+/// Builds a factorization and lets the error estimate converge. Returns `None` if the resulting
+/// bound is not an estimate.
 fn with_estimate(mut live: LiveSolver) -> Option<LiveSolver> {
     live.settle();
     for _ in 0..3 {
@@ -36,7 +38,8 @@ fn with_estimate(mut live: LiveSolver) -> Option<LiveSolver> {
     (kind == Some(BoundKind::Estimated)).then_some(live)
 }
 
-/// How many states were looked at, and how many errors were above their estimate.
+/// Returns the number of states checked, and the number in which the true error exceeded the
+/// estimate.
 fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
     let mut rng = ChaCha8Rng::seed_from_u64(3);
     let (mut states, mut underestimates) = (0, 0);
@@ -49,7 +52,7 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
             continue;
         };
         for _ in 0..10 {
-            // Not worked in: the error is that of one to four residuals.
+            // The update is not settled, so the error stems from the residuals of one to four rows.
             let mut update = Update::default();
             for _ in 0..1 + uniform_index(&mut rng, 4) {
                 let (row, added) = (uniform_index(&mut rng, n), uniform_signed(&mut rng));
@@ -63,7 +66,7 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
             let Some(x) = dense_solution(&a, &b) else { continue };
             let bound = live.error_bound();
             if bound.kind == BoundKind::None {
-                // The unsettled changes of A have added up to so much that it could be singular.
+                // The unsettled updates to `A` have grown so large that it could be singular.
                 break;
             }
             let current = live.copy_x();
@@ -79,17 +82,23 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
 fn estimate_is_rarely_below_true_error() {
     for is_symmetric in [true, false] {
         let (states, underestimates) = count_underestimates(is_symmetric, 1_000);
-        println!("symmetric {is_symmetric}: {underestimates} of {states} below the true error");
+        println!(
+            "symmetric {is_symmetric}: {underestimates} of {states} estimates are below the true \
+             error"
+        );
         assert!(states > 5_000, "{states}");
-        // 1 in 500 would be too many.
-        assert!(500 * underestimates <= states, "{underestimates} of {states}");
+        // Allow at most 1 underestimate in 500.
+        assert!(
+            500 * underestimates <= states,
+            "{underestimates} of {states} estimates are below the true error"
+        );
     }
 }
 
 #[test]
 fn indefinite_grid_gets_useful_estimate() {
     let live = live_with_method(power_grid("case9241pegase"), MethodName::Hybrid);
-    let mut live = with_estimate(live).expect("a factor");
+    let mut live = with_estimate(live).expect("the factorization yields an estimate");
     let before = live.copy_x();
     let mut update = Update::default();
     update.edit_rhs(100, Change::Add(1e-3), None);
@@ -103,7 +112,8 @@ fn indefinite_grid_gets_useful_estimate() {
     assert!(bound.absolute < 1e6 * error, "{error:e} {bound:?}");
 }
 
-/// Poisson's matrix squared: positive definite, and no H-matrix.
+/// Returns a system with the squared Poisson matrix, which is positive definite but not an
+/// H-matrix.
 fn biharmonic(side: usize) -> LinearSystem {
     let (matrix, rhs) = gallery::poisson_2d(side, 1).unwrap().into_parts();
     LinearSystem::new(&matrix * &matrix, rhs).unwrap()
@@ -112,10 +122,10 @@ fn biharmonic(side: usize) -> LinearSystem {
 #[test]
 fn failed_scaling_search_falls_back_to_estimate_without_retry() {
     let mut live = live_with_method(biharmonic(12), MethodName::Hybrid);
-    let job = live.detach_proof_search().expect("a search for a witness");
+    let job = live.detach_proof_search().expect("a search for a scaling vector is due");
     live.install_setup(job.run());
     assert!(!live.wants_proof());
-    let mut live = with_estimate(live).expect("a factor");
+    let mut live = with_estimate(live).expect("the factorization yields an estimate");
     let mut update = Update::default();
     update.edit_rhs(17, Change::Add(0.5), None);
     live.apply(&update).unwrap();

@@ -1,9 +1,9 @@
-//! The judge of proven bounds: systems of f64 solved without any rounding, in whole numbers of any length.
-//! It shares no code with what it judges.
+//! The oracle for proven bounds: solves f64 systems exactly, with arbitrary-precision integers. It
+//! shares no code with the solver.
 
 use num_bigint::{BigInt, Sign};
 
-/// `mantissa · 2^exponent`, exactly.
+/// The exact number `mantissa · 2^exponent`.
 #[derive(Debug, Clone, PartialEq)]
 struct Dyadic {
     mantissa: BigInt,
@@ -11,41 +11,44 @@ struct Dyadic {
 }
 
 impl Dyadic {
-    /// `value` is finite.
+    /// Converts `value` exactly. Panics if it is not finite.
     fn from_f64(value: f64) -> Self {
-        assert!(value.is_finite(), "{value} is no number");
+        assert!(value.is_finite(), "{value} is not finite");
         let bits = value.to_bits();
         let (biased_exponent, fraction) = ((bits >> 52 & 0x7ff) as i64, bits & ((1 << 52) - 1));
-        // Numbers below the normal ones have no leading 1 and the exponent of the smallest normal.
+        // Subnormal numbers have no implicit leading 1, and share the exponent of the smallest
+        // normal number.
         let (mantissa, biased_exponent) = if biased_exponent == 0 {
             (fraction, 1)
         } else {
             (fraction | 1 << 52, biased_exponent)
         };
-        // Without the zeros at its end, so that whole numbers stay short.
+        // Strip trailing zeros to keep the integers short.
         let zeros = if mantissa == 0 { 0 } else { mantissa.trailing_zeros() };
         let magnitude = BigInt::from(mantissa >> zeros);
         let mantissa = if value < 0.0 { -magnitude } else { magnitude };
         Self { mantissa, exponent: biased_exponent - 1_075 + i64::from(zeros) }
     }
 
-    /// `value · 2^-exponent`, which must be whole.
+    /// Returns `self · 2^-exponent`, which must be an integer.
     fn in_units_of(self, exponent: i64) -> BigInt {
         if self.mantissa.sign() == Sign::NoSign {
             return self.mantissa;
         }
-        let shift = u64::try_from(self.exponent - exponent).expect("a unit that divides it");
+        let shift =
+            u64::try_from(self.exponent - exponent).expect("the value is a multiple of 2^exponent");
         self.mantissa << shift
     }
 }
 
-/// The largest power of two of which all are multiples; 0 where all are 0.
+/// Returns the exponent of the largest power of two that divides all `values`, or 0 if they are all
+/// zero.
 fn common_exponent(values: impl Iterator<Item = f64>) -> i64 {
     let dyadics = values.filter(|value| *value != 0.0).map(Dyadic::from_f64);
     dyadics.map(|dyadic| dyadic.exponent).min().unwrap_or(0)
 }
 
-/// A quotient of whole numbers times a power of two; the denominator is positive.
+/// The exact rational number `numerator / denominator · 2^exponent`. The denominator is positive.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Exact {
     numerator: BigInt,
@@ -59,7 +62,7 @@ impl Exact {
         Self { numerator: mantissa, denominator: BigInt::from(1), exponent }
     }
 
-    /// `self − other`.
+    /// Returns `self − other`.
     pub fn minus(&self, other: &Self) -> Self {
         let exponent = self.exponent.min(other.exponent);
         let cross = |a: &Self, b: &Self| -> BigInt {
@@ -80,7 +83,6 @@ impl Exact {
         }
     }
 
-    /// `|self|`.
     pub fn abs(self) -> Self {
         let (sign, digits) = self.numerator.into_parts();
         let sign = if sign == Sign::Minus { Sign::Plus } else { sign };
@@ -91,21 +93,20 @@ impl Exact {
         self.minus(other).numerator.sign() == Sign::Plus
     }
 
-    /// The larger of two.
     pub fn max(self, other: Self) -> Self {
         if other.exceeds(&self) { other } else { self }
     }
 
-    /// To about 15 digits; infinite or 0 beyond the range of f64.
+    /// Converts to f64, accurate to about 15 digits. Overflows to infinity and underflows to 0.
     pub fn to_f64(&self) -> f64 {
         let excess = self.numerator.bits() as i64 - self.denominator.bits() as i64;
-        // 61 or 62 bits of the quotient.
+        // Scale so that the integer quotient has 62 or 63 bits.
         let shift = 62 - excess;
         let quotient = match shift >= 0 {
             true => (&self.numerator << shift as u64) / &self.denominator,
             false => &self.numerator / (&self.denominator << shift.unsigned_abs()),
         };
-        let quotient = i64::try_from(quotient).expect("63 bits at most") as f64;
+        let quotient = i64::try_from(quotient).expect("the quotient has at most 63 bits") as f64;
         let mut exponent = self.exponent - shift;
         let mut value = quotient;
         while exponent != 0 && value != 0.0 && value.is_finite() {
@@ -117,10 +118,12 @@ impl Exact {
     }
 }
 
-/// `A x = b`, exactly; none where `A` is singular. `A` is dense, row by row, all finite.
+/// Solves `A x = b` exactly, or returns `None` if `A` is singular. `matrix` is dense and row-major,
+/// and all values are finite.
 ///
-/// Fraction-free elimination keeps every number whole, a minor of the matrix: each row is multiplied by
-/// the power of two that makes it whole, the right-hand side by one more.
+/// Each row is scaled by a power of two that makes it integer, and the right-hand side by a further
+/// one. Fraction-free elimination then keeps every intermediate value an integer, namely a minor of
+/// the matrix.
 ///
 /// Source: Bareiss, *Sylvester's identity and multistep integer-preserving Gaussian elimination*,
 /// Mathematics of Computation 22 (1968).
@@ -150,7 +153,8 @@ pub fn solution(matrix: &[f64], rhs: &[f64]) -> Option<Vec<Exact>> {
     Some(numerators.into_iter().map(exact).collect())
 }
 
-/// To upper triangular form; the determinant of what stands there, none where it is 0.
+/// Reduces the augmented matrix to upper triangular form. Returns the determinant of the
+/// row-permuted matrix, or `None` if it is zero.
 fn eliminate(rows: &mut [Vec<BigInt>]) -> Option<BigInt> {
     let n = rows.len();
     let zero = BigInt::ZERO;
@@ -171,7 +175,7 @@ fn eliminate(rows: &mut [Vec<BigInt>]) -> Option<BigInt> {
     Some(previous_pivot)
 }
 
-/// `determinant · x`, whole by Cramer's rule.
+/// Returns `determinant · x` by back substitution. Its entries are integers by Cramer's rule.
 fn substitute(rows: &[Vec<BigInt>], determinant: &BigInt) -> Vec<BigInt> {
     let n = rows.len();
     let mut numerators = vec![BigInt::ZERO; n];
@@ -182,7 +186,7 @@ fn substitute(rows: &[Vec<BigInt>], determinant: &BigInt) -> Vec<BigInt> {
     numerators
 }
 
-/// `|x* − x|` of one entry.
+/// Returns the absolute error `|exact − x|`.
 pub fn error(exact: &Exact, x: f64) -> Exact {
     exact.minus(&Exact::from_f64(x)).abs()
 }
@@ -191,12 +195,13 @@ pub fn error(exact: &Exact, x: f64) -> Exact {
 #[track_caller]
 pub fn assert_within(error: &Exact, bound: f64, context: impl std::fmt::Debug) {
     let is_within = bound == f64::INFINITY || !error.exceeds(&Exact::from_f64(bound));
-    assert!(is_within, "{:e} above {bound:e}: {context:?}", error.to_f64());
+    assert!(is_within, "error {:e} exceeds bound {bound:e}: {context:?}", error.to_f64());
 }
 
 #[test]
 fn solves_hilbert_system_exactly() {
-    // Hilbert's matrix of order 12, condition 1.7e16, scaled to whole numbers; x = 1, −1, 1, …
+    // The Hilbert matrix of order 12 (condition number 1.7e16), scaled to integers, with x = (1,
+    // −1, 1, …).
     let n = 12;
     let scale = 5_354_228_880.0;
     let matrix: Vec<f64> = (0..n * n).map(|k| scale / (k / n + k % n + 1) as f64).collect();
@@ -216,7 +221,7 @@ fn solves_hilbert_system_exactly() {
 
 #[test]
 fn distinguishes_values_at_limits_of_f64_range() {
-    // x = (1e-300 / 1e300, 5e-324) with a row exchange.
+    // The solution is x = (1e-300 / 1e300, 5e-324), and elimination needs a row exchange.
     let tiny = f64::from_bits(1);
     let x = solution(&[0.0, 1.0, 1e300, 0.0], &[tiny, 1e-300]).unwrap();
     assert!(error(&x[1], tiny).numerator == BigInt::ZERO && x[1].to_f64() == tiny);
@@ -226,6 +231,6 @@ fn distinguishes_values_at_limits_of_f64_range() {
         1e300 * 1e-300
     );
     assert_eq!(Exact::from_f64(-0.1).abs().to_f64(), 0.1);
-    assert_within(&error(&Exact::from_f64(0.3), 0.1 + 0.2), 5.6e-17, "one step");
+    assert_within(&error(&Exact::from_f64(0.3), 0.1 + 0.2), 5.6e-17, "one ulp");
     assert!(error(&Exact::from_f64(0.3), 0.1 + 0.2).exceeds(&Exact::from_f64(5.5e-17)));
 }

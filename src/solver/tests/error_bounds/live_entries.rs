@@ -1,5 +1,5 @@
-//! Single entries of live systems: every bound against the exact solution of the system as it then is, also
-//! while changes wait to be worked in.
+//! Tests of entry queries on live systems. Every bound is checked against the exact solution of the
+//! current system, even while updates are unsettled.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
@@ -24,12 +24,12 @@ fn options(accuracy: AccuracyTarget) -> EntryOptions {
     }
 }
 
-/// A live engine of a system that has been solved to a part of its digits.
+/// Returns a live solver for `system`, solved to `tolerance`.
 fn live_to_tolerance(system: LinearSystem, tolerance: f64) -> LiveSolver {
     LiveSolver::solved(system, None, Options { tolerance, ..Options::default() })
 }
 
-/// The same by a method, to 1e-10.
+/// Returns a live solver for `system`, solved by `method` to a tolerance of 1e-10.
 pub fn live_with_method(system: LinearSystem, method: MethodName) -> LiveSolver {
     LiveSolver::solved(system, None, Options { method, tolerance: 1e-10, ..Options::default() })
 }
@@ -44,7 +44,7 @@ fn solve_entries(
     entries.iter().enumerate().map(|(k, &i)| solver.solve(i, remaining(k)).unwrap()).collect()
 }
 
-/// The system as it stands, without rounding.
+/// Solves the current system in exact arithmetic.
 fn exact_solution(live: &LiveSolver) -> Option<Vec<exact::Exact>> {
     let n = live.order();
     let mut dense = vec![0.0; n * n];
@@ -54,7 +54,7 @@ fn exact_solution(live: &LiveSolver) -> Option<Vec<exact::Exact>> {
     exact::solution(&dense, live.system().rhs())
 }
 
-/// Few entries, dominant in the measure of ones.
+/// Returns a small, sparse system that is strictly diagonally dominant by rows.
 fn random_system(rng: &mut ChaCha8Rng) -> LinearSystem {
     let n = 2 + uniform_index(rng, 9);
     let mut dense = vec![vec![0.0; n]; n];
@@ -74,7 +74,7 @@ fn random_update(rng: &mut ChaCha8Rng, n: usize) -> Update {
     for _ in 0..1 + uniform_index(rng, 3) {
         match uniform_index(rng, 3) {
             0 => update.edit_rhs(uniform_index(rng, n), Change::Add(uniform_signed(rng)), None),
-            // Often a place where nothing is stored; sometimes dominance is lost.
+            // This often adds a new entry, and sometimes destroys diagonal dominance.
             1 => {
                 let (row, col) = (uniform_index(rng, n), uniform_index(rng, n));
                 if row != col {
@@ -119,10 +119,10 @@ fn entry_bound_holds_with_unsettled_updates() {
                     assert_eq!(is_close, result.outcome == EntryOutcome::Reached, "{result:?}");
                 }
             }
-            assert_eq!(live.version(), version, "asking changes nothing");
+            assert_eq!(live.version(), version, "a query must not change the version");
         }
     }
-    assert!(proven > 1_000 && pushed > 200, "{proven} proven, {pushed} by pushes");
+    assert!(proven > 1_000 && pushed > 200, "{proven} bounds proven, {pushed} by backward push");
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn pushes_touch_only_neighborhood_of_entry() {
     let loose =
         solve_entries(&mut live, &[20_100], options(AccuracyTarget::Absolute(1.0))).remove(0);
     assert_eq!((loose.method, loose.touched_entries), (EntryMethod::Read, 1), "{loose:?}");
-    // The residual is small, so a few pushes take a tenth of the bound away.
+    // The residual is small, so a few pushes tighten the bound tenfold.
     let accuracy = AccuracyTarget::Absolute(0.1 * loose.bound);
     let tight = solve_entries(&mut live, &[20_100], options(accuracy)).remove(0);
     assert_eq!((tight.method, tight.outcome), (EntryMethod::BackwardPush, EntryOutcome::Reached));
@@ -143,8 +143,10 @@ fn pushes_touch_only_neighborhood_of_entry() {
     assert!((settled - initial).abs() <= loose.bound);
 }
 
-/// One small change of `b` after the other moves nothing but makes sweeps; the tolerance stays, so the
-/// truth is found by relaxing far below it.
+/// Replaces `live` with a solver whose `x` has been refined by Gauss-Seidel sweeps until no entry
+/// changes by `tolerance` or more.
+///
+/// The sweeps are done here because the solver would stop at its own, looser tolerance.
 fn settle_to(live: &mut LiveSolver, tolerance: f64) {
     let n = live.order();
     let mut x = live.copy_x();
@@ -162,14 +164,14 @@ fn settle_to(live: &mut LiveSolver, tolerance: f64) {
             break;
         }
     }
-    // As a guess of a fresh solve, which ends at once.
+    // A new solve that starts from the refined `x` converges immediately.
     let system = live.system().to_system();
     *live = LiveSolver::solved(system, Some(x), Options::default());
 }
 
 #[test]
 fn entry_from_factor_is_exact_up_to_rounding() {
-    // With a witness proven, on an indefinite grid an estimate.
+    // The bound is proven if a scaling vector exists, and estimated for the indefinite grid.
     for (name, kind) in
         [("case1354pegase", BoundKind::Proven), ("case9241pegase", BoundKind::Estimated)]
     {
@@ -188,9 +190,10 @@ fn entry_from_factor_is_exact_up_to_rounding() {
             live.work(plan.strategy, u64::MAX);
             live.work(plan.strategy, u64::MAX);
         }
-        // Looks for a witness.
+        // Trigger the search for a scaling vector.
         live.work(Strategy::Relaxation, 1);
-        // A pair of entries and a cost, not worked in: the factor takes them on its way.
+        // Update a symmetric pair of entries and `b` without settling. The query must apply them to
+        // the factorization.
         let mut update = Update::default();
         let (col, a) = live.system().matrix().row(7).find(|(col, _)| *col != 7).unwrap();
         update.edit_entry(7, col as usize, Change::Set(0.99 * a), None);
@@ -213,7 +216,7 @@ fn entry_from_factor_is_exact_up_to_rounding() {
     }
 }
 
-/// Solved directly and to the last digit.
+/// Solves the current system with the direct method, to nearly full precision.
 fn reference_solution(live: &LiveSolver) -> Vec<f64> {
     let system = live.system().to_system();
     let options = Options { method: MethodName::Direct, tolerance: 1e-12, ..Options::default() };

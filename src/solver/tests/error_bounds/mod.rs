@@ -1,4 +1,5 @@
-//! Proven bounds against the true error, and probable ones against how often they may fail.
+//! Tests of error bounds. Proven bounds are checked against the true error, and the others against
+//! their allowed failure rate.
 
 mod backward_push;
 mod entry_solver;

@@ -1,5 +1,5 @@
-//! A storm of random changes of random H-matrices: whatever the bound says is held against the exact
-//! solution of the system as it then is.
+//! Applies many random updates to random H-matrices, and checks every proven bound against the
+//! exact solution of the current system.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
@@ -9,13 +9,13 @@ use crate::advanced::random::{uniform, uniform_index, uniform_signed};
 use crate::advanced::{LinearSystem, MatrixArrays, Rows};
 use crate::bounds::{ComponentwiseBound, ScalingVector, SearchLimits, find};
 
-/// A power of ten, mostly 1.
+/// Returns a random power of ten between 1e-120 and 1e120, most often 1.
 fn random_scale(rng: &mut ChaCha8Rng) -> f64 {
     let exponents = [0, 0, 0, 3, -3, 40, -40, 120, -120];
     10f64.powi(exponents[uniform_index(rng, exponents.len())])
 }
 
-/// A dense copy that changes, every entry stored.
+/// A dense model of a changing system, with an approximate solution.
 struct Model {
     n: usize,
     matrix: Vec<f64>,
@@ -24,8 +24,8 @@ struct Model {
 }
 
 impl Model {
-    /// Rows dominant in the measure of a random `v`, so an H-matrix, with rows and columns scaled; some
-    /// rows stand alone.
+    /// Creates a randomly scaled system whose rows are dominant after scaling the columns by a
+    /// random `v`, which makes it an H-matrix. Some rows have only a diagonal entry.
     fn random(rng: &mut ChaCha8Rng) -> Self {
         let n = 1 + uniform_index(rng, 7);
         let v: Vec<f64> = (0..n).map(|_| 0.1 + uniform(rng)).collect();
@@ -51,7 +51,7 @@ impl Model {
         model
     }
 
-    /// An `x` near the solution, or the solution rounded.
+    /// Sets `x` to the exact solution, either rounded or slightly perturbed.
     fn solve(&mut self, rng: &mut ChaCha8Rng) {
         let perturbation = [0.0, 1e-14, 1e-8, 1e-2][uniform_index(rng, 4)];
         if let Some(exact) = exact::solution(&self.matrix, &self.rhs) {
@@ -66,14 +66,15 @@ impl Model {
 
     fn system(&self) -> LinearSystem {
         let arrays = MatrixArrays::Dense { values: self.matrix.clone() };
-        LinearSystem::assemble(self.n, self.n, arrays, self.rhs.clone()).expect("finite")
+        LinearSystem::assemble(self.n, self.n, arrays, self.rhs.clone())
+            .expect("all values are finite")
     }
 
     fn find_scaling(&self) -> Option<ScalingVector> {
         find(self.system().rows(), SearchLimits::default()).ok()
     }
 
-    /// One random change, told to the witness.
+    /// Applies one random edit to `A` or `b`, and keeps `scaling` up to date.
     fn update(&mut self, scaling: &mut ScalingVector, rng: &mut ChaCha8Rng) {
         let (n, row) = (self.n, uniform_index(rng, self.n));
         if uniform(rng) < 0.3 {
@@ -94,18 +95,20 @@ impl Model {
     }
 }
 
-/// What a storm came to.
+/// Counts of the cases that a run exercised.
 #[derive(Debug, Default)]
 pub struct Coverage {
     pub updates: u64,
     pub proven: u64,
     pub invalidated: u64,
     pub repaired: u64,
-    /// Bounds within a million times the true error or its last digit.
+    /// The number of bounds within a factor of 10⁶ of the true error, or of the rounding error of
+    /// `x` if that is larger.
     pub tight: u64,
 }
 
-/// Lets `changes` pass; every bound after every change must hold.
+/// Applies at least `updates` random updates, and asserts that every bound holds after each of
+/// them.
 pub fn run_updates(updates: u64, seed: u64) -> Coverage {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut coverage = Coverage::default();
@@ -132,7 +135,7 @@ pub fn run_updates(updates: u64, seed: u64) -> Coverage {
     coverage
 }
 
-/// By pushes, or by a search.
+/// Restores a valid scaling vector, either by local repair or by a new search.
 fn repair(
     model: &Model,
     mut scaling: ScalingVector,
@@ -154,11 +157,12 @@ fn check(model: &Model, scaling: &ScalingVector, coverage: &mut Coverage) {
     let x_norm = model.x.iter().fold(0.0, |max: f64, x| max.max(x.abs()));
     let Some(overall) = bound.norm_bound(x_norm) else { return };
     let exact = exact::solution(&model.matrix, &model.rhs);
-    let exact = exact.expect("a matrix with a witness is not singular");
+    let exact = exact.expect("a matrix with a scaling vector is nonsingular");
     let (mut worst, mut norm) = (Exact::from_f64(0.0), Exact::from_f64(0.0));
     for (index, (exact, x)) in exact.into_iter().zip(&model.x).enumerate() {
         let error = exact::error(&exact, *x);
-        let entry_bound = bound.entry_bound(index).expect("as the whole");
+        let entry_bound =
+            bound.entry_bound(index).expect("entry bounds exist if the norm bound does");
         exact::assert_within(&error, entry_bound, (index, &model.matrix, &model.rhs, &model.x));
         worst = worst.max(error);
         norm = norm.max(exact.abs());
@@ -166,7 +170,12 @@ fn check(model: &Model, scaling: &ScalingVector, coverage: &mut Coverage) {
     exact::assert_within(&worst, overall.absolute, (&model.matrix, &model.rhs, &model.x));
     if let Some(relative) = overall.relative {
         let limit = Exact::from_f64(relative).times(&norm);
-        assert!(!worst.exceeds(&limit), "{:e} of {:e}: {overall:?}", worst.to_f64(), norm.to_f64());
+        assert!(
+            !worst.exceeds(&limit),
+            "error {:e}, solution norm {:e}: {overall:?}",
+            worst.to_f64(),
+            norm.to_f64()
+        );
     }
     coverage.proven += 1;
     let reference = worst.to_f64().max(f64::EPSILON * norm.to_f64());
@@ -176,7 +185,7 @@ fn check(model: &Model, scaling: &ScalingVector, coverage: &mut Coverage) {
 #[test]
 fn proven_bounds_hold_under_random_updates() {
     let coverage = run_updates(100_000, 1);
-    // Not because nothing is ever proven.
+    // Make sure that the test does not pass vacuously.
     assert!(coverage.proven * 10 > coverage.updates * 8, "{coverage:?}");
     assert!(coverage.tight * 2 > coverage.proven, "{coverage:?}");
     assert!(coverage.invalidated > 500 && coverage.repaired > 200, "{coverage:?}");

@@ -1,4 +1,4 @@
-//! The bounds that witnesses sign, against residuals in whole numbers.
+//! Checks the residual bounds that validators sign against residuals computed in exact arithmetic.
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -44,7 +44,7 @@ fn residual_bounds_hold_even_at_rounding_level() {
         );
         assert!(
             case % 3 > 0 || bounds.norm < 1.001 * residual.to_f64().sqrt() + 1e-28,
-            "{case} is not tight"
+            "case {case}: the bound is not tight"
         );
         assert_eq!(replica.residual_bounds(&vec![f64::NAN; order]).norm, f64::INFINITY);
     }

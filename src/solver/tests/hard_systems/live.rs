@@ -1,5 +1,5 @@
-//! Live systems that are changed through singular, unbalanced and badly scaled ones: after each change the session
-//! says what a new one says of the same system.
+//! Tests of live systems that updates make singular, inconsistent or badly scaled. After each
+//! update, the live solver must agree with a cold solve of the same system.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::tests::support::{Dense, LiveSolver, TestRng, system_from_dense};
 use crate::types::timer::StepTimer;
 use crate::{Change, Options, Update};
 
-/// Works until the solver is idle, and counts the setups.
+/// Runs the solver until it is idle, and returns the number of setups.
 fn setups_until_idle(live: &mut LiveSolver) -> usize {
     let (solver, mut timer) = (&mut live.0, StepTimer::start(None));
     solver.replan();
@@ -26,13 +26,13 @@ fn setups_until_idle(live: &mut LiveSolver) -> usize {
     setups
 }
 
-/// A grid that is switched and loaded.
+/// A power grid whose lines are switched and whose loads change.
 struct Grid {
     a: Dense,
     b: Vec<f64>,
     lines: Vec<((usize, usize), f64)>,
     is_open: Vec<bool>,
-    /// What holds each bus to the ground.
+    /// The conductance from each bus to ground.
     grounds: Vec<f64>,
 }
 
@@ -67,7 +67,7 @@ impl Grid {
         a
     }
 
-    /// Something happens; what the session is told.
+    /// Applies a random event to the grid, and returns the corresponding update.
     fn random_update(&mut self, rng: &mut TestRng) -> Update {
         let before = (self.a.clone(), self.b.clone());
         let bus = rng.below(self.b.len());
@@ -78,7 +78,7 @@ impl Grid {
             }
             2 => self.grounds[bus] = if self.grounds[bus] == 0.0 { rng.eighths() } else { 0.0 },
             3 => {
-                // An angle that is held by a big number.
+                // Pin the voltage angle with a large penalty, or release it.
                 let weight = if self.grounds[bus] > 100.0 {
                     0.0
                 } else {
@@ -88,7 +88,7 @@ impl Grid {
                 self.b[bus] = weight * rng.integer(4) / 8.0;
             }
             4 => {
-                // What balances the whole, if it can.
+                // Balance the total load.
                 self.b[bus] -= self.b.iter().sum::<f64>();
             }
             _ => self.b[bus] += rng.integer(8) / 8.0,
@@ -109,7 +109,7 @@ impl Grid {
     }
 }
 
-/// What the systems of a sequence were.
+/// Counts of the kinds of system that the test encountered.
 #[derive(Default)]
 struct Coverage {
     singular: usize,
@@ -123,7 +123,8 @@ pub fn live_solve(a: &Dense, b: &[f64], options: Options) -> LiveSolver {
     live
 }
 
-/// Holds the session against a new solve of the same system; how that ended.
+/// Asserts that `live` agrees with a cold solve of the same system. Returns whether the cold solve
+/// converged, and whether all unknowns are determined.
 fn compare_with_cold(live: &mut LiveSolver, a: &Dense, b: &[f64], context: &str) -> (bool, bool) {
     let cold = solve(system_from_dense(a, b.to_vec()), Options::default());
     let is_solved = matches!(cold.outcome, Outcome::Converged { .. });
@@ -137,18 +138,22 @@ fn compare_with_cold(live: &mut LiveSolver, a: &Dense, b: &[f64], context: &str)
     assert_eq!(summarize(live.undetermined()), summarize(&cold.undetermined), "{context}");
     if is_solved {
         let bound = live.error_bound().absolute;
-        assert!(bound.is_finite() || cold.error_bound.is_infinite(), "no bound: {context}");
+        assert!(
+            bound.is_finite() || cold.error_bound.is_infinite(),
+            "missing error bound: {context}"
+        );
         let bound = bound + cold.error_bound;
         let x = live.copy_x();
         assert_solved(a, b, &x, 1e-8, context);
         let error = x.iter().zip(&cold.x).map(|(x, cold)| (x - cold).abs()).fold(0.0, f64::max);
-        assert!(error <= bound, "{error:e} above {bound:e}: {context}");
-        assert!(error <= 1e-5 * max_abs(&cold.x).max(1e-3), "off by {error:e}: {context}");
+        assert!(error <= bound, "error {error:e} > bound {bound:e}: {context}");
+        assert!(error <= 1e-5 * max_abs(&cold.x).max(1e-3), "error {error:e}: {context}");
     }
     (is_solved, cold.undetermined.is_empty())
 }
 
-/// Small matrices of whole numbers, which are singular now and then: an equation twice, a source without a load.
+/// Uses small integer matrices that updates occasionally make singular, for example by duplicating
+/// an equation.
 #[test]
 fn new_singularity_is_detected_even_if_x_still_solves() {
     let mut singular = 0;
@@ -181,14 +186,15 @@ fn new_singularity_is_detected_even_if_x_still_solves() {
             }
             live.apply(&update).unwrap();
             live.settle();
-            let context = format!("seed {seed}, turn {round}, A = {a:?}, b = {b:?}");
+            let context = format!("seed {seed}, round {round}, A = {a:?}, b = {b:?}");
             singular += usize::from(!compare_with_cold(&mut live, &a, &b, &context).1);
         }
     }
-    assert!(singular > 400, "{singular} of 2,400");
+    assert!(singular > 400, "only {singular} of 2,400 systems were singular");
 }
 
-/// The tolerance is beyond double precision beside such switches, and `x` is right: a new solve says so.
+/// With such large conductances the tolerance is unreachable in double precision, but `x` is
+/// correct, and a cold solve accepts it.
 #[test]
 fn live_solve_settles_at_rounding_floor_like_cold_solve() {
     let mut a: Dense = vec![vec![0.0; 4]; 4];
@@ -200,13 +206,13 @@ fn live_solve_settles_at_rounding_floor_like_cold_solve() {
     a[0][0] += 1.0;
     let mut b = vec![-5.0, -3.0, 5.0, 4.0];
     let mut live = live_solve(&a, &b, Options::default());
-    compare_with_cold(&mut live, &a, &b, "as it was opened");
+    compare_with_cold(&mut live, &a, &b, "before the update");
     b[2] += 0.5;
     let mut update = Update::default();
     update.edit_rhs(2, Change::Add(0.5), None);
     live.apply(&update).unwrap();
     live.settle();
-    compare_with_cold(&mut live, &a, &b, "changed");
+    compare_with_cold(&mut live, &a, &b, "after the update");
 }
 
 fn check(seed: u64, coverage: &mut Coverage) {
@@ -216,7 +222,7 @@ fn check(seed: u64, coverage: &mut Coverage) {
     for round in 0..8 {
         let update = grid.random_update(&mut rng);
         live.apply(&update).unwrap();
-        let context = format!("seed {seed}, change {round}, A = {:?}, b = {:?}", grid.a, grid.b);
+        let context = format!("seed {seed}, round {round}, A = {:?}, b = {:?}", grid.a, grid.b);
         live.settle();
         let (is_solved, is_determined) = compare_with_cold(&mut live, &grid.a, &grid.b, &context);
         coverage.singular += usize::from(!is_determined);
@@ -225,7 +231,8 @@ fn check(seed: u64, coverage: &mut Coverage) {
     }
 }
 
-/// Beside a slack that is held by a big number, and without any slack: changes of loads solve with the factor there is.
+/// Load changes must reuse the existing factorization, both with a slack bus pinned by a large
+/// penalty and without a slack bus.
 #[test]
 fn factorization_is_reused_while_only_b_changes() {
     let mut a: Dense = vec![vec![0.0; 40]; 40];
@@ -242,9 +249,9 @@ fn factorization_is_reused_while_only_b_changes() {
             }
             live.apply(&update).unwrap();
             let setups = setups_until_idle(&mut live);
-            assert!(round == 0 || setups == 0, "{setups} set-ups, ground {ground:e}");
+            assert!(round == 0 || setups == 0, "{setups} setups, ground {ground:e}");
             assert!(live.is_settled());
-            assert_solved(&a, &b, &live.copy_x(), 1e-8, "a load has moved");
+            assert_solved(&a, &b, &live.copy_x(), 1e-8, "after moving a load");
         }
         a[0][0] -= ground;
     }

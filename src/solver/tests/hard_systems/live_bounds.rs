@@ -1,11 +1,13 @@
-//! Live systems of which nothing is proven: whatever method keeps them, each state says how far off it is.
+//! Tests that live systems without a proven bound still report an error estimate, with every
+//! method.
 
 use super::live::live_solve;
 use super::{connect, max_abs};
 use crate::tests::support::{Dense, TestRng, dense_solution, system_from_dense};
 use crate::{BoundKind, Change, MethodName, Options, Update};
 
-/// Springs, some of which push where others pull.
+/// Returns the stiffness matrix of a random spring network, with off-diagonal entries of both
+/// signs.
 fn stiffness_matrix(rng: &mut TestRng, n: usize) -> Dense {
     let mut a = vec![vec![0.0; n]; n];
     for i in 1..n {
@@ -18,7 +20,8 @@ fn stiffness_matrix(rng: &mut TestRng, n: usize) -> Dense {
     a
 }
 
-/// A circuit with amplifiers: no symmetry, no dominance.
+/// Returns a matrix like that of a circuit with amplifiers: neither symmetric nor diagonally
+/// dominant.
 fn circuit_matrix(rng: &mut TestRng, n: usize) -> Dense {
     let mut a = vec![vec![0.0; n]; n];
     for (i, row) in a.iter_mut().enumerate() {
@@ -29,7 +32,8 @@ fn circuit_matrix(rng: &mut TestRng, n: usize) -> Dense {
     a
 }
 
-/// A load or an entry changes, in a symmetric matrix two.
+/// Changes one entry of `b` or `A`, preserving symmetry if `is_symmetric`, and returns the
+/// corresponding update.
 fn random_update(rng: &mut TestRng, a: &mut Dense, b: &mut [f64], is_symmetric: bool) -> Update {
     let (i, j) = (rng.below(b.len()), rng.below(b.len()));
     let mut update = Update::default();
@@ -47,7 +51,8 @@ fn random_update(rng: &mut TestRng, a: &mut Dense, b: &mut [f64], is_symmetric: 
     update
 }
 
-/// Counts states of which a new solve of the same system gives a bound, and errors above what the session says.
+/// Runs a sequence of updates. Counts in `states` the settled states for which a cold solve has a
+/// bound, and in `violations` those whose true error exceeds the live solver's bound.
 fn check(
     method: MethodName,
     is_symmetric: bool,
@@ -55,7 +60,7 @@ fn check(
     (states, violations): (&mut u32, &mut u32),
 ) {
     let mut rng = TestRng::seeded(30_000 + seed);
-    // Small ones are solved anew with each change of the matrix, large ones are not.
+    // Small systems are solved from scratch after each update of `A`, and large ones incrementally.
     let n = if seed < 4 { 202 } else { 5 + rng.below(25) };
     let mut a =
         if is_symmetric { stiffness_matrix(&mut rng, n) } else { circuit_matrix(&mut rng, n) };
@@ -66,7 +71,7 @@ fn check(
         let update = random_update(&mut rng, &mut a, &mut b, is_symmetric);
         live.apply(&update).unwrap();
         live.settle();
-        let context = format!("{method}, symmetric {is_symmetric}, seed {seed}, turn {round}");
+        let context = format!("{method}, symmetric {is_symmetric}, seed {seed}, round {round}");
         let cold = super::solve(system_from_dense(&a, b.clone()), options.clone());
         if !live.is_settled() || !cold.error_bound.is_finite() {
             continue;
@@ -75,7 +80,7 @@ fn check(
         assert_ne!(
             bound.kind,
             BoundKind::None,
-            "{context}: a new solve says {:e}",
+            "{context}: a cold solve has bound {:e}",
             cold.error_bound
         );
         let x = live.copy_x();
@@ -96,7 +101,7 @@ fn live_solve_has_bound_whenever_cold_solve_does() {
             check(method, is_symmetric, seed, (&mut states, &mut violations));
         }
     }
-    println!("{violations} of {states} above their bound");
+    println!("{violations} of {states} errors exceed their bound");
     assert!(states > 2_000, "{states}");
-    assert!(500 * violations <= states, "{violations} of {states}");
+    assert!(500 * violations <= states, "{violations} of {states} errors exceed their bound");
 }

@@ -1,4 +1,5 @@
-//! Systems that are singular in several ways at once, and others that only look so.
+//! Tests of systems with a multidimensional null space, and of nonsingular systems that only appear
+//! singular.
 
 use super::{connect, solve};
 use crate::advanced::Outcome;
@@ -8,7 +9,7 @@ use crate::tests::support::{Dense, TestRng, system_from_dense};
 use crate::types::outcome::Step;
 use crate::{CancelToken, Options};
 
-/// How many unknowns whole numbers of moderate size leave open.
+/// Returns the nullity of a matrix of moderately sized values, by Gaussian elimination.
 fn nullity(mut rows: Dense) -> usize {
     let n = rows.len();
     let mut rank = 0;
@@ -29,7 +30,8 @@ fn nullity(mut rows: Dense) -> usize {
     n - rank
 }
 
-/// A part of a system: a network with or without a ground, a product of low rank, a chain, an empty row.
+/// Returns a random diagonal block: a grounded or ungrounded network, a low-rank product, a Markov
+/// chain, or an empty row.
 fn random_block(rng: &mut TestRng) -> Dense {
     let kind = rng.below(5);
     let size = [5 + rng.below(60), 20 + rng.below(60), 3 + rng.below(6), 2 + rng.below(6)];
@@ -64,7 +66,7 @@ fn random_block(rng: &mut TestRng) -> Dense {
     a
 }
 
-/// Parts side by side, and how many unknowns they leave open.
+/// Returns a random block diagonal matrix with more than `min_size` rows, and its nullity.
 fn random_block_diagonal(rng: &mut TestRng, min_size: usize) -> (Dense, usize) {
     let (mut a, mut total_nullity): (Dense, usize) = (vec![], 0);
     while a.len() <= min_size {
@@ -77,7 +79,8 @@ fn random_block_diagonal(rng: &mut TestRng, min_size: usize) -> (Dense, usize) {
     (a, total_nullity)
 }
 
-/// Adds rows to others, and columns: what was open stays so, and no part is left for itself.
+/// Applies random elementary row and column operations, which couple the blocks but preserve the
+/// nullity.
 fn couple_blocks(rng: &mut TestRng, a: &mut Dense) {
     for _ in 0..a.len() / 2 {
         let (from, to) = (rng.below(a.len()), rng.below(a.len()));
@@ -94,7 +97,7 @@ fn couple_blocks(rng: &mut TestRng, a: &mut Dense) {
 
 #[test]
 fn full_nullity_is_reported() {
-    // The last ones have an empty row in a part that is singular by its numbers as well.
+    // The two extra seeds produce an empty row in a block that is also numerically singular.
     for seed in (0..1_000).chain([1910, 2225]) {
         let mut rng = TestRng::seeded(40_000 + seed);
         let min_size = if seed % 10 == 0 || seed > 1_000 { 200 } else { 8 };
@@ -106,7 +109,7 @@ fn full_nullity_is_reported() {
         let dot = |row: &Vec<f64>| row.iter().zip(&x_true).map(|(a, x)| a * x).sum();
         let b = a.iter().map(dot).collect();
         let result = solve(system_from_dense(&a, b), Options::default());
-        let context = format!("seed {seed}, {} unknowns, {total_nullity} open", a.len());
+        let context = format!("seed {seed}, {} unknowns, nullity {total_nullity}", a.len());
         assert!(
             matches!(result.outcome, Outcome::Converged { .. }),
             "{context}: {:?}",
@@ -140,7 +143,7 @@ fn cancelled_singular_solve_resumes_to_same_result() {
                     return (step, outcome, cold.undetermined().to_vec(), cold.solution().to_vec());
                 }
             }
-            panic!("the solve does not end");
+            panic!("the solve did not terminate");
         };
         let (steps, outcome, undetermined, x) = solve(usize::MAX);
         if undetermined.is_empty() {
@@ -175,7 +178,8 @@ fn large_kkt_system_is_not_reported_singular() {
         }
         for constraint in 0..constraints {
             for value in [4.0, 1.0, -2.0, 1.0] {
-                // The first is its own, so that no constraint follows from others.
+                // The first variable is unique to this constraint, so that the constraints are
+                // linearly independent.
                 let variable = match value {
                     4.0 => constraint,
                     _ => constraints + rng.below(variables - constraints),

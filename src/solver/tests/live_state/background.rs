@@ -1,11 +1,12 @@
-//! Set-ups that are made apart from their engine while costs change: whatever has changed by the time they
-//! come home, what is settled solves the system as it stands, and no bound is violated.
+//! Tests of background setups that run while the system is updated. Whatever has changed by the
+//! time a setup completes, a settled state solves the current system and all bounds hold.
 
 use super::*;
 use crate::CancelToken;
 use crate::advanced::{SetupJob, SetupResult};
 
-/// Changes `count` entries of `A` that are stored and as many of `b`, without taking away dominance.
+/// Updates `count` diagonal entries of `A` and `count` entries of `b`, preserving diagonal
+/// dominance.
 fn update_values(live: &mut LiveSolver, model: &mut Model, rng: &mut TestRng, count: usize) {
     let n = model.b.len();
     for _ in 0..count {
@@ -15,15 +16,15 @@ fn update_values(live: &mut LiveSolver, model: &mut Model, rng: &mut TestRng, co
         model.set_rhs(&mut update, row, value);
         let grown = model.a[row][row] * (1.0 + 0.2 * added.abs());
         model.set_entry(&mut update, row, row, grown);
-        live.apply_to_state(&update).expect("what the model holds is held");
+        live.apply_to_state(&update).expect("the expected old values match the model");
     }
 }
 
 fn run_setup(live: &mut LiveSolver, strategy: Strategy) -> SetupResult {
-    live.detach(strategy).unwrap_or_else(|| panic!("{strategy} has a set-up")).run()
+    live.detach(strategy).unwrap_or_else(|| panic!("{strategy} must have a setup to run")).run()
 }
 
-/// Takes over what was made, which must be of use.
+/// Installs a completed setup and returns its description. Panics if the installation fails.
 fn install_setup(live: &mut LiveSolver, setup: SetupResult) -> String {
     match live.install_setup(setup).end {
         WorkEnd::Prepared(preparation) => preparation.description,
@@ -31,7 +32,7 @@ fn install_setup(live: &mut LiveSolver, setup: SetupResult) -> String {
     }
 }
 
-/// A machine so slow that every setup is worth detaching.
+/// A timer that simulates a machine so slow that every setup is worth running in the background.
 struct SlowTimer;
 
 impl Timer for SlowTimer {
@@ -40,12 +41,13 @@ impl Timer for SlowTimer {
     }
 }
 
-/// Runs the solver like a server whose background setups complete a random number of steps later.
+/// A driver that runs the solver like a server whose background setups complete a random number of
+/// steps later.
 struct Session {
     live: LiveSolver,
     pending: Option<(Box<SetupJob>, usize)>,
     installed: usize,
-    /// Pieces of work that were done while a setup was running.
+    /// The number of steps taken while a setup was running.
     concurrent_steps: usize,
 }
 
@@ -62,7 +64,10 @@ impl Session {
             solver.install_setup(Ok(setup), elapsed, &mut SlowTimer);
             self.installed += 1;
         } else if let StepReport::Detached(job) = solver.advance(&mut SlowTimer) {
-            assert!(self.pending.replace((job, 1 + rng.below(6))).is_none(), "one at a time");
+            assert!(
+                self.pending.replace((job, 1 + rng.below(6))).is_none(),
+                "only one setup may run at a time"
+            );
         } else if let Some((_, steps_left)) = &mut self.pending {
             *steps_left -= 1;
             self.concurrent_steps += 1;
@@ -95,9 +100,9 @@ fn random_updates_are_solved_with_delayed_setups() {
         for step in 0..400 {
             let context = format!("seed {seed}, step {step}");
             let update = random_update(&mut rng, &mut model);
-            session.live.apply(&update).expect("what the model holds is held");
+            session.live.apply(&update).expect("the expected old values match the model");
             check_bound(&mut session.live, &model, &context);
-            // Some changes come before the last one is worked in.
+            // Sometimes apply the next update before this one is settled.
             if rng.below(3) == 0 {
                 session.step(&mut rng);
                 check_bound(&mut session.live, &model, &context);
@@ -121,7 +126,7 @@ fn random_updates_are_solved_with_delayed_setups() {
     assert!(settled > 1_200 && stopped < 250, "{settled} settled, {stopped} stopped");
     assert!(
         installed > 200 && concurrent_steps > 200,
-        "{installed} taken over, {concurrent_steps} meanwhile"
+        "{installed} setups installed, {concurrent_steps} concurrent steps"
     );
 }
 
@@ -134,16 +139,16 @@ fn outdated_background_factor_catches_up() {
     let plan = run_setup(&mut live, Strategy::FactorUpdate);
     update_values(&mut live, &mut model, &mut rng, 5);
     assert!(install_setup(&mut live, plan).starts_with("plan"));
-    let job = live.detach(Strategy::FactorUpdate).expect("a factor is next");
+    let job = live.detach(Strategy::FactorUpdate).expect("the factorization follows the plan");
     assert!(
         live.cost_estimates().iter().all(|estimate| estimate.strategy != Strategy::FactorUpdate)
     );
     update_values(&mut live, &mut model, &mut rng, 6);
     let factor = job.run();
     update_values(&mut live, &mut model, &mut rng, 6);
-    assert!(install_setup(&mut live, factor).starts_with("path engine"));
+    assert!(install_setup(&mut live, factor).starts_with("updatable factorization"));
     assert!(!live.is_settled());
-    // Nothing is factorised again: what waited is worked into the factor that came home.
+    // The pending updates must be applied to the installed factor, without a refactorization.
     let before = live.memory_bytes();
     let (mut touched, mut end) = (0, WorkEnd::Paused);
     while end == WorkEnd::Paused {
@@ -152,7 +157,7 @@ fn outdated_background_factor_catches_up() {
     }
     assert_eq!(end, WorkEnd::Settled);
     assert!(touched > 0 && live.memory_bytes() <= before);
-    check_settled(&mut live, &model, 1e-8, "after the catching up");
+    check_settled(&mut live, &model, 1e-8, "after catching up");
 }
 
 #[test]
@@ -166,7 +171,7 @@ fn factorization_backs_off_when_updates_outpace_it() {
     for _ in 0..300 {
         let job = live.detach(Strategy::FactorUpdate);
         attempts += usize::from(job.is_some());
-        // Everything changes while it is out.
+        // Update every row while the job is running.
         for row in 0..n {
             let mut update = Update::default();
             let grown = model.a[row][row] * 1.001;
@@ -178,16 +183,16 @@ fn factorization_backs_off_when_updates_outpace_it() {
             live.install_setup(job.run());
         }
     }
-    // 64 changes are waited for, twice as many each time, up to 1,024 here.
+    // The backoff starts at 64 updates and doubles each time, up to 1,024 here.
     let max_attempts = 4 + updates / 1_024;
-    // Each attempt is a plan and a factor.
+    // Each attempt consists of two jobs: a plan and a factorization.
     assert!(
         (2..=2 * max_attempts).contains(&attempts),
-        "{attempts}, at most {max_attempts} were to be made"
+        "{attempts} jobs, expected at most {max_attempts} attempts of two jobs each"
     );
     update_values(&mut live, &mut model, &mut rng, 1);
     assert_eq!(live.settle(), None);
-    check_settled(&mut live, &model, 1e-8, "after the storm");
+    check_settled(&mut live, &model, 1e-8, "after the burst of updates");
 }
 
 #[test]
@@ -201,7 +206,8 @@ fn scaling_search_backs_off_when_updates_invalidate_it() {
     for round in 0..400 {
         let job = live.detach(Strategy::Relaxation);
         attempts += usize::from(job.is_some());
-        // Some diagonals fall so far that their rows sink, and rise again.
+        // Alternately shrink some diagonal entries enough to invalidate the scaling vector, and
+        // restore some.
         for _ in 0..10 {
             let mut update = Update::default();
             let row = rng.below(144);
@@ -212,10 +218,13 @@ fn scaling_search_backs_off_when_updates_invalidate_it() {
         }
         if let Some(job) = job {
             live.install_setup(job.run());
-            check_bound(&mut live, &model, "after a search in the storm");
+            check_bound(&mut live, &model, "after a search during the updates");
         }
     }
-    assert!((2..=16 + updates / 16).contains(&attempts), "{attempts} of {updates}, {nonzeros}");
+    assert!(
+        (2..=16 + updates / 16).contains(&attempts),
+        "{attempts} searches, {updates} updates, {nonzeros} nonzeros"
+    );
     for row in 0..144 {
         let mut update = Update::default();
         model.set_entry(&mut update, row, row, 4.5);
@@ -224,8 +233,8 @@ fn scaling_search_backs_off_when_updates_invalidate_it() {
     while let Some(job) = live.detach(Strategy::Relaxation) {
         install_setup(&mut live, job.run());
     }
-    assert_eq!(live.error_bound().kind, BoundKind::Proven, "when the storm is over");
-    check_bound(&mut live, &model, "when the storm is over");
+    assert_eq!(live.error_bound().kind, BoundKind::Proven, "after the burst of updates");
+    check_bound(&mut live, &model, "after the burst of updates");
 }
 
 #[test]
@@ -236,10 +245,12 @@ fn background_scaling_vector_is_checked_against_current_matrix() {
         let mut model = Model::from_system(&system);
         let mut rng = TestRng::seeded(32);
         let mut live = relaxable_live(system.clone());
-        let job = live.detach(Strategy::Relaxation).expect("weak dominance needs a search");
+        let job = live
+            .detach(Strategy::Relaxation)
+            .expect("a weakly dominant matrix needs a search for a scaling vector");
         update_values(&mut live, &mut model, &mut rng, changed);
         if !holds {
-            // No H-matrix any more: a row is far from dominant.
+            // Make one row so far from dominant that `A` is no longer an H-matrix.
             let mut update = Update::default();
             let halved = 0.2 * model.a[60][60];
             model.set_entry(&mut update, 60, 60, halved);
@@ -256,7 +267,7 @@ fn background_scaling_vector_is_checked_against_current_matrix() {
     }
 }
 
-/// Taken over before its first step, so that nothing is set up.
+/// Returns a solver that went live before its first step, so that no setup has run yet.
 fn unprepared(system: LinearSystem, options: Options) -> LiveSolver {
     let analysis = Analysis::new(&system);
     LiveSolver::from_cold(ColdSolve::new(system, analysis, None, options).unwrap())
@@ -286,7 +297,7 @@ fn setup_for_older_matrix_solves_current_one() {
             );
             update_values(&mut live, &mut model, &mut rng, 10);
             if method != MethodName::Cg {
-                // The pattern grows between one step and the next.
+                // Add entries to the sparsity pattern between setup steps.
                 let mut update = Update::default();
                 let (row, col) = (rng.below(150), 150 + rng.below(150));
                 model.set_entry(&mut update, row, col, -0.1);
@@ -307,7 +318,8 @@ fn stale_factor_is_rebuilt_when_cheaper_than_iterating() {
     let system = gallery::poisson_2d(20, 1).unwrap();
     let mut model = Model::from_system(&system);
     let mut live = solved_by(system, MethodName::Direct);
-    // Half as much again: each refinement leaves nearly half of the residual.
+    // With `A` scaled by 1.48, each refinement step with the stale factor leaves nearly half of the
+    // residual.
     let mut update = Update::default();
     for row in 0..model.b.len() {
         for col in 0..model.b.len() {
@@ -331,8 +343,9 @@ fn stale_factor_is_rebuilt_when_cheaper_than_iterating() {
         }
     }
     assert!(rebuild_at.is_some_and(|call| call <= 3), "{rebuild_at:?}");
-    // It goes on while its successor is made, and ends where that takes its place.
-    let job = live.detach(Strategy::Iteration).expect("a renewal");
+    // The run continues with the stale factor while the new one is built, and ends when that is
+    // installed.
+    let job = live.detach(Strategy::Iteration).expect("a rebuild is due");
     assert!(live.cost_estimates().iter().any(|estimate| estimate.strategy == Strategy::Iteration));
     live.work(Strategy::Iteration, 1);
     install_setup(&mut live, job.run());
@@ -354,10 +367,13 @@ fn lost_setup_does_not_prevent_settling() {
     for strategy in [Strategy::FactorUpdate, Strategy::Relaxation] {
         let mut live = solved_by(system.clone(), MethodName::Hybrid);
         let mut model = Model::from_system(&system);
-        drop(live.detach(strategy).expect("something to set up"));
+        drop(live.detach(strategy).expect("a setup is due"));
         update_values(&mut live, &mut model, &mut rng, 3);
-        live.fail_setup("its worker failed");
-        assert!(live.detach(strategy).is_none(), "{strategy} waits for changes");
+        live.fail_setup("the worker failed");
+        assert!(
+            live.detach(strategy).is_none(),
+            "{strategy} must wait for more updates before retrying"
+        );
         assert_eq!(live.settle(), None, "{strategy}");
         check_settled(&mut live, &model, 1e-8, strategy.as_str());
     }

@@ -1,10 +1,11 @@
-//! The set-ups of a first solve, made apart from it: without changes it comes to what it would have come to
-//! by itself, to the bit; with changes on the way a live engine takes it over and they are worked in.
+//! Tests of background setups during the initial solve. Without updates, the result is
+//! bit-identical to that of an inline setup. If updates arrive, a live solve takes over the setup
+//! and solves them.
 
 use super::*;
 use crate::advanced::{SetupJob, SetupResult};
 
-/// The methods with a set-up worth leaving for, on systems that they solve.
+/// Returns the methods whose setup can run in the background, each with a system that it solves.
 fn cases() -> Vec<(&'static str, LinearSystem, Options)> {
     let options = |method, preconditioner| Options { method, preconditioner, ..Options::default() };
     let (amg, ilu) = (Some(PreconditionerName::Amg), Some(PreconditionerName::Ilu));
@@ -21,15 +22,18 @@ fn cases() -> Vec<(&'static str, LinearSystem, Options)> {
 
 fn cold_solve(system: LinearSystem, options: Options) -> ColdSolve {
     let analysis = Analysis::new(&system);
-    ColdSolve::new(system, analysis, None, options).expect("a method that fits")
+    ColdSolve::new(system, analysis, None, options).expect("the method is suitable")
 }
 
-/// Solves with every set-up made apart; how many there were.
+/// Runs the solve with every setup detached as a job, and returns the number of setups.
 fn solve_with_background_setups(cold: &mut ColdSolve) -> usize {
     let mut setups = 0;
     loop {
         if let Some(job) = SetupJob::for_cold_solve(cold, 7) {
-            assert!(cold.is_awaiting_setup() && !cold.can_detach(), "one at a time");
+            assert!(
+                cold.is_awaiting_setup() && !cold.can_detach(),
+                "only one setup may run at a time"
+            );
             assert_eq!((job.strategy(), job.version()), (Strategy::Iteration, 7));
             assert!(job.peak_bytes() >= 12 * cold.system().nonzeros() as u64);
             job.run().install_into(cold);
@@ -56,7 +60,7 @@ fn background_setup_gives_same_result_as_inline() {
 
 #[test]
 fn failed_background_setup_switches_method() {
-    // A factorisation of 1 MB at most: hybrid goes on with what fits.
+    // The factorization does not fit in 1 MB, so `hybrid` switches to a method that does.
     let system = gallery::poisson_2d(80, 1).unwrap();
     let options = Options { max_memory_bytes: 1_000_000, ..Options::default() };
     let mut expected = cold_solve(system.clone(), options.clone());
@@ -89,7 +93,10 @@ fn updates_during_first_setup_are_solved() {
             model.set_entry(&mut update, row, row, value);
             model.set_rhs(&mut update, row, 10.0 * rng.number());
             live.apply(&update).unwrap();
-            assert!(live.detach(Strategy::Iteration).is_none(), "{name}: one at a time");
+            assert!(
+                live.detach(Strategy::Iteration).is_none(),
+                "{name}: only one setup may run at a time"
+            );
         }
         let end = live.install_setup(job.run()).end;
         assert!(matches!(end, WorkEnd::Prepared(_)), "{name}: {end:?}");
@@ -105,22 +112,27 @@ fn lost_first_setup_is_redone_inline() {
     drop(SetupJob::for_cold_solve(&mut cold, 0).unwrap());
     cold.abandon_setup();
     assert!(!cold.is_awaiting_setup());
-    // All of it: what was lost once may be lost for ever.
+    // All remaining setups run inline, because a job that was lost once may be lost again.
     while !matches!(cold.step(), Step::Finished(_)) {
         assert!(!cold.can_detach());
     }
     assert!(matches!(cold.outcome(), Some(crate::advanced::Outcome::Converged { .. })));
 }
 
-/// What is home when the solve is told to begin anew was made for another method.
+/// A setup that completes after a method switch was built for the old method, and must be
+/// discarded.
 #[test]
 fn setup_for_replaced_method_is_discarded() {
     let (_, system, options) = cases().swap_remove(2);
     let mut cold = cold_solve(system, options);
     let setup: SetupResult = SetupJob::for_cold_solve(&mut cold, 0).unwrap().run();
     let report = cold.correct(crate::advanced::Correction::SwitchMethod).unwrap();
-    assert!(cold.is_awaiting_setup(), "it is still out");
+    assert!(cold.is_awaiting_setup(), "the old setup must still be pending");
     setup.install_into(&mut cold);
-    assert!(solve_with_background_setups(&mut cold) > 0, "{} is set up for itself", report.method);
+    assert!(
+        solve_with_background_setups(&mut cold) > 0,
+        "{} must run its own setup",
+        report.method
+    );
     assert!(matches!(cold.outcome(), Some(crate::advanced::Outcome::Converged { .. })));
 }

@@ -1,5 +1,5 @@
-//! Changes that come while a method is on its way: what the end of its run is said to solve, against the
-//! products of a plain copy of that version.
+//! Tests of updates that arrive during an iterative run. The version that a run claims to have
+//! solved is checked against a dense copy of that version.
 
 use std::rc::Rc;
 
@@ -7,7 +7,7 @@ use super::*;
 
 const TOLERANCE: f64 = 1e-8;
 
-/// Every version that there was, in the plainest form.
+/// Dense copies of every version of the system.
 struct History {
     a: Vec<Rc<Dense>>,
     b: Vec<Vec<f64>>,
@@ -45,19 +45,22 @@ impl History {
         self.a.push(Rc::new(a));
     }
 
-    /// `‖b − A x‖₂` and `‖b‖₂` of a version.
+    /// Returns `‖b − A x‖₂` and `‖b‖₂` for the given version.
     fn residual_norm(&self, version: u64, x: &[f64]) -> (f64, f64) {
         let index = version as usize;
         let model = Model { a: Dense::clone(&self.a[index]), b: self.b[index].clone() };
         (model.residual_norm(x), model.rhs_norm())
     }
 
-    /// The version that the state is said to solve; that it does is checked.
+    /// Returns the version that the solver reports as settled, after asserting that `x` solves it.
     fn settled_version(&self, live: &LiveSolver) -> Option<u64> {
         let settlement = live.settlement()?;
         let (norm, rhs_norm) = self.residual_norm(settlement.version, &live.copy_x());
         let version = settlement.version;
-        assert!(norm <= TOLERANCE * rhs_norm, "version {version}: {norm:e} of {rhs_norm:e}");
+        assert!(
+            norm <= TOLERANCE * rhs_norm,
+            "version {version}: ‖r‖ = {norm:e}, ‖b‖ = {rhs_norm:e}"
+        );
         assert!(norm <= settlement.residual_norm * (1.0 + 1e-6), "version {version}");
         assert!(settlement.residual_norm <= settlement.residual_threshold, "version {version}");
         let is_current = version == self.last() as u64;
@@ -66,8 +69,8 @@ impl History {
     }
 }
 
-/// Lets the method work an iteration at a time while changes come with each; the versions that were
-/// solved, the present one never among them.
+/// Alternates between an update and a single iteration, and returns the versions that were settled.
+/// Asserts that the current version never is.
 fn iterate_under_updates(
     live: &mut LiveSolver,
     history: &mut History,
@@ -79,7 +82,10 @@ fn iterate_under_updates(
         update(live, history, round);
         let report = live.work(Strategy::Iteration, 1);
         assert!(!matches!(report.end, WorkEnd::Failed(_)), "{:?}", report.end);
-        assert!(!live.is_settled(), "round {round} was to bring too much to be settled");
+        assert!(
+            !live.is_settled(),
+            "round {round}: the update is too large to settle in one iteration"
+        );
         if let Some(version) = history.settled_version(live) {
             solved.push(version);
         }
@@ -89,7 +95,8 @@ fn iterate_under_updates(
     solved
 }
 
-/// A system whose method needs several iterations, live and solved.
+/// Returns a solved live solver that uses the given method and preconditioner, and a history that
+/// starts at its system.
 fn live_with_history(
     system: LinearSystem,
     method: MethodName,
@@ -128,7 +135,10 @@ fn run_solves_its_start_version_despite_rhs_updates() {
         });
         let last = solved.last().copied().unwrap_or(0);
         assert!(solved.len() >= 8, "{method}: {} versions were solved", solved.len());
-        assert!(last + 80 >= rounds as u64, "{method}: version {last} is the latest of {rounds}");
+        assert!(
+            last + 80 >= rounds as u64,
+            "{method}: the latest settled version is {last} of {rounds}"
+        );
     }
 }
 
@@ -153,7 +163,7 @@ fn run_solves_its_start_version_despite_matrix_updates() {
         let solved = iterate_under_updates(&mut live, &mut history, 500, |live, history, round| {
             let row = rng.below(live.order());
             match round % 3 {
-                // CG keeps its symmetric matrix.
+                // A diagonal update preserves the symmetry that CG needs.
                 0 => {
                     let value = history.a[history.last()][row][row] * (1.0 + 0.02 * rng.number());
                     history.update_entries(live, &[(row, row, value)]);
@@ -168,11 +178,12 @@ fn run_solves_its_start_version_despite_matrix_updates() {
         });
         let last = solved.last().copied().unwrap_or(0);
         assert!(solved.len() >= 8, "{method}: {} versions were solved", solved.len());
-        assert!(last + 120 >= 500, "{method}: version {last} is the latest");
+        assert!(last + 120 >= 500, "{method}: the latest settled version is {last}");
     }
 }
 
-/// New entries with every iteration: the rows are merged with them on the way.
+/// Inserts new entries before every iteration, which forces overlay merges during a run. Returns
+/// the settled versions.
 fn iterate_under_insertions(rounds: usize, entries_per_round: usize) -> Vec<u64> {
     let system = gallery::convection_diffusion(9, 3.0, 4).unwrap();
     let (mut live, mut history) =
@@ -196,7 +207,7 @@ fn entries_inserted_during_run_belong_to_later_version() {
 
 #[test]
 fn no_version_settles_if_start_snapshot_overflows() {
-    // A run takes some twenty iterations, and 1,024 entries are remembered.
+    // A run takes about twenty iterations, and its snapshot records at most 1,024 changed entries.
     let solved = iterate_under_insertions(50, 400);
     assert!(solved.iter().all(|version| *version == 0), "{solved:?}");
 }
@@ -210,7 +221,7 @@ fn unfinished_relaxation_clears_settlement() {
     let version = history.settled_version(&live);
     assert_eq!(version, Some(0));
     (0..900).for_each(|row| history.update_rhs(&mut live, row, 1.5));
-    assert_eq!(history.settled_version(&live), Some(0), "x has not moved");
+    assert_eq!(history.settled_version(&live), Some(0), "x has not changed");
     let report = live.work(Strategy::Relaxation, 1);
     assert_eq!((report.end, live.settlement()), (WorkEnd::Paused, None));
     history.update_rhs(&mut live, 3, 1.5);

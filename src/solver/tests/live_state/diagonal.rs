@@ -1,5 +1,5 @@
-//! Methods that know no more of `A` than its diagonal follow its changes without another set-up, also when
-//! they come on the way.
+//! Tests that methods whose setup uses only the diagonal of `A` follow diagonal updates without a
+//! new setup, even during a run.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn check_diagonal_updates(method: MethodName, seed: u64) {
             let grown = original[row] * 10f64.powf(1.5 + 1.5 * rng.number());
             let mut update = Update::default();
             model.set_entry(&mut update, row, row, grown);
-            live.apply_to_state(&update).expect("what the model holds is held");
+            live.apply_to_state(&update).expect("the expected old values match the model");
             if rng.below(2) == 0 {
                 setups += u32::from(matches!(
                     live.work(Strategy::Iteration, 1).end,
@@ -43,7 +43,7 @@ fn check_diagonal_updates(method: MethodName, seed: u64) {
         assert_eq!(end, WorkEnd::Settled, "{context}");
         check_settled(&mut live, &model, 1e-8, &context);
     }
-    assert!(setups <= 1, "{method}: {setups} set-ups");
+    assert!(setups <= 1, "{method}: {setups} setups");
 }
 
 #[test]

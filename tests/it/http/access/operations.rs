@@ -1,14 +1,15 @@
-//! Every operation of the description, and every message over a WebSocket, asked with every kind of credential.
+//! Tests every operation in the OpenAPI document, and every WebSocket message, with every kind of
+//! credential.
 //!
-//! | credential | answer |
+//! | credential | response |
 //! |---|---|
 //! | none | 401 `authentication-required` |
-//! | malformed, unknown, expired, not yet valid, for somebody else, by somebody else, forged | 401 `invalid-credentials` |
-//! | one without the right that the operation needs | 403 `insufficient-permissions` |
-//! | another tenant's | 404 `unknown-session` where a session is named, else it is served |
-//! | one with the right | it is served |
+//! | malformed, unknown, expired, not yet valid, wrong audience, wrong issuer, forged | 401 `invalid-credentials` |
+//! | lacks the required permission | 403 `insufficient-permissions` |
+//! | belongs to another tenant | 404 `unknown-session` if the request names a session, otherwise success |
+//! | has the required permission | success |
 //!
-//! What needs no key is served in any case.
+//! Operations that require no authentication succeed with any credential.
 
 use serde_json::{Value, json};
 use weir::http::router::OPENAPI_DOCUMENT;
@@ -18,7 +19,7 @@ use crate::http::openid_provider::{Algorithm, OpenIdProvider, Signature, TokenRe
 use crate::http::systems::poisson;
 use crate::http::websocket::client::upgrade;
 
-/// An operation, and the right that the description says it needs.
+/// An API operation and the permission that the OpenAPI document requires for it.
 struct Operation {
     method: String,
     path: String,
@@ -31,7 +32,8 @@ fn operations() -> Vec<Operation> {
         let methods = methods.as_object().unwrap();
         methods.iter().map(move |(method, operation)| {
             let keys = operation["security"].as_array().map(|schemes| &schemes[0]["key"]);
-            // Some need a key and no right: a socket, over which what is asked needs rights.
+            // A WebSocket handshake requires authentication but no particular permission.
+            // Permissions are checked per message.
             let permission =
                 keys.map(|permissions| permissions[0].as_str().unwrap_or("any").to_owned());
             Operation { method: method.to_uppercase(), path: path.clone(), permission }
@@ -41,7 +43,7 @@ fn operations() -> Vec<Operation> {
 }
 
 impl Operation {
-    /// The request for this session, which is served if whoever sends it may.
+    /// Returns the request line and body of a valid request for `session`.
     fn request(&self, session: &str) -> (String, String) {
         let session_body = json!({ "session_id": session });
         let update =
@@ -73,7 +75,7 @@ impl Operation {
                 .contains(&self.path.as_str())
     }
 
-    /// Status, and the code of the problem if there is one.
+    /// Sends the request. Returns the status and the problem code, which is empty if there is none.
     fn send(
         &self,
         server: &AuthServer,
@@ -102,7 +104,7 @@ impl Operation {
     }
 }
 
-/// The right itself, and one that does not include it.
+/// Returns a permission that satisfies `required`, and another that does not include it.
 fn sufficient_and_insufficient(required: &str) -> (&str, &str) {
     match required {
         "any" => ("metrics", "read"),
@@ -111,23 +113,39 @@ fn sufficient_and_insufficient(required: &str) -> (&str, &str) {
     }
 }
 
-/// Tokens that look like those of the provider and must not be taken, each with what is wrong with it.
+/// Returns tokens that resemble the provider's but must be rejected, each with a description of its
+/// defect.
 fn invalid_tokens(provider: &OpenIdProvider) -> Vec<(&'static str, String)> {
     let forged = |signature, claims: Value| provider.forge(signature, &json!({}), &claims);
     let good = Signature::Valid(Algorithm::Rs256);
     vec![
-        ("expired", forged(good, json!({ "exp": -1 }))),
-        ("without an end", forged(good, json!({ "exp": null }))),
-        ("not yet valid", forged(good, json!({ "nbf": 300 }))),
-        ("for another audience", forged(good, json!({ "aud": "heat" }))),
-        ("for nobody", forged(good, json!({ "aud": null }))),
-        ("of another issuer", forged(good, json!({ "iss": "https://login.example.com" }))),
-        ("signed by a stranger", forged(Signature::Stranger, json!({}))),
-        ("not signed", forged(Signature::Unsigned, json!({}))),
-        ("with a public key as its secret", forged(Signature::PublicPemAsSecret, json!({}))),
-        ("with a public key as its secret", forged(Signature::PublicDerAsSecret, json!({}))),
-        ("with a modulus as its secret", forged(Signature::ModulusAsSecret, json!({}))),
-        ("by an unknown key", provider.forge(good, &json!({ "kid": "unknown" }), &json!({}))),
+        ("an expired token", forged(good, json!({ "exp": -1 }))),
+        ("a token without an expiry", forged(good, json!({ "exp": null }))),
+        ("a token that is not yet valid", forged(good, json!({ "nbf": 300 }))),
+        ("a token for another audience", forged(good, json!({ "aud": "heat" }))),
+        ("a token without an audience", forged(good, json!({ "aud": null }))),
+        (
+            "a token from another issuer",
+            forged(good, json!({ "iss": "https://login.example.com" })),
+        ),
+        ("a token signed with a foreign key", forged(Signature::UnpublishedKey, json!({}))),
+        ("an unsigned token", forged(Signature::Unsigned, json!({}))),
+        (
+            "a token with the PEM public key as its HMAC secret",
+            forged(Signature::PublicPemAsSecret, json!({})),
+        ),
+        (
+            "a token with the DER public key as its HMAC secret",
+            forged(Signature::PublicDerAsSecret, json!({})),
+        ),
+        (
+            "a token with the RSA modulus as its HMAC secret",
+            forged(Signature::ModulusAsSecret, json!({})),
+        ),
+        (
+            "a token with an unknown key ID",
+            provider.forge(good, &json!({ "kid": "unknown" }), &json!({})),
+        ),
     ]
 }
 
@@ -172,16 +190,19 @@ fn every_operation_enforces_the_credential_table() {
         let mut check = |name: &str, authorization: Option<&str>, expected: (u16, &str)| {
             let found = operation.send(&server, &session, authorization);
             let is_as_expected = match expected {
-                // This server has no validators, which only a caller learns who may read the session.
+                // This server has no validators. Only a caller who may read the session gets that
+                // error.
                 (200, _) if operation.path.ends_with("/certificate") => found.1 == "not-certified",
                 (200, _) => found.0 < 400 && found.1.is_empty(),
-                // What answers HEAD has no body.
+                // A response to HEAD has no body, and thus no problem code.
                 (status, _) if operation.method == "HEAD" => found.0 == status,
                 (status, code) => found == (status, code.to_owned()),
             };
             if !is_as_expected {
                 let Operation { method, path, .. } = &operation;
-                failures.push(format!("{method} {path} with {name}: {found:?}, not {expected:?}"));
+                failures.push(format!(
+                    "{method} {path} with {name}: expected {expected:?}, found {found:?}"
+                ));
             }
         };
         let Some(required) = &operation.permission else {
@@ -198,14 +219,14 @@ fn every_operation_enforces_the_credential_table() {
         };
         if required != "any" {
             check(
-                "another right",
+                "an insufficient permission",
                 Some(&header_for(&grid, insufficient)),
                 (403, "insufficient-permissions"),
             );
         }
         let other = if operation.targets_session() { (404, "unknown-session") } else { (200, "") };
         check("another tenant's key", Some(&header_for(&heat, permission)), other);
-        // It may end the session.
+        // This request may delete the session, in which case the token cannot be checked.
         check("a key", Some(&header_for(&grid, permission)), (200, ""));
         if operation.method != "DELETE" {
             check("a token", Some(&format!("Bearer {token}")), (200, ""));
@@ -231,7 +252,7 @@ fn every_websocket_message_enforces_the_credential_table() {
         json!({ "type": "cost_report", "session_id": session, "node_id": "a", "withdraw": true });
     const FORBIDDEN: &str = "insufficient-permissions";
     const UNKNOWN: &str = "unknown-session";
-    // Who is not there for a caller cannot be told from who is nowhere.
+    // Another tenant's session must be indistinguishable from a nonexistent session.
     for (message, for_read, for_change, for_other) in [
         (solve, FORBIDDEN, FORBIDDEN, ""),
         (costs, FORBIDDEN, "", UNKNOWN),
@@ -257,7 +278,7 @@ fn every_websocket_message_enforces_the_credential_table() {
             }
             let response = socket.request(&message);
             let code = problem_code(&response["problem"]);
-            assert_eq!(code, expected, "{} by {}: {response}", message["type"], key.secret);
+            assert_eq!(code, expected, "{} with key {}: {response}", message["type"], key.secret);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! No key, token or link stands in a log, a recording or an answer.
+//! Tests that API keys, tokens and signed links never leak into logs, recordings or responses.
 
 use std::fs;
 use std::io::Read;
@@ -17,7 +17,7 @@ use crate::http::websocket::client::upgrade;
 fn credentials_never_appear_in_logs_recordings_or_responses() {
     let dir = tempfile::tempdir().unwrap();
     let [access, recording] = ["access.yaml", "record.ndjson"].map(|name| dir.path().join(name));
-    let key = ApiKey::new("anna", "grid", "solve, change");
+    let key = ApiKey::new("operator", "grid", "solve, change");
     fs::write(&access, access_yaml(&[&key], UNLIMITED)).unwrap();
     let args = ["--access", access.to_str().unwrap(), "--record", recording.to_str().unwrap()];
     let mut server = Process::start_with_shell_prelude("export WEIR_LOG=trace", &args);
@@ -62,7 +62,7 @@ fn credentials_never_appear_in_logs_recordings_or_responses() {
         socket.send_json(&message);
         outputs.push(socket.json().to_string());
     }
-    // Over HTTP/2, which logs what it takes.
+    // Also use HTTP/2, whose implementation logs what it receives.
     let url = format!("http://{address}/api/v1/status");
     let curl_args = ["-s", "-m", "10", "--http2-prior-knowledge", "-H", header.trim_end(), &url];
     let response = Command::new("curl").args(curl_args).output().unwrap();
@@ -76,7 +76,7 @@ fn credentials_never_appear_in_logs_recordings_or_responses() {
         for text in &outputs {
             if let Some(offset) = text.find(secret) {
                 let start = text[..offset].rfind('\n').map_or(0, |end| end + 1);
-                panic!("{secret} stands in {}", &text[start..(offset + 100).min(text.len())]);
+                panic!("{secret} leaked in {}", &text[start..(offset + 100).min(text.len())]);
             }
         }
     }

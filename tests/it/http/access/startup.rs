@@ -1,4 +1,5 @@
-//! How a server starts that others can reach, and what it remembers of whose sessions it had.
+//! Tests that a public address requires access settings, and that sessions keep their tenant across
+//! a restart.
 
 use std::fs;
 use std::process::Command;
@@ -19,9 +20,9 @@ fn public_address_requires_access_config() {
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
     for (args, key, expected) in [
-        (&[][..], None, "weir key --name me --permissions admin --add access.yaml"),
-        (&[], Some("secret"), "WEIR_KEY has fewer than 20 characters"),
-        (&["--access", "nowhere.yaml"], None, "nowhere.yaml does not say who may use the server"),
+        (&[][..], None, "weir key --name operator --permissions admin --add access.yaml"),
+        (&[], Some("secret"), "WEIR_KEY is too short: expected at least 20 characters"),
+        (&["--access", "nowhere.yaml"], None, "cannot load the access settings from nowhere.yaml"),
     ] {
         let (code, stderr) = serve(args, key);
         assert_eq!(code, Some(2), "{stderr}");

@@ -1,4 +1,5 @@
-//! Streams and limits: what is open ends with the key or token that it was opened with, and goes on with the next one.
+//! Tests of key revocation on open streams and sockets, and of rate limits, stream quotas and
+//! signed links.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -39,8 +40,12 @@ fn stream_ends_on_key_revocation_and_resumes_with_new_key() {
     }
     server.set_keys(&[&next]);
     let request_line = format!("GET /api/v1/sessions/{session}");
-    assert_eq!(server.request(&request_line, Some(&old.header()), "").status, 401, "at once");
-    // Whatever else came before it; the last of them has its number.
+    assert_eq!(
+        server.request(&request_line, Some(&old.header()), "").status,
+        401,
+        "revocation must take effect immediately"
+    );
+    // Other frames may precede `end`, which repeats the sequence number of the last of them.
     let remaining: Vec<Value> = frames.collect();
     let (end, before) = remaining.split_last().unwrap();
     assert_eq!((&end["type"], &end["reason"]), (&json!("end"), &json!("access_ended")));
@@ -75,17 +80,18 @@ fn socket_closes_on_key_revocation_unless_reauthorized() {
         };
         assert_eq!(found, expected, "{token}: {response}");
     }
-    // The socket goes on with the next key of the same holder when the one before is taken out, and ends with that.
+    // The reauthorized socket survives the revocation of the user's old key, and closes when the
+    // new key is revoked.
     server.set_keys(&[&next]);
     assert_eq!(socket.request(&json!({"type": "ping"}))["type"], "pong");
     server.set_keys(&[]);
     assert_eq!(close_code(&mut socket), 3000);
 }
 
-/// A client that never pauses is not overlooked.
+/// Revocation must also be noticed on a socket that is never idle.
 #[test]
 fn busy_socket_closes_on_key_revocation() {
-    let key = ApiKey::new("anna", "grid", "solve");
+    let key = ApiKey::new("operator", "grid", "solve");
     let server = AuthServer::start(&[&key], UNLIMITED);
     let authorization = format!("authorization: {}\r\n", key.header());
     let (_, mut socket) = upgrade(server.inner.address, "/ws/solver", &authorization);
@@ -94,7 +100,7 @@ fn busy_socket_closes_on_key_revocation() {
     let code = loop {
         socket.send_bytes(&ping);
         let closed = (0..100).find_map(|_| {
-            let frame = socket.frame().expect("it is closed in order");
+            let frame = socket.frame().expect("the socket should end with a close frame");
             (frame.opcode == CLOSE)
                 .then(|| u16::from_be_bytes([frame.payload[0], frame.payload[1]]))
         });
@@ -107,7 +113,7 @@ fn busy_socket_closes_on_key_revocation() {
 
 fn close_code(socket: &mut Socket) -> u16 {
     loop {
-        let frame = socket.frame().expect("it is closed in order");
+        let frame = socket.frame().expect("the socket should end with a close frame");
         if frame.opcode == CLOSE {
             return u16::from_be_bytes([frame.payload[0], frame.payload[1]]);
         }
@@ -140,7 +146,7 @@ fn update_stream_ends_on_key_revocation_and_reports_accepted_count() {
 
 #[test]
 fn stream_quota_is_enforced_and_slots_are_released() {
-    let key = ApiKey::new("anna", "grid", "solve");
+    let key = ApiKey::new("operator", "grid", "solve");
     let extra_config = "limits: {user: {requests: off}, address: {requests: off, streams: 50}}";
     let server = AuthServer::start(&[&key], extra_config);
     let send = |request_line: &str| server.request(request_line, Some(&key.header()), "");
@@ -169,7 +175,7 @@ fn stream_quota_is_enforced_and_slots_are_released() {
 
 #[test]
 fn rate_limits_are_enforced_and_reported_except_for_admins() {
-    let [meter, other, root] = [("anna", "read, change"), ("other", "read"), ("root", "admin")]
+    let [meter, other, root] = [("meter", "read, change"), ("other", "read"), ("root", "admin")]
         .map(|(name, permissions)| ApiKey::new(name, "grid", permissions));
     let extra_config = "limits: {user: {requests: 5/1h}, address: {requests: 8/1h}}";
     let server = AuthServer::start(&[&meter, &other, &root], extra_config);
@@ -187,12 +193,13 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
     let rejected = status(&meter);
     assert_eq!((rejected.status, rejected.header("retry-after")), (429, Some("720")));
     assert_eq!(rejected.json()["violated-policies"], json!(["user"]));
-    // Strangers use up a quota of their own, and not that of others at their address.
+    // Unauthenticated requests use a separate quota, not that of authenticated users at the same
+    // address.
     for expected in [[401; 8].as_slice(), &[429]].concat() {
         assert_eq!(server.request("GET /api/v1/status", None, "").status, expected);
     }
     assert_eq!(status(&other).status, 200);
-    // Changes and solutions are not counted, but whoever is not let in is.
+    // Updates and solution reads are exempt from the rate limit, unless they fail authentication.
     let session = server.open(&root);
     for _ in 0..20 {
         post_update(&server, &session, &meter);
@@ -200,7 +207,7 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
         assert_eq!(server.request(&request_line, Some(&meter.header()), "").status, 200);
         assert_eq!(server.request(&request_line, None, "").status, 429);
     }
-    // Other limits hold at once, whatever was used up before.
+    // New limits take effect immediately, regardless of earlier usage.
     server.set_config(
         "limits: {user: {requests: 50/1h}, address: {requests: off}}",
         &[&meter, &root],
@@ -213,10 +220,10 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
     assert_eq!(server.request("GET /livez", None, "").text(), "yes\n");
 }
 
-/// A client may write into `X-Forwarded-For` what it likes.
+/// Clients can put any value in `X-Forwarded-For`.
 #[test]
 fn rate_limit_behind_proxy_ignores_spoofed_forwarded_for() {
-    let dashboard = ApiKey::new("anna", "grid", "read");
+    let dashboard = ApiKey::new("dashboard", "grid", "read");
     let extra_config = "limits: {user: {requests: off}, address: {requests: 100/24h}}";
     let server = AuthServer::behind_proxies(&["127.0.0.1"], &[&dashboard], extra_config);
     let nginx = Nginx::start(server.inner.address);
@@ -242,7 +249,7 @@ fn rate_limit_behind_proxy_ignores_spoofed_forwarded_for() {
     let responses = String::from_utf8(curl.wait_with_output().unwrap().stdout).unwrap();
     let count = |status: &str| responses.lines().filter(|line| *line == status).count();
     assert_eq!((count("200"), count("429")), (100, 900), "{responses}");
-    // Others are served.
+    // Other addresses are unaffected.
     let status = "GET /api/v1/status";
     assert_eq!(server.request(status, Some(&dashboard.header()), "").status, 200);
 }
@@ -258,7 +265,7 @@ fn signed_link_reads_one_session_until_its_key_is_revoked() {
         response["link"].as_str().unwrap().to_owned()
     };
     let link = create_link("", Some(&creator));
-    // Whoever has a link can pass it on, but cannot make it last.
+    // A signed link can be used to create another link, but that does not extend its validity.
     let derived_link = create_link(&format!("?link={link}"), None);
     let status = |method: &str, session: &str, link: &str| {
         server.request(&format!("{method} /api/v1/sessions/{session}?link={link}"), None, "").status

@@ -1,4 +1,5 @@
-//! Tokens of a certified OpenID provider: signed and opaque, through a change of its keys and a revocation.
+//! Tests of signed and opaque tokens from a certified OpenID provider, including key rotation and
+//! revocation.
 
 use serde_json::json;
 
@@ -7,7 +8,7 @@ use crate::http::openid_provider::{
     Algorithm, KeyRotation, OpenIdProvider, RequestCounts, Signature, TokenRequest,
 };
 
-/// A server that takes the signed tokens of a provider, and asks it about others.
+/// Starts a server that verifies the provider's signed tokens and introspects all other tokens.
 fn start_server(provider: &OpenIdProvider) -> AuthServer {
     let (issuer, introspection) = (&provider.issuer, provider.introspection_url());
     let extra_config = format!(
@@ -15,7 +16,7 @@ fn start_server(provider: &OpenIdProvider) -> AuthServer {
 introspection: {{url: \"{introspection}\", client_id: weir, client_secret: secret, tenant: grid, permissions: [read]}}
 {UNLIMITED}"
     );
-    AuthServer::start(&[&ApiKey::new("anna", "grid", "solve")], &extra_config)
+    AuthServer::start(&[&ApiKey::new("operator", "grid", "solve")], &extra_config)
 }
 
 fn status(server: &AuthServer, token: &str) -> u16 {
@@ -39,16 +40,16 @@ fn signed_tokens_are_accepted_across_key_rotation() {
         provider.request_counts(),
         RequestCounts { discovery: 1, jwks: 1, introspection: 0 }
     );
-    provider.rotate_keys(KeyRotation { keeps_old: true, names_algorithms: false });
+    provider.rotate_keys(KeyRotation { retain_old_keys: true, include_alg: false });
     for algorithm in Algorithm::ALL {
         assert_eq!(status(&server, &signed_token(&provider, algorithm)), 200, "{algorithm:?}");
     }
-    // Those before are still good, and the new keys were asked for once.
+    // The old tokens are still valid, and the new keys were fetched only once.
     for token in &before {
         assert_eq!(status(&server, token), 200);
     }
     assert_eq!(provider.request_counts().jwks, 2);
-    // Names of keys that nobody has make no traffic.
+    // Unknown key IDs must not each trigger a JWKS request.
     for index in 0..50 {
         let good = Signature::Valid(Algorithm::Es256);
         let token = provider.forge(good, &json!({ "kid": format!("none-{index}") }), &json!({}));
@@ -77,7 +78,7 @@ fn opaque_token_is_introspected_once() {
 fn permissions_and_tenant_come_from_token_claims() {
     let provider = OpenIdProvider::start();
     let server = start_server(&provider);
-    let session = server.open(&ApiKey::new("anna", "grid", "solve"));
+    let session = server.open(&ApiKey::new("operator", "grid", "solve"));
     let send = |request_line: String, tenant: Option<&str>, scope: Option<&str>| {
         let algorithm = Some(Algorithm::EdDsa);
         let token =
@@ -91,7 +92,7 @@ fn permissions_and_tenant_come_from_token_claims() {
     assert_eq!(send(read.clone(), None, None), "invalid-credentials");
     assert_eq!(send(delete.clone(), Some("grid"), Some("weir:read")), "insufficient-permissions");
     assert_eq!(send(read.clone(), Some("grid"), Some("weir:read weir:admin")), "");
-    // The file does not give it, whatever the token says.
+    // A token's scope cannot grant a permission that `access.yaml` does not give its issuer.
     let costs = format!("POST /api/v1/sessions/{session}/costs");
     assert_eq!(send(costs, Some("grid"), Some("weir:change")), "insufficient-permissions");
     assert_eq!(send(delete, Some("grid"), None), "");
@@ -101,7 +102,7 @@ fn permissions_and_tenant_come_from_token_claims() {
 fn token_expiry_ends_stream_and_revoked_token_is_rejected() {
     let provider = OpenIdProvider::start();
     let server = start_server(&provider);
-    let session = server.open(&ApiKey::new("anna", "grid", "solve"));
+    let session = server.open(&ApiKey::new("operator", "grid", "solve"));
     let short_lived = provider.token(&TokenRequest { lifetime_s: 2, ..TokenRequest::default() });
     let request_line = format!("GET /api/v1/sessions/{session}/stream");
     let frames = server.request(&request_line, Some(&format!("Bearer {short_lived}")), "").frames();

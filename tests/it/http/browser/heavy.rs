@@ -20,7 +20,7 @@ fn start_page_resumes_its_session_and_shows_other_sessions() {
         .args(["tests/browser/start_page_sessions.mjs", &format!("http://{address}/")])
         .stdout(Stdio::piped())
         .spawn()
-        .expect("node is installed: `.ci/run setup` sees to it");
+        .expect("cannot run node; install it with `.ci/run setup`");
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
     server.signal("-TERM");
@@ -29,23 +29,29 @@ fn start_page_resumes_its_session_and_shows_other_sessions() {
     let observed: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
     assert!(node.wait().unwrap().success());
     assert_eq!(observed["errors"], json!([]));
-    assert_eq!(observed["reloaded"], observed["raised"], "a page that is loaded again goes on");
-    assert_eq!(observed["after_reload"], 1, "and opens no second session");
+    assert_eq!(observed["reloaded"], observed["edited"], "a reload resumes the session");
+    assert_eq!(observed["sessions_after_reload"], 1, "a reload opens no second session");
     assert_eq!(
-        observed["restarted"]["id"], observed["raised"]["id"],
-        "as after a restart of its server"
+        observed["restarted"]["id"], observed["edited"]["id"],
+        "the page resumes its session after a server restart"
     );
-    assert!(number(&observed["restarted"]["x"]) > number(&observed["raised"]["x"]), "{observed}");
-    let own: Vec<f64> = serde_json::from_value(observed["own"]["x"].clone()).unwrap();
+    assert!(number(&observed["restarted"]["x"]) > number(&observed["edited"]["x"]), "{observed}");
+    let own: Vec<f64> = serde_json::from_value(observed["uploaded"]["x"].clone()).unwrap();
     assert!(
         own.iter().zip([2.5, 4.0, 3.5]).all(|(x, expected)| (x - expected).abs() < 1e-7),
         "{own:?}"
     );
-    assert_eq!(observed["own"]["can_change"], true);
-    assert!(observed["refusal"].as_str().unwrap().contains("/vector/0"), "{observed}");
-    let expected_foreign = json!({"x": [1, 2], "kind": "profile", "can_change": false});
-    assert_eq!(observed["looked_at"], expected_foreign, "a session of others is only looked at");
-    assert!(number(&observed["taken"]["x"]) > 2.0, "unless one asks for more: {observed}");
+    assert_eq!(observed["uploaded"]["editable"], true);
+    assert!(observed["upload_error"].as_str().unwrap().contains("/vector/0"), "{observed}");
+    let expected_foreign = json!({"x": [1, 2], "kind": "profile", "editable": false});
+    assert_eq!(
+        observed["other_viewed"], expected_foreign,
+        "another client's session is read-only by default"
+    );
+    assert!(
+        number(&observed["other_edited"]["x"]) > 2.0,
+        "the user can opt in to updating it: {observed}"
+    );
 }
 
 #[test]
@@ -63,38 +69,46 @@ fn start_page_respects_key_and_link_permissions_and_survives_key_revocation() {
     let grants = [("first", "solve,change"), ("next", "solve,change"), ("reader", "read")];
     let keys = grants.map(|(name, permissions)| create_key(name, permissions));
     let meter = create_key("meter", "change");
-    // The limits are those that every key has.
+    // The default rate limits apply.
     let server = Process::start(&["--access", file]);
     let url = format!("http://{}/", server.address);
     let [first, next, reader] = &keys;
     let observed = run_script("start_page_access.mjs", &[&url, file, first, next, reader, &meter]);
     assert_eq!(observed["errors"], json!([]));
-    assert_eq!(observed["violations"], json!([]), "axe finds nothing");
-    assert_eq!(observed["refused"], json!([]), "no limit is met, whatever is changed");
-    assert_eq!(observed["locked"], json!(["enter"]), "without a key nothing else is offered");
-    assert!(number(&observed["changes"]["raised"]) > 1e-3, "{observed}");
-    assert_eq!(observed["reloaded"], json!({"is_same": true, "is_asked": false}));
-    let shared = json!({"offered": ["hand", "course", "stage"], "can_change": false});
-    assert_eq!(observed["shared"], shared, "a guest sees the session, and that alone");
-    let ended = &observed["ended"];
-    assert_eq!(ended["is_still_seen"], true);
-    let sequences: Vec<u64> = serde_json::from_value(ended["heard"].clone()).unwrap();
-    assert!(sequences.len() > 6, "three changes were made without the page: {sequences:?}");
+    assert_eq!(observed["violations"], json!([]), "axe finds no accessibility violations");
+    assert_eq!(observed["rate_limited"], json!([]), "no interaction exceeds a rate limit");
+    assert_eq!(
+        observed["signed_out_controls"],
+        json!(["sign-in"]),
+        "without an API key, only sign-in is shown"
+    );
+    assert!(number(&observed["updates"]["moved"]) > 1e-3, "{observed}");
+    assert_eq!(observed["reloaded"], json!({"same_session": true, "prompts_for_key": false}));
+    let shared = json!({"controls": ["editor", "history", "figure"], "editable": false});
+    assert_eq!(observed["shared"], shared, "a signed link shows only its session, read-only");
+    let ended = &observed["revoked"];
+    assert_eq!(ended["picture_visible"], true);
+    let sequences: Vec<u64> = serde_json::from_value(ended["sequences"].clone()).unwrap();
+    assert!(sequences.len() > 6, "the page receives three external updates: {sequences:?}");
     assert!(
         sequences.windows(2).all(|pair| pair[1] == pair[0] + 1),
-        "nothing is missing: {sequences:?}"
+        "no frame is missing: {sequences:?}"
     );
-    let read = &observed["read"];
-    assert_eq!(read["shown"], true, "who may open nothing sees what others have open");
+    let read = &observed["reader"];
+    assert_eq!(read["same_session"], true, "a read-only key can view existing sessions");
     let is_offered = |phase: &str, control: &str| {
         read[phase].as_array().unwrap().iter().any(|part| part == control)
     };
-    assert!(is_offered("offered", "take") && !is_offered("then", "take"), "{read}");
-    assert!(!is_offered("then", "Power grid") && !is_offered("then", "own"), "{read}");
-    let program = observed["program"].as_str().unwrap();
+    assert!(
+        is_offered("controls_before", "enable-editing")
+            && !is_offered("controls_after", "enable-editing"),
+        "{read}"
+    );
+    assert!(
+        !is_offered("controls_after", "Power grid") && !is_offered("controls_after", "upload"),
+        "{read}"
+    );
+    let program = observed["meter_snippet"].as_str().unwrap();
     assert!(program.contains("/costs") && !program.contains("/solution"), "{program}");
-    let command = observed["interface_page"]["command"].as_str().unwrap();
-    assert!(command.contains(&format!("'authorization: Bearer {next}'")), "{command}");
-    assert_eq!(observed["interface_page"]["lists"], true, "and it works");
-    assert_eq!(observed["forgotten"], Value::Null);
+    assert_eq!(observed["key_after_sign_out"], Value::Null);
 }

@@ -1,4 +1,4 @@
-//! Single entries of live sessions, judged by elimination of the system as it has become.
+//! Tests single-entry queries on live sessions against Gaussian elimination of the updated system.
 
 use std::net::SocketAddr;
 
@@ -19,9 +19,10 @@ fn query_entries(address: SocketAddr, session: &str, fields: Value) -> Value {
 }
 
 impl Oracle {
-    /// Every entry lies within its bound, the elimination's own rounding aside.
+    /// Checks that each entry is within its proven error bound (plus the oracle's rounding error),
+    /// and that the bound meets the relative `tolerance`.
     fn check_entries(&self, response: &Value, indices: &[usize], tolerance: f64) {
-        let x = dense_solution(&self.dense, &self.rhs).expect("the system can be solved");
+        let x = dense_solution(&self.dense, &self.rhs).expect("the system is nonsingular");
         let entries = response["entries"].as_array().unwrap();
         assert_eq!(entries.len(), indices.len(), "{response}");
         for (entry, &index) in entries.iter().zip(indices) {
@@ -48,7 +49,7 @@ fn entry_queries_reflect_previously_accepted_updates() {
     oracle.check_entries(&first, &indices, 1e-6);
     assert_eq!((&first["session_id"], &first["system_version"]), (&json!(session), &json!(0)));
     assert_eq!((&first["unknowns"], &first["setup"]), (&json!(200), &Value::Null));
-    // New nonzeros and costs, asked for at once: nobody waits until they are worked in.
+    // Change `A` and `b`, then query immediately, without waiting for the session to settle.
     for version in 1..=20 {
         let (row, col, value) = (7 * version % 200, 11 * version % 200, 0.01 * version as f64);
         let update = json!({

@@ -1,4 +1,4 @@
-//! Changes that live sessions work in, judged by solving the changed system by other means.
+//! Tests updates to live sessions against an independent dense solve of the updated system.
 
 use serde_json::{Value, json};
 use weir_solver::advanced::LinearSystem;
@@ -10,7 +10,7 @@ use crate::http::owner::without_durability;
 use crate::http::server::TestServer;
 use crate::support::{dense_solution, to_dense};
 
-/// The plan's 2.2, word for word.
+/// The example update from section 2.2 of the specification, verbatim.
 const SPEC_UPDATE_EXAMPLE: &str = r#"{
 "type": "cost_update",
 "session_id": "uuid-v4",
@@ -31,7 +31,8 @@ const SPEC_UPDATE_EXAMPLE: &str = r#"{
 "propagation_depth": 3
 }"#;
 
-/// A system as a table, changed beside the session and solved by elimination.
+/// A dense copy of a session's system. Tests apply the same updates to it and solve it by Gaussian
+/// elimination.
 pub struct Oracle {
     pub dense: Vec<Vec<f64>>,
     pub rhs: Vec<f64>,
@@ -42,21 +43,22 @@ impl Oracle {
         Self { dense: to_dense(system), rhs: system.rhs().to_vec() }
     }
 
-    /// Checks the state that the session holds when it has settled at `version`.
+    /// Waits until the session has settled at `version`, and compares its `x` with the dense
+    /// solution.
     pub fn check(&self, server: &TestServer, session: &str, version: u64) {
-        let expected = dense_solution(&self.dense, &self.rhs).expect("the system can be solved");
+        let expected = dense_solution(&self.dense, &self.rhs).expect("the system is nonsingular");
         let x = settled_solution(server, session, version);
         let max_norm = expected.iter().fold(0.0f64, |max_norm, x| max_norm.max(x.abs()));
         for (row, (found, expected)) in x.iter().zip(&expected).enumerate() {
             assert!(
                 (found - expected).abs() <= 1e-7 * max_norm,
-                "row {row}: {found} for {expected}"
+                "row {row}: expected {expected}, found {found}"
             );
         }
     }
 }
 
-/// Opens a live session.
+/// Opens a live session and returns its ID.
 pub fn open(server: &TestServer, system: &LinearSystem) -> String {
     open_with(server, system, json!({"live": true, "tolerance": 1e-10}))
 }
@@ -80,7 +82,8 @@ pub fn open_with(server: &TestServer, system: &LinearSystem, options: Value) -> 
     created.json()["session_id"].as_str().unwrap().to_owned()
 }
 
-/// `x` of a session when all it was asked has been worked in, which makes `version`.
+/// Waits until the session has settled and returns `x`. Asserts that the system is at exactly
+/// `version`.
 pub fn settled_solution(server: &TestServer, session: &str, version: u64) -> Vec<f64> {
     let path = format!("/api/v1/sessions/{session}/solution?at_least={version}");
     let state = get(server.address, &path).json();
@@ -136,9 +139,9 @@ fn spec_example_update_is_applied_at_the_acknowledged_version() {
     expected[1337] = 1.007 / 10.0;
     expected[100] = (1.01 - 1.51 * expected[205]) / 10.0;
     for (row, (found, expected)) in x.iter().zip(&expected).enumerate() {
-        assert!((found - expected).abs() < 1e-11, "row {row}: {found} for {expected}");
+        assert!((found - expected).abs() < 1e-11, "row {row}: expected {expected}, found {found}");
     }
-    // What it says of the old value is not true any more.
+    // The update's `old_value` is now stale.
     let problem = post_rejected(&server, "/api/v1/swarm/costs", &update, 409, "stale-costs");
     assert_eq!(pointers(&problem), ["/matrix_updates/0/old_value"]);
     assert_eq!(problem["errors"][0]["current"], 1.51);
@@ -246,7 +249,7 @@ fn keyed_update_is_idempotent() {
     assert_eq!(update(json!({"update_id": "1"}))["system_version"], 2);
     assert_eq!(update(json!({"update_id": "1"}))["status"], "duplicate");
     assert_eq!(update(json!({"sequence": 2}))["system_version"], 3);
-    // Without a number nothing tells a repetition from a second change.
+    // Without an idempotency key, a retry cannot be distinguished from a new update.
     assert_eq!(update(json!({}))["system_version"], 4);
     assert_eq!(update(json!({}))["system_version"], 5);
     oracle.rhs[4] += 5.0;

@@ -1,4 +1,4 @@
-//! Requests that stay open: many changes, slow readers, clients that leave.
+//! Tests NDJSON update streams: high volume, slow readers and client disconnects.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -13,10 +13,11 @@ use crate::http::server::TestServer;
 
 const NDJSON_HEADERS: [(&str, &str); 1] = [("content-type", "application/x-ndjson")];
 
-/// What [`start_chunked_request`] asks for, whichever its session.
+/// Selects the OpenAPI operation that validates responses to [`start_chunked_request`], for any
+/// session.
 const POST_COSTS: &str = "POST /api/v1/swarm/costs";
 
-/// An addition to `b`, as a line of a stream.
+/// Returns an NDJSON line with a keyed update that adds `value` to `b[row]`.
 fn line(row: usize, value: f64, sequence: u64) -> String {
     let update = json!({
         "delta_costs": {"indices": [row], "values": [value]},
@@ -26,7 +27,8 @@ fn line(row: usize, value: f64, sequence: u64) -> String {
     format!("{update}\n")
 }
 
-/// Opens a request whose body is still to be written, in chunks.
+/// Sends the headers of a chunked NDJSON request. The caller writes the body to the returned
+/// socket.
 fn start_chunked_request(server: &TestServer, path: &str) -> TcpStream {
     let mut socket = TcpStream::connect(server.address).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -55,10 +57,11 @@ fn ten_thousand_lines_from_curl_are_acknowledged_in_order() {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("curl is installed");
+        .expect("cannot run curl; check that it is installed");
     let mut stdin = curl.stdin.take().unwrap();
     let mut acks = BufReader::new(curl.stdout.take().unwrap()).lines();
-    // The first is answered while the request stays open: `-T .` reads answers while it waits for input.
+    // The first line is acknowledged while the request is still open: with `-T .`, curl reads the
+    // response while it waits for input.
     stdin.write_all(line(0, 1.0, 1).as_bytes()).unwrap();
     stdin.flush().unwrap();
     let first: Value = serde_json::from_str(&acks.next().unwrap().unwrap()).unwrap();
@@ -114,7 +117,7 @@ fn rejected_lines_do_not_affect_other_lines() {
     oracle.rhs[3] += 1.0;
     oracle.rhs[4] += 2.0;
     oracle.check(&server, &session, 2);
-    // A sender that does not read meanwhile hears of what was refused, and how many there were.
+    // With `acknowledge=rejected`, the response contains only the rejections and the totals.
     let acks = send("?acknowledge=rejected");
     let lines: Vec<u64> = acks.iter().filter_map(|ack| ack["line"].as_u64()).collect();
     assert_eq!(lines, [2, 3]);
@@ -157,7 +160,7 @@ fn sender_that_does_not_read_gets_backpressure_and_loses_nothing() {
     let server = TestServer::start();
     let session = open(&server, &dominant_system(20));
     let mut socket = start_chunked_request(&server, &costs_path(&session));
-    // Long ids make long acknowledgements, which fill the way back sooner.
+    // Long IDs make the acknowledgements long, so the response buffers fill up sooner.
     let id = "i".repeat(115);
     let mut sent = 0u64;
     let mut unwritten: Vec<u8> = vec![];
@@ -173,12 +176,13 @@ fn sender_that_does_not_read_gets_backpressure_and_loses_nothing() {
         if !try_write_all(&mut socket, &mut unwritten) {
             break;
         }
-        assert!(sent < 1_000_000, "the server reads on without end");
+        assert!(sent < 1_000_000, "the server applies no backpressure");
     }
-    // Now it reads: everything that was sent is acknowledged, the rest of the body included.
+    // Once the client starts reading, every update is acknowledged, including those not yet
+    // written.
     let mut write_half = socket.try_clone().unwrap();
     write_half.set_write_timeout(Some(Duration::from_secs(20))).unwrap();
-    #[allow(clippy::disallowed_methods, reason = "a client that reads while it writes")]
+    #[allow(clippy::disallowed_methods, reason = "the client must read and write concurrently")]
     let writer = std::thread::spawn(move || {
         write_half.write_all(&unwritten).unwrap();
         write_half.write_all(b"0\r\n\r\n").unwrap();
@@ -195,7 +199,8 @@ fn sender_that_does_not_read_gets_backpressure_and_loses_nothing() {
     assert_eq!((&end["accepted"], &end["rejected"]), (&json!(sent), &json!(0)));
 }
 
-/// Writes as much as is taken within the timeout; whether that is all.
+/// Writes `bytes` until a write times out, removing the part written. Returns whether everything
+/// was written.
 fn try_write_all(socket: &mut TcpStream, bytes: &mut Vec<u8>) -> bool {
     while !bytes.is_empty() {
         match socket.write(bytes) {
@@ -225,7 +230,7 @@ fn acknowledged_updates_survive_a_client_disconnect() {
     let status = get(server.address, &format!("/api/v1/status/{session}")).json();
     assert!(status["system_version"].as_u64().unwrap() >= 700, "{status}");
 
-    // Sent again, what counted does not count twice.
+    // Resending the whole stream does not apply any update twice.
     let post = format!("POST {}", costs_path(&session));
     let acks: Vec<Value> =
         request(server.address, &post, &NDJSON_HEADERS, body.as_bytes()).frames().collect();
@@ -252,7 +257,7 @@ fn update_stream_ends_with_its_session() {
     assert_eq!((&end["type"], &end["accepted"]), (&json!("end"), &json!(1)));
     assert_eq!(end["problem"]["type"], rejected["problem"]["type"], "{end}");
     assert!(acks.next().is_none());
-    // The server closes, for the rest of the request means nothing to it.
+    // The server closes the connection without waiting for the rest of the request.
     let mut rest = vec![];
     write_half.read_to_end(&mut rest).unwrap();
 }

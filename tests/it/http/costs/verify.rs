@@ -1,4 +1,4 @@
-//! Checks of a state that a client asks for, judged by the client's own residual of what it was given.
+//! Tests `POST /api/v1/verify` against residuals that the client computes from the returned `x`.
 
 use std::net::SocketAddr;
 
@@ -23,7 +23,7 @@ fn number(response: &Value, field: &str) -> f64 {
     response[field].as_f64().unwrap_or_else(|| panic!("{field}: {response}"))
 }
 
-/// `b − A x`, row by row.
+/// Computes the residual vector `b − A x`.
 fn residuals(oracle: &Oracle, x: &[f64]) -> Vec<f64> {
     let rows = oracle.dense.iter().zip(&oracle.rhs);
     rows.map(|(row, b)| b - row.iter().zip(x).map(|(a, x)| a * x).sum::<f64>()).collect()
@@ -105,7 +105,7 @@ fn ended_session_can_be_verified_while_its_solution_is_readable() {
         let x: Vec<f64> =
             solution["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();
         let norm = residuals(&Oracle::new(&system), &x).iter().map(|r| r * r).sum::<f64>().sqrt();
-        // Questions that come together are answered one after the other.
+        // The same session can be verified repeatedly.
         for _ in 0..3 {
             let all = verify(server.address, &session, json!({"exhaustive": true}));
             assert!(

@@ -1,8 +1,8 @@
-//! Sessions under drawn changes, kills, restarts and bytes that mean nothing, in a house that is too small for them,
-//! while their client keeps its own account of `A` and `b`.
+//! Randomized stress test: updates, kills, restarts and malformed requests against a server with
+//! too few session slots. The client keeps its own model of `A` and `b` as the oracle.
 //!
-//! `STRESS_SEEDS=1..1000 cargo nextest run stress` plays as many seeds as one likes; with `--success-output final` it
-//! tells how much of everything there was.
+//! `STRESS_SEEDS=1..1000 cargo nextest run stress` runs any range of seeds. Add
+//! `--success-output final` to see how often each operation occurred.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -23,34 +23,35 @@ use crate::sweep::sample_or_full;
 const ORDER: usize = 5;
 const STEPS: usize = 60;
 const SESSIONS: usize = 4;
-/// Nobody waits longer for a session to come back.
+/// Maximum time to wait for a session to be restored.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A session as its client knows it.
+/// The client's model of a session.
 struct SessionModel {
-    /// Its address.
+    /// The session's URL path.
     session: String,
     matrix: Dense,
     rhs: Vec<f64>,
-    /// Changes sent, which number them.
+    /// Number of updates sent, used as the `sequence` of the idempotency key.
     sent: u64,
 }
 
-/// A change as it is sent, and what comes of it: the system with it, or the status that refuses it.
+/// An update's request body and its expected outcome: the updated system, or the HTTP status of the
+/// rejection.
 struct TestUpdate {
     body: Value,
     outcome: Result<(Dense, Vec<f64>), u64>,
 }
 
-/// What happens while a change is sent.
+/// The fault injected while an update is sent.
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     None,
     /// The server is killed.
     Kill,
-    /// It is told to stop.
+    /// The server receives SIGTERM.
     Stop,
-    /// No file may grow.
+    /// The server cannot write to any file.
     FullDisk,
 }
 
@@ -60,15 +61,15 @@ struct StressTest {
     server: Process,
     models: Vec<SessionModel>,
     clock: Clock,
-    /// Since when a session may have to be kept again.
+    /// Whether the disk has ever been full. From then on, sessions may be temporarily not durable.
     disk_was_full: bool,
-    /// How much of everything there was.
+    /// How often each kind of operation was performed.
     counts: Counts,
 }
 
 type Counts = BTreeMap<&'static str, u64>;
 
-/// Of every size that a system may hold, and larger.
+/// Returns a random value, which may be zero, tiny, at the limit of the allowed range or beyond it.
 fn random_value(rng: &mut TestRng) -> f64 {
     match rng.below(16) {
         0 | 1 => 0.0,
@@ -94,13 +95,13 @@ impl SessionModel {
             201 => {
                 Some(Self { session: opened.header("location")?.to_owned(), matrix, rhs, sent: 0 })
             }
-            // Nobody rests yet.
+            // All slots are taken, and no session is idle enough to evict yet.
             503 | 429 => None,
-            status => panic!("{status} to a new session"),
+            status => panic!("unexpected status {status} when opening a session"),
         }
     }
 
-    /// One to three edits of different places.
+    /// Generates an update of one to three distinct entries.
     fn random_update(&self, rng: &mut TestRng) -> TestUpdate {
         let (mut matrix, mut rhs) = (self.matrix.clone(), self.rhs.clone());
         let (mut entries, mut rhs_updates, mut rows, mut values) = (vec![], vec![], vec![], vec![]);
@@ -149,7 +150,8 @@ impl SessionModel {
         TestUpdate { body, outcome }
     }
 
-    /// Sets everything to what it is, if that is what it was: refused unless the account is right.
+    /// Returns an update that sets every entry to its modeled value, with `old_value` as a
+    /// precondition. The server rejects it unless its system matches the model.
     fn audit_update(&self) -> TestUpdate {
         self.replacement(&self.matrix, &self.rhs)
     }
@@ -169,7 +171,7 @@ impl SessionModel {
     }
 }
 
-/// A house that is too small for all sessions.
+/// Starts a server with fewer session slots than the test has sessions.
 fn start(store: &Path) -> Process {
     let store = store.to_str().unwrap();
     let [capacity, eviction] = [["--max-sessions", "2"], ["--evictable-after", "100ms"]];
@@ -213,15 +215,16 @@ impl StressTest {
         }
     }
 
-    /// Sends a change until it is answered, whatever happens to the server meanwhile, and checks what comes of it.
+    /// Sends an update while injecting `fault`, retries until it gets a final response, and checks
+    /// the outcome.
     fn send(&mut self, index: usize, update: TestUpdate, fault: Fault) {
         let TestUpdate { mut body, outcome } = update;
         self.count(match (&outcome, fault) {
-            (Err(_), _) => "refused changes",
-            (Ok(_), Fault::None) => "changes",
-            (Ok(_), Fault::Kill) => "changes during a kill",
-            (Ok(_), Fault::Stop) => "changes during a stop",
-            (Ok(_), Fault::FullDisk) => "changes on a full disk",
+            (Err(_), _) => "rejected updates",
+            (Ok(_), Fault::None) => "updates",
+            (Ok(_), Fault::Kill) => "updates during a kill",
+            (Ok(_), Fault::Stop) => "updates during a shutdown",
+            (Ok(_), Fault::FullDisk) => "updates on a full disk",
         });
         let model = &mut self.models[index];
         model.sent += 1;
@@ -241,12 +244,13 @@ impl StressTest {
                 response
             }
         };
-        // A name counts once: it may have counted although its answer was lost, or while there was no room to keep it.
+        // A retry may be a duplicate: the update may have been applied although its response was
+        // lost or it could not be persisted.
         let mut may_be_applied = fault != Fault::None && response.is_none();
         self.disk_was_full |= fault == Fault::FullDisk;
         let response = loop {
             match response.take().or_else(|| try_post_json(self.server.address, &path, &body)) {
-                // All places are taken, and nobody rests yet.
+                // All slots are taken, and no session is idle enough to evict yet.
                 Some(response) if response["status"] == 503 || response["status"] == 429 => {}
                 Some(response) if self.disk_was_full && response["durability"] == "not_durable" => {
                     may_be_applied = true;
@@ -254,22 +258,25 @@ impl StressTest {
                 Some(response) => break response,
                 None => {}
             }
-            assert!(self.clock.now().since(start) < TIMEOUT, "no answer to {body}");
+            assert!(self.clock.now().since(start) < TIMEOUT, "no response to {body}");
         };
         let model = &mut self.models[index];
         match outcome {
             Ok((matrix, rhs)) => {
                 let status = response["status"].as_str().unwrap_or_default();
                 let is_applied = status == "accepted" || status == "duplicate" && may_be_applied;
-                assert!(is_applied, "{response} to {body}");
+                assert!(is_applied, "response to {body}: {response}");
                 assert_eq!(response["durability"], "durable", "{response}");
                 (model.matrix, model.rhs) = (matrix, rhs);
             }
-            Err(status) => assert_eq!(response["status"], status, "{response} to {body}"),
+            Err(status) => assert_eq!(response["status"], status, "response to {body}: {response}"),
         }
     }
 
-    #[allow(clippy::disallowed_methods, reason = "the moment of the kill is what is drawn")]
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the server is stopped after a random wall-clock delay"
+    )]
     fn send_during_restart(&mut self, path: &str, body: &str, is_killed: bool) -> Option<Value> {
         let (address, delay) = (self.server.address, self.rng.below(4_000) as u64);
         let server = &mut self.server;
@@ -303,11 +310,11 @@ impl StressTest {
                 let session = self.models.swap_remove(index).session;
                 let deletion = format!("DELETE {session}");
                 let delete = || request(self.server.address, &deletion, &[], b"").status;
-                // What was answered holds, whatever comes next.
+                // An acknowledged deletion must survive a kill.
                 match delete() {
                     204 => {}
                     503 if self.disk_was_full => while !matches!(delete(), 204 | 404) {},
-                    status => panic!("{status} to a deletion"),
+                    status => panic!("unexpected status {status} when deleting a session"),
                 }
                 self.maybe_kill();
                 assert_eq!(get(self.server.address, &session).status, 404);
@@ -324,9 +331,10 @@ impl StressTest {
         }
     }
 
-    /// One bit of a session's file is another when the server comes back: that session is gone, and the server says so.
+    /// Flips one bit of a session's file while the server is down. After the restart, the session
+    /// must be gone and reported as unreadable.
     fn corrupt_file(&mut self, index: usize) {
-        self.count("damaged files");
+        self.count("corrupted files");
         self.server.kill();
         let session = self.models.swap_remove(index).session;
         let file = self.store.join(session.rsplit('/').next().unwrap());
@@ -342,9 +350,10 @@ impl StressTest {
         self.open_missing();
     }
 
-    /// Requests with bytes that were altered, left out or repeated: refused, and nobody else is disturbed.
+    /// Sends a request with random bytes changed, removed or repeated. It must not cause an
+    /// internal error or affect other requests.
     fn send_mutated_request(&mut self) {
-        self.count("altered requests");
+        self.count("mutated requests");
         const REQUESTS: [&[u8]; 5] = [
             b"POST /api/v1/solve-stream HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
              content-length: 46\r\n\r\n{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}",
@@ -352,7 +361,7 @@ impl StressTest {
              transfer-encoding: chunked\r\n\r\n31\r\n{\"delta_costs\": {\"indices\": [0], \"values\": [1]}}\n\r\n0\r\n\r\n",
             b"POST /api/v1/verify HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
              content-length: 59\r\n\r\n{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2], \"x\": [0, 1]}",
-            // A whole frame of text, masked with zeros.
+            // The handshake is followed by a complete text frame with a zero mask.
             b"GET /ws/solver HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
               sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n\
               \x81\xc7\0\0\0\0{\"type\": \"solve_request\", \"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}",
@@ -374,7 +383,7 @@ impl StressTest {
             }
         }
         let mut socket = TcpStream::connect(self.server.address).unwrap();
-        // Whether it waits for more is its affair.
+        // The server may legitimately wait for more input instead of responding.
         socket.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
         let _ = socket.write_all(&bytes);
         let mut response = [0; 4_096];
@@ -382,11 +391,12 @@ impl StressTest {
         let head = String::from_utf8_lossy(&response[..read]);
         let status = head.split(' ').nth(1).unwrap_or_default();
         let is_server_error = status.starts_with('5') && !["501", "503", "505"].contains(&status);
-        assert!(!is_server_error, "{head} to {}", bytes.escape_ascii());
+        assert!(!is_server_error, "server error {head} for request {}", bytes.escape_ascii());
         assert_eq!(get(self.server.address, "/api/v1/health").status, 200);
     }
 
-    /// Makes every system one that can be solved, and compares what is found.
+    /// Replaces every system with a solvable system, and compares the server's solution with a
+    /// dense solve.
     fn finish(mut self) -> Counts {
         for index in 0..self.models.len() {
             let matrix: Dense = (0..ORDER)
@@ -402,13 +412,16 @@ impl StressTest {
                 if response["settled"] == true {
                     break response;
                 }
-                assert!(self.clock.now().since(start) < TIMEOUT, "never solved: {response}");
+                assert!(
+                    self.clock.now().since(start) < TIMEOUT,
+                    "the session did not settle: {response}"
+                );
             };
             let expected = dense_solution(&matrix, &rhs).unwrap();
             for (found, expected) in found["x"].as_array().unwrap().iter().zip(expected) {
                 assert!(
                     (found.as_f64().unwrap() - expected).abs() < 1e-7,
-                    "{found} for {expected}"
+                    "expected {expected}, found {found}"
                 );
             }
         }
@@ -416,10 +429,13 @@ impl StressTest {
     }
 }
 
-/// `7`, or `1..1000`.
+/// Parses `STRESS_SEEDS`, which is a single seed (`7`) or a range (`1..1000`).
 fn seeds_from_env() -> Option<Range<u64>> {
     let text = std::env::var("STRESS_SEEDS").ok()?;
-    let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("STRESS_SEEDS is {text:?}"));
+    let number = |text: &str| {
+        text.parse().unwrap_or_else(|_| panic!("invalid number {text:?} in STRESS_SEEDS; expected a seed such as 7 or a range such as \
+         1..1000"))
+    };
     Some(match text.split_once("..") {
         Some((from, to)) => number(from)..number(to),
         None => number(&text)..number(&text) + 1,
@@ -433,7 +449,7 @@ fn sessions_match_client_model_under_random_faults() {
         .map_or_else(|| sample_or_full(vec![1], vec![1, 2, 3, 4, fresh]), Iterator::collect);
     let mut counts = Counts::new();
     for seed in seeds {
-        println!("so far {counts:?}; again with STRESS_SEEDS={seed}");
+        println!("so far: {counts:?}; reproduce with STRESS_SEEDS={seed}");
         let dir = tempfile::tempdir().unwrap();
         let mut test = StressTest::new(seed, dir.path().join("store"));
         (0..STEPS).for_each(|_| test.step());
@@ -441,5 +457,5 @@ fn sessions_match_client_model_under_random_faults() {
             *counts.entry(label).or_default() += count;
         }
     }
-    println!("in all {counts:?}");
+    println!("total: {counts:?}");
 }

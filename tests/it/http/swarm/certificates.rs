@@ -1,4 +1,5 @@
-//! Validators as real processes, and their certificates as somebody sees them who has files alone.
+//! Tests of validators running as real processes, and of offline verification of their quorum
+//! certificates.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,12 +17,13 @@ use crate::storage::Redis;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const WEIR: &str = env!("CARGO_BIN_EXE_weir");
-/// Versions in one life of a session.
+/// Size of the range of version numbers reserved for each epoch of a session.
 const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
 const SYSTEM: &str =
     r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"swarm_enabled": true}}"#;
 
-/// A folder with the keys of the validators `v0`, `v1`, … and their list.
+/// A temporary directory with the signing keys of validators `v0`, `v1`, … and their validator
+/// list.
 pub struct ValidatorDir(pub TempDir);
 
 impl ValidatorDir {
@@ -33,7 +35,7 @@ impl ValidatorDir {
         dir
     }
 
-    /// Those of one validator.
+    /// Returns the server flags for the validator with the given index.
     pub fn flags(&self, index: usize) -> String {
         format!("--validators {0}/validators.json --key {0}/v{index}.key", self.0.path().display())
     }
@@ -42,7 +44,7 @@ impl ValidatorDir {
         Node::start(redis, &format!("{} {flags}", self.flags(index)))
     }
 
-    /// Runs weir here, which has to end with this code and say that.
+    /// Runs `weir` in this directory, and asserts that it exits with `code` and prints `text`.
     #[track_caller]
     fn assert_command(&self, args: &str, code: i32, text: &str) {
         let output =
@@ -60,7 +62,7 @@ impl ValidatorDir {
     }
 }
 
-/// Asks for a new certificate, with these members beside.
+/// Requests a new certificate through `POST /api/v1/verify`, adding `extra_fields` to the body.
 fn request_certificate(node: &Node, session: &str, extra_fields: Value) -> Value {
     let mut body =
         json!({ "session_id": session.rsplit('/').next(), "certificate": true, "wait_ms": 15_000 });
@@ -105,22 +107,26 @@ fn certificate_verifies_offline_and_both_verifiers_detect_tampering() {
     fs::write(dir.0.path().join("x.bin"), x).unwrap();
     dir.write("altered.json", response.to_string().replace("käse", "wurst"));
     for (args, code, text) in [
-        ("answer.json --matrix request.json --vector request.json", 0, "vector      fits"),
-        ("answer.json --matrix rows.json --solution x.bin", 0, "matrix      fits"),
-        ("answer.json --vector x.bin", 1, "the vector is not that"),
+        ("answer.json --matrix request.json --vector request.json", 0, "vector      matches"),
+        ("answer.json --matrix rows.json --solution x.bin", 0, "matrix      matches"),
+        ("answer.json --vector x.bin", 1, "the vector does not match"),
         ("answer.json --matrix wrong.json", 2, "/matrix/1"),
-        ("altered.json", 1, "was altered"),
+        ("altered.json", 1, "was modified"),
         (
             "answer.json --matrix A --vector b --nonce käse --tolerance 1e-8",
             0,
             "by 4 of 4 validators",
         ),
-        ("certificate.json --matrix B", 1, "the matrix is not that of version 0"),
-        ("certificate.json --vector solution.json", 1, "the vector is not that"),
-        ("certificate.json --solution b", 1, "the solution is not that"),
-        ("certificate.json --vector c", 1, "the vector has 3 rows"),
-        ("certificate.json --nonce other", 1, "expected the nonce"),
-        ("certificate.json --tolerance 1e-40", 1, "above 1e-40"),
+        ("certificate.json --matrix B", 1, "the matrix does not match version 0"),
+        ("certificate.json --vector solution.json", 1, "the vector does not match"),
+        ("certificate.json --solution b", 1, "the solution does not match"),
+        (
+            "certificate.json --vector c",
+            1,
+            "the vector has the wrong number of rows: expected 2, found 3",
+        ),
+        ("certificate.json --nonce other", 1, "expected nonce"),
+        ("certificate.json --tolerance 1e-40", 1, "exceeds --tolerance 1e-40"),
         ("certificate.json --matrix missing", 2, "missing"),
         ("solution.json", 2, "expected a certificate"),
     ] {
@@ -146,7 +152,7 @@ fn certificate_verifies_offline_and_both_verifiers_detect_tampering() {
 fn certification_waits_for_a_quorum() {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
     let [owner, other] = [0, 1].map(|index| dir.start(&redis, index, LONG_LEASE));
-    // It has the name of a validator, and the password of the store.
+    // The impostor has a validator's name and access to the store, but a different signing key.
     let foreign_dir = ValidatorDir::new(4);
     let _impostor = foreign_dir.start(&redis, 2, LONG_LEASE);
     let session = owner.open(SYSTEM);
@@ -168,7 +174,7 @@ fn certification_waits_for_a_quorum() {
     let later = get(other.address, &format!("{session}/certificate?at_least=1&wait_ms=0")).json();
     assert_eq!(
         later["type"], "/problems/solution-not-ready",
-        "nobody was asked about that version"
+        "no validator was asked to certify that version"
     );
 
     let mut frames = other.get(&format!("{session}/stream")).frames();
@@ -197,13 +203,16 @@ fn certification_waits_for_a_quorum() {
     );
 }
 
-/// `A` and `b` as their sender knows them. Column `ORDER` is `b`.
+/// The client's own copy of `A` and `b`. Column `ORDER` holds `b`.
 struct ReferenceSystem(BTreeMap<(u32, u32), f64>, ChaCha8Rng);
 
 impl ReferenceSystem {
     const ORDER: u32 = 40;
 
-    /// Adds to `b` numbers of many sizes, whose sum depends on their order; or sets, makes or deletes an entry of `A`.
+    /// Generates an update, applies it to this copy and returns its JSON.
+    ///
+    /// The update either adds to an entry of `b`, or sets, inserts or deletes an entry of `A`.
+    /// Magnitudes vary widely, so that the rounded sums depend on the order of the updates.
     fn random_update(&mut self) -> String {
         let Self(values, rng) = self;
         let (row, col) = (rng.random_range(0..Self::ORDER), rng.random_range(0..Self::ORDER));
@@ -240,7 +249,7 @@ impl ReferenceSystem {
         }
     }
 
-    /// All four have to confirm these very digests.
+    /// Asserts that all four validators sign the digests of this system.
     #[track_caller]
     fn check(&self, node: &Node, session: &str) {
         let response = request_certificate(node, session, json!({}));
@@ -288,7 +297,7 @@ fn replicas_agree_after_many_updates_and_restarts() {
     reference.check(&nodes[0], &session);
     reference.send(&nodes[0], &session, 50_000);
     reference.check(&nodes[0], &session);
-    // Copies that were sent again and again would be equal, too.
+    // Rule out that the replicas only agree because they were fetched repeatedly.
     for node in &nodes {
         assert_eq!(node.get("/api/v1/health").json()["node"]["replicas_fetched_total"], 1);
     }
@@ -348,7 +357,7 @@ fn feed_updates_are_certified_when_owner_is_not_a_validator() {
 fn pending_certificate_request_prevents_idle_timeout() {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
     let node = dir.start(&redis, 0, "--max-idle 2s");
-    // Opened without the client of the tests, whose first request takes a while.
+    // Bypass the regular test client, whose first request is slow.
     let opened =
         crate::http::client::try_post_json(node.address, "/api/v1/sessions", SYSTEM).unwrap();
     let path = format!(
@@ -363,7 +372,7 @@ fn certificate_request_reports_why_system_is_unsolvable() {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
     let node = dir.start(&redis, 0, LONG_LEASE);
     let session = node.open(&SYSTEM.replace("[[4, 1], [1, 3]]", "[[1, 1], [1, 1]]"));
-    let reason = eventually("it is found out", || {
+    let reason = eventually("the system is reported as unsolvable", || {
         node.get(&session).json()["unsolvable_reason"].as_str().map(str::to_owned)
     });
     let problem = get(node.address, &format!("{session}/certificate?wait_ms=0")).json();
@@ -376,17 +385,19 @@ fn evicted_session_is_certified_after_restore() {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
     let node = dir.start(&redis, 0, "--max-sessions 1 --evictable-after 100ms");
     let first = node.open(SYSTEM);
-    eventually("it makes room", || {
+    eventually("the first session is evicted", || {
         (post_json(node.address, "/api/v1/sessions", IDENTITY).status < 300).then_some(())
     });
-    let restored = eventually("it is back", || {
+    let restored = eventually("the session is restored", || {
         Some(node.get(&format!("{first}/certificate"))).filter(|it| it.status == 200)
     });
     assert!(restored.json()["statement"]["system_version"].as_u64() >= Some(NUMBERS_PER_EPOCH));
 }
 
-/// A validator whose Redis has lost all that came after the opening of its session. It has signed in this `life`, and is
-/// in life 1 now.
+/// Starts a validator whose Redis has lost everything written after its session was opened.
+///
+/// The validator has signed a version in `epoch`, but the session is now back in epoch 1. Also
+/// returns the session's path.
 fn node_after_data_loss(epoch: u64) -> (Node, String, Redis, ValidatorDir) {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
     let mut node = dir.start(&redis, 0, LONG_LEASE);
@@ -394,7 +405,7 @@ fn node_after_data_loss(epoch: u64) -> (Node, String, Redis, ValidatorDir) {
     let key = session.replace("/api/v1/sessions/", "weir:session:");
     node.kill();
     assert_eq!(redis.command(&["COPY", &key, "earlier"]), "1\n");
-    // As if it had been taken up and released.
+    // Simulate earlier takeovers, ending with a release in the previous epoch.
     redis.command(&["XADD", &key, &format!("{}-99", epoch - 1), "owner", ""]);
     node.restart();
     node.add(&session, json!({}));
@@ -448,8 +459,8 @@ fn invalid_validator_list_or_key_prevents_startup() {
         ("public_key", list["validators"][0]["public_key"].clone(), "/validators/1/public_key"),
         ("name", json!("v0"), "/validators/1/name"),
         ("public_key", json!("abcd"), "expected 64 hexadecimal digits, found 4"),
-        ("public_key", json!(format!("{:0<64}", "02")), "no point of the curve"),
-        ("public_key", json!(format!("{:0<64}", "01")), "anybody can sign"),
+        ("public_key", json!(format!("{:0<64}", "02")), "not a curve point"),
+        ("public_key", json!(format!("{:0<64}", "01")), "weak (small-order) key"),
     ] {
         let mut invalid = list.clone();
         invalid["validators"][1][field] = value;
@@ -460,13 +471,13 @@ fn invalid_validator_list_or_key_prevents_startup() {
     let _running = dir.start(&redis, 0, "");
     dir.write("v1.key.ledger", "altered");
     for (key, text) in [
-        ("stranger.key", "is not in the list"),
-        ("wrong.json", "`weir keygen` makes a key"),
-        ("v0.key", "another server has it"),
-        ("v1.key", "damaged"),
+        ("stranger.key", "is not in the validator list"),
+        ("wrong.json", "generate a signing key with `weir keygen`"),
+        ("v0.key", "another server may be using it"),
+        ("v1.key", "corrupt"),
         ("v1.key --ledger new", "--store redis://HOST"),
     ] {
         serve(&format!("--validators validators.json --key {key}"), text);
     }
-    dir.assert_command("cluster --validators --port 0", 2, "lists 2 validators, which are not 4");
+    dir.assert_command("cluster --validators --port 0", 2, "validators listed: 2; expected 4");
 }

@@ -1,4 +1,4 @@
-//! Senders and listeners that go to any node, as behind a load balancer.
+//! Senders and subscribers that connect to random nodes, as if behind a load balancer.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -15,15 +15,16 @@ use crate::http::swarm::node::{idempotency_key, pause};
 use crate::http::swarm::outcomes::{Addition, Outcomes};
 use crate::support::TestRng;
 
-/// Numbers of frames in one life of a session.
+/// Size of the range of frame sequence numbers reserved for each epoch of a session.
 const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
 
-/// Knows which nodes the test has ended. It knows of no other fault.
+/// Picks a random running node. It knows which nodes the test has stopped, but not about any other
+/// fault.
 pub struct LoadBalancer {
     addresses: Vec<SocketAddr>,
-    /// How often each node was ended or started again: even while it lives.
+    /// Number of stops plus restarts of each node. The count is even while the node is running.
     generations: Vec<AtomicU64>,
-    /// Senders stop.
+    /// Whether senders should stop.
     pub is_closed: AtomicBool,
 }
 
@@ -33,14 +34,15 @@ impl LoadBalancer {
         Self { addresses, generations, is_closed: AtomicBool::new(false) }
     }
 
-    /// Sends nobody to a node meanwhile. Its streams may end.
+    /// Runs `action` with `node` out of rotation. Streams from that node are allowed to end.
     pub fn with_node_down(&self, node: usize, action: impl FnOnce()) {
         self.generations[node].fetch_add(1, SeqCst);
         action();
         self.generations[node].fetch_add(1, SeqCst);
     }
 
-    /// A node that lives, and a way to ask whether it has been ended since.
+    /// Returns the address of a running node, and a function that reports whether the node has been
+    /// stopped since.
     fn choose(&self, rng: &mut TestRng) -> (SocketAddr, impl Fn() -> bool + use<'_>) {
         pause();
         loop {
@@ -55,7 +57,7 @@ impl LoadBalancer {
     }
 }
 
-/// A session, and what its clients have noted.
+/// A session's path, and the results that its clients have recorded.
 #[derive(Default)]
 pub struct Session {
     pub path: String,
@@ -71,11 +73,12 @@ pub struct StreamStats {
     pub gaps: usize,
 }
 
+/// A sender or subscriber of one session.
 pub struct Client<'a> {
     pub balancer: &'a LoadBalancer,
     pub session: &'a Session,
     pub rng: TestRng,
-    /// The latest version of the system that it was told of.
+    /// The latest system version reported to this client.
     pub version: &'a AtomicU64,
 }
 
@@ -86,7 +89,7 @@ enum Outcome {
 }
 
 impl Client<'_> {
-    /// Sends each update until it is called kept.
+    /// Sends updates with idempotency keys, retrying each until it is acknowledged as durable.
     pub fn send_keyed(mut self) {
         let mut sequence = 0;
         while !self.balancer.is_closed.load(SeqCst) {
@@ -97,7 +100,7 @@ impl Client<'_> {
         }
     }
 
-    /// Sends each update once.
+    /// Sends updates without idempotency keys, and never retries.
     pub fn send_unkeyed(mut self) {
         while !self.balancer.is_closed.load(SeqCst) {
             let addition = self.random_addition();
@@ -120,7 +123,7 @@ impl Client<'_> {
         let (address, was_stopped) = self.balancer.choose(&mut self.rng);
         let path = format!("{}/costs", self.session.path);
         let Some(response) = try_post_json(address, &path, &update.to_string()) else {
-            assert!(was_stopped(), "a node that lives has not answered {update}");
+            assert!(was_stopped(), "a running node did not respond to {update}");
             return Outcome::Unknown;
         };
         if response["durability"] == "durable" {
@@ -137,7 +140,8 @@ impl Client<'_> {
         }
     }
 
-    /// Listens until the session is deleted. It goes to another node only when the test has ended its own.
+    /// Reads the stream until the session is deleted. Switches nodes only if the test has stopped
+    /// the current node.
     pub fn subscribe(mut self) {
         let mut checker = SequenceChecker::default();
         loop {
@@ -154,9 +158,9 @@ impl Client<'_> {
             if last["reason"] == "deleted" {
                 return;
             }
-            assert!(was_stopped(), "a stream at a node that lives has ended after {last}");
+            assert!(was_stopped(), "the stream from a running node ended after {last}");
             assert!(last["type"] != "end" || last["reason"] == "draining", "{last}");
-            // What was to explain missing frames may be lost with the connection.
+            // The frame that accounts for skipped frames may have been lost with the connection.
             checker = SequenceChecker { last: checker.last, ..SequenceChecker::default() };
         }
     }
@@ -170,12 +174,13 @@ impl Client<'_> {
     }
 }
 
-/// Checks that no frame comes twice, and that none is missing without a word.
+/// Checks that no frame is delivered twice, and that every missing frame is accounted for.
 #[derive(Default)]
 struct SequenceChecker {
     last: u64,
     missing: u64,
-    /// Frames were missing at the last `costs_accepted`. What replaces them comes before the next one.
+    /// Whether frames were missing at the last `costs_accepted`. The frame that replaces them must
+    /// arrive before the next `costs_accepted`.
     is_overdue: bool,
 }
 
@@ -188,23 +193,23 @@ impl SequenceChecker {
         self.missing += sequence.saturating_sub(self.last + 1);
         self.missing = match kind {
             "snapshot" | "gap" => 0,
-            // After a drain, the first frame of the next life follows the last one.
+            // After a drain, the stream continues directly with the first frame of the next epoch.
             _ if sequence % NUMBERS_PER_EPOCH == 1 => 0,
             _ => self.missing.saturating_sub(frame["skipped"].as_u64().unwrap_or(0)),
         };
         self.is_overdue &= self.missing > 0;
         if kind == "costs_accepted" {
-            assert!(!self.is_overdue, "{} frames are missing before {frame}", self.missing);
+            assert!(!self.is_overdue, "missing frames: {}, before {frame}", self.missing);
             self.is_overdue = self.missing > 0;
         }
         self.last = sequence;
     }
 }
 
-/// The lines of a stream; none if the node is gone or says 503.
+/// Opens a stream and returns its lines, or `None` if the node is down or responds with 503.
 fn open_stream(address: SocketAddr, path: &str) -> Option<Lines<BufReader<TcpStream>>> {
     let mut socket = TcpStream::connect(address).ok()?;
-    // HTTP/1.0 knows no chunks.
+    // HTTP/1.0 avoids chunked encoding.
     socket.write_all(format!("GET {path} HTTP/1.0\r\nhost: {address}\r\n\r\n").as_bytes()).ok()?;
     let mut lines = BufReader::new(socket).lines();
     let status = lines.next()?.ok()?;

@@ -21,7 +21,7 @@ fn behind_proxy(redis: &Redis, flags: &str) -> (Node, Proxy) {
     (Node::with_store(&format!("redis://{address}"), flags), proxy)
 }
 
-/// Names of the HTTP requests that [`send`] knows.
+/// Names of the HTTP requests that [`send`] supports.
 const REQUESTS: [&str; 9] = [
     "solution",
     "settled",

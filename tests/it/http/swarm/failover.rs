@@ -1,4 +1,4 @@
-//! Which node gets a session, and what listeners hear when it moves.
+//! Tests of session placement and failover, and of what subscribers receive when a session moves.
 
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ use crate::http::swarm::node::{
 };
 use crate::storage::Redis;
 
-/// The frames that follow the first solution.
+/// Subscribes to a session and returns the frames that follow its first solution.
 fn subscribe(node: &Node, session: &str) -> impl Iterator<Item = Value> + use<> {
     node.solution(session);
     let mut frames = node.get(&format!("{session}/stream")).frames();
@@ -17,13 +17,14 @@ fn subscribe(node: &Node, session: &str) -> impl Iterator<Item = Value> + use<> 
     frames
 }
 
-/// Has an addition count, and returns the version that it has made.
+/// Applies a keyed addition and returns the resulting system version.
 fn add(node: &Node, session: &str, sequence: u64) -> u64 {
     let response = node.retry_on_503(|| node.add(session, idempotency_key(sequence))).json();
     response["system_version"].as_u64().unwrap_or_else(|| panic!("{response}"))
 }
 
-/// Reads on to a version of the next owner. Returns how many gaps were told.
+/// Reads frames up to `version`, asserting that the session was restored on the way. Returns the
+/// number of `gap` frames.
 fn await_restore(frames: impl Iterator<Item = Value>, version: u64) -> usize {
     let mut kinds = vec![];
     for frame in frames {
@@ -34,18 +35,18 @@ fn await_restore(frames: impl Iterator<Item = Value>, version: u64) -> usize {
             return kinds.iter().filter(|kind| *kind == "gap").count();
         }
     }
-    panic!("the stream breaks off after {kinds:?}");
+    panic!("the stream ended early, after {kinds:?}");
 }
 
 #[test]
 fn refused_connection_triggers_takeover_before_lease_expires() {
     let redis = Redis::start();
-    // A node takes nothing over before it has held its own lease for that lease's length.
+    // A node must hold its own lease for a full lease period before it takes over any session.
     let [mut owner, other] = [LONG_LEASE, SHORT_LEASE].map(|flags| Node::start(&redis, flags));
     let session = owner.open(IDENTITY);
     let frames = subscribe(&other, &session);
     add(&other, &session, 1);
-    // Its lease is to outlast the test.
+    // Extend the owner's lease, so that it cannot expire during the test.
     owner.process.signal("-STOP");
     let lease = format!("weir:node:{}", owner.advertised);
     assert_eq!(redis.command(&["EXPIRE", &lease, "3600"]).trim(), "1");
@@ -64,7 +65,7 @@ fn drain_leaves_no_gap_for_relayed_or_reconnecting_subscribers() {
     let [local, relayed @ ..] = [&owner, &second, &third].map(|node| subscribe(node, &session));
     add(&second, &session, 1);
     assert_eq!(owner.drain(), Some(0));
-    // The session goes on before the owner's listener is back.
+    // The session advances before the old owner's subscriber reconnects.
     for sequence in 2..5 {
         add(&third, &session, sequence);
     }
@@ -76,7 +77,7 @@ fn drain_leaves_no_gap_for_relayed_or_reconnecting_subscribers() {
     assert_eq!(third.additions(&session), 5);
 }
 
-/// Where a listener goes on whose stream ends with `draining`.
+/// Returns the path that resumes a stream that ends with `draining`.
 fn resume_path(session: &str, frames: impl Iterator<Item = Value>) -> String {
     let end = frames.last().unwrap();
     assert_eq!(end["reason"], "draining", "{end}");
@@ -111,15 +112,15 @@ fn unfrozen_node_relays_to_new_owner() {
         let frames = subscribe(&first, &subscribed);
         for session in [&subscribed, &deleted] {
             let is_durable = || first.get(session).json()["durability"] == "durable";
-            eventually("the session is kept", || is_durable().then_some(()));
+            eventually("the session is durable", || is_durable().then_some(()));
         }
         first.process.signal("-STOP");
         for session in [&subscribed, &deleted] {
             let has_moved = || second.get(session).json()["owner"] == second.name();
-            eventually("the session moves", || has_moved().then_some(()));
+            eventually("the session fails over", || has_moved().then_some(()));
         }
         first.process.signal("-CONT");
-        // It must not delete only what is left of the session in its own memory.
+        // The old owner must delete the session at the new owner, not just its own stale copy.
         let response =
             first.retry_on_503(|| request(first.address, &format!("DELETE {deleted}"), &[], b""));
         assert_eq!(response.status, 204, "{durability}");
@@ -179,7 +180,7 @@ fn relayed_stream_resumes_at_owner_that_is_at_its_stream_limit() {
 #[test]
 fn full_node_delegates_takeover_of_orphaned_session() {
     let redis = Redis::start();
-    // With its long lease the roomy node takes nothing over by itself.
+    // Because of its long lease, the large node does not take over sessions on its own.
     let [mut owner, large] = [LONG_LEASE; 2].map(|flags| Node::start(&redis, flags));
     let full = node_with_capacity(&redis, SHORT_LEASE, 0);
     let session = owner.open(IDENTITY);
@@ -217,10 +218,10 @@ fn session_tied_to_subscriber_survives_loss_of_relay() {
         let has =
             |field: &str, value: Value| (owner.get(&session).json()[field] == value).then_some(());
         relay.process.signal(signal);
-        eventually("the listener is gone", || has("subscribers", 0.into()));
+        eventually("the subscriber is gone", || has("subscribers", 0.into()));
         add(&owner, &session, 1);
         drop(subscribe(&owner, &session));
-        eventually("it ends with a listener that leaves", || {
+        eventually("the session ends because its subscriber disconnected", || {
             has("end_reason", "subscriber_disconnected".into())
         });
     }

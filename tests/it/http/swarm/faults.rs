@@ -1,6 +1,7 @@
-//! Four nodes under faults, with senders and listeners at all of them.
+//! Fault injection on a four-node cluster, with senders and subscribers on every node.
 //!
-//! `SWARM_FAULTS=100,50,50,20,10` sets how many faults of each kind there are, in the order of [`KINDS`].
+//! `SWARM_FAULTS=100,50,50,20,10` sets the number of faults of each kind, in the order of
+//! [`KINDS`].
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -29,15 +30,16 @@ const KINDS: [Fault; 5] =
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
-    /// `kill -9` of an owner. It starts again at once, or when all clients are served without it.
+    /// An owner gets `kill -9`. It restarts either immediately or after all clients have made
+    /// progress without it.
     Kill,
-    /// An owner stands still for twice the lease.
+    /// An owner is suspended for two lease periods.
     Freeze,
-    /// An owner and another node do not reach each other for three leases.
+    /// An owner and another node are partitioned from each other for three lease periods.
     Partition,
-    /// One node after the other drains and starts again.
+    /// Each node in turn drains and restarts.
     RollingRestart,
-    /// The Redis is killed, and starts again with its data or without.
+    /// Redis is killed, and restarts with or without its data.
     RedisRestart,
 }
 
@@ -85,7 +87,7 @@ struct ClientThread {
 }
 
 impl Cluster {
-    /// Each node opens a session, which gets two senders and two listeners.
+    /// Starts the cluster. Each node opens a session with two senders and two subscribers.
     #[allow(clippy::disallowed_methods, reason = "a failed test must not wait for its clients")]
     fn start() -> Self {
         let redis = Redis::start();
@@ -120,8 +122,8 @@ impl Cluster {
         Self { nodes, redis, system, balancer, sessions, clients, rng: TestRng::seeded(0) }
     }
 
-    /// The faults of one kind differ by their `number`.
-    #[allow(clippy::disallowed_methods, reason = "a fault lasts for a given time")]
+    /// Injects a fault. `number` selects among the variants of that kind of fault.
+    #[allow(clippy::disallowed_methods, reason = "a fault lasts for a fixed wall-clock time")]
     fn inject(&mut self, fault: Fault, number: usize) {
         let owner = self.random_owner();
         match fault {
@@ -154,7 +156,8 @@ impl Cluster {
             Fault::RollingRestart => {
                 for (index, node) in self.nodes.iter_mut().enumerate() {
                     self.balancer.with_node_down(index, || {
-                        // With 1 it says that it could not write all: on a busy machine its lease may just have lapsed.
+                        // Exit code 1 means that the node could not persist everything: on a busy
+                        // machine its lease may have just expired.
                         let code = node.drain();
                         assert!(matches!(code, Some(0 | 1)), "{code:?}");
                         node.restart();
@@ -162,7 +165,8 @@ impl Cluster {
                 }
             }
             Fault::RedisRestart => {
-                // A node that knows of no other would go on without the Redis, and say `not_durable`.
+                // A node that knows of no peers would continue without Redis and report
+                // `not_durable`.
                 self.nodes.iter().for_each(|node| drop(node.await_nodes(NODES)));
                 self.redis.kill();
                 if number.is_multiple_of(2) {
@@ -175,7 +179,7 @@ impl Cluster {
 
     fn await_health(&self) {
         for node in &self.nodes {
-            eventually("no node says that its store fails", || {
+            eventually("the node reports a healthy store", || {
                 let health = get(node.address, "/api/v1/health").json();
                 (health["node"]["store"]["failing"] == false).then_some(())
             });
@@ -189,7 +193,8 @@ impl Cluster {
         owner.unwrap_or_else(|| panic!("{status}"))
     }
 
-    /// Checks each solution at each node, and has every listener hear the end.
+    /// Checks every solution at every node, then deletes the sessions and waits for all subscribers
+    /// to finish.
     fn finish(&mut self) {
         self.balancer.is_closed.store(true, SeqCst);
         self.clients.senders.drain(..).for_each(ClientThread::join);
@@ -218,7 +223,8 @@ impl Cluster {
         let (unknown, rejected) =
             (update_total(|it| it.unknown.len()), update_total(|it| it.rejected));
         println!(
-            "updates: {durable} kept ({duplicates} as duplicates), {unknown} unknown, {rejected} refused"
+            "updates: {durable} durable ({duplicates} as duplicates), {unknown} unknown, \
+             {rejected} rejected"
         );
         let (streams, frames) = (stream_total(|it| it.streams), stream_total(|it| it.frames));
         let (restored, gaps) = (stream_total(|it| it.restored), stream_total(|it| it.gaps));
@@ -227,14 +233,15 @@ impl Cluster {
 }
 
 impl Clients {
-    /// Waits until every client has been told of newer versions, more often than answers under way explain.
+    /// Waits until every client has seen its version advance more often than in-flight responses
+    /// could explain.
     fn await_progress(&self) {
         let all = || self.senders.iter().chain(&self.subscribers);
         for _ in 0..5 {
             let before: Vec<u64> = all().map(|client| client.version.load(SeqCst)).collect();
             for (number, (client, before)) in all().zip(before).enumerate() {
-                eventually(&format!("client {number} goes on after version {before}"), || {
-                    assert!(!all().any(|it| it.thread.is_finished()), "a client has failed");
+                eventually(&format!("client {number} advances past version {before}"), || {
+                    assert!(!all().any(|it| it.thread.is_finished()), "a client thread has failed");
                     (client.version.load(SeqCst) > before).then_some(())
                 });
             }
@@ -244,7 +251,7 @@ impl Clients {
 
 impl ClientThread {
     fn join(self) {
-        eventually("a client comes to its end", || self.thread.is_finished().then_some(()));
+        eventually("the client thread finishes", || self.thread.is_finished().then_some(()));
         self.thread.join().unwrap();
     }
 }

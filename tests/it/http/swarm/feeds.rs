@@ -1,4 +1,5 @@
-//! Feeds while nodes and the Redis fail. Sums are held against what the sender was told.
+//! Tests of feeds under node and Redis failures. Solutions are compared with the sum of the
+//! acknowledged updates.
 
 use serde_json::{Value, json};
 
@@ -16,17 +17,17 @@ fn send(node: &Node, update: &Value) -> Value {
 #[test]
 fn feed_updates_apply_once_and_in_order_across_failovers() {
     let redis = Redis::start();
-    // Without `sync` a killed owner has worked in more than it has kept.
+    // Without `sync`, a killed owner has applied more updates than it has persisted.
     let mut nodes = ["--lease 500ms", "--lease 500ms", "--lease 500ms --durability sync"]
         .map(|flags| Node::start(&redis, flags));
     let (mut rng, mut total, mut sequence) = (TestRng::seeded(36), 0, 0);
-    // Each with the total at its opening.
+    // Each session is paired with the running total at the time it was opened.
     let mut sessions = vec![];
     for victim in [0, 1, 2] {
         nodes.iter().for_each(|node| drop(node.await_nodes(3)));
         let body = json!({"matrix": [[1, 0], [0, 1]], "vector": [0, sequence], "options": {"feeds": ["a", "b"]}});
         let session = nodes[victim].open(&body.to_string());
-        eventually("it is kept", || {
+        eventually("the session is durable", || {
             (nodes[victim].get(&session).json()["durability"] == "durable").then_some(())
         });
         sessions.push((session, total));
@@ -37,7 +38,7 @@ fn feed_updates_apply_once_and_in_order_across_failovers() {
             let amounts = [0; 2].map(|_| 1 + rng.below(1_000) as i64);
             let mut any_node =
                 || &nodes[(victim + 1 + rng.below(if step < 20 { 3 } else { 2 })) % 3];
-            // It fits only right after the one before it.
+            // `old_value` makes this update valid only directly after its predecessor.
             let mut keyed = increment("a", amounts[0], Some(sequence));
             keyed["rhs_updates"] =
                 json!([{"index": 1, "old_value": sequence, "new_value": sequence + 1}]);
@@ -81,15 +82,15 @@ fn evicted_session_catches_up_and_reports_feed_gaps() {
     let other = node.open(IDENTITY);
     assert!(
         !redis.command(&["INFO", "commandstats"]).contains("eval"),
-        "nobody follows a feed yet"
+        "no session follows a feed yet"
     );
     let body = system_with_feeds(json!(["prices"]));
-    let session = eventually("there is room", || {
+    let session = eventually("the node has capacity for a new session", || {
         let opened = post_json(node.address, "/api/v1/sessions", &body).json();
         Some(format!("/api/v1/sessions/{}", opened["session_id"].as_str()?))
     });
     let fetch = |session: &str| {
-        eventually("there is room", || {
+        eventually("the node has capacity to restore the session", || {
             Some(
                 node.get(&format!("{session}/solution?settled=1")).json()["x"][0].as_f64()?.round(),
             )
@@ -99,7 +100,7 @@ fn evicted_session_catches_up_and_reports_feed_gaps() {
     add(1);
     assert_eq!(fetch(&session), 1.0);
     fetch(&other);
-    // More than one page.
+    // Enough updates to fill more than one page of the feed log.
     assert_eq!(send(&node, &vec![increment("prices", 2, None); 2_000].into())["accepted"], 2_000);
     assert_eq!(node.get(&session).json()["state"], "evicted");
     assert_eq!(fetch(&session), 4_001.0);
@@ -131,7 +132,7 @@ fn redis_outage_and_feed_loss_are_reported() {
 
     redis.restart();
     redis.command(&["FLUSHALL"]);
-    // The feed has forgotten the first name, but the session has not.
+    // The feed has lost the first idempotency key, but the session still remembers it.
     assert_eq!(send(&node, &json!([first, second]))["accepted"], 2);
     assert_eq!(node.additions(&session), 3);
     assert_eq!(problem_code(&first_error(node.address, &session)), "feed-gap");

@@ -1,4 +1,5 @@
-//! Sessions that are let in, and then need more memory than their node has left. None that is kept is given up for that.
+//! Tests of sessions that outgrow their node's free memory after admission. No persisted session
+//! may be lost as a result.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -12,7 +13,8 @@ use crate::http::swarm::node::{
 use crate::http::systems::poisson;
 use crate::storage::Redis;
 
-/// A grid takes 0.2 MB when it is let in, and up to 2.1 MB while it is factorised.
+/// Returns the request for a grid system that needs 0.2 MB at admission and up to 2.1 MB during
+/// factorization.
 fn grid(method: &str) -> String {
     poisson(40, method, json!({ "live": true }))
 }
@@ -21,7 +23,7 @@ fn node_with_memory(redis: &Redis, flags: &str, memory: &str) -> Node {
     Node::start(redis, &format!("{flags} --max-memory {memory} --evictable-after 1h"))
 }
 
-/// Opens a grid and changes it. Gives its path and its solution.
+/// Opens a grid session and applies one update. Returns the session's path and its solution.
 fn open_updated_grid(node: &Node, method: &str) -> (String, Vec<f64>) {
     let session = node.open(&grid(method));
     let response = node.retry_on_503(|| node.add(&session, idempotency_key(1))).json();
@@ -43,7 +45,7 @@ fn sessions_that_outgrow_their_node_move_to_one_with_capacity() {
         (node_with_memory(&redis, LONG_LEASE, "2500KiB"), Node::start(&redis, LONG_LEASE));
     let (_, x) = open_updated_grid(&large, "direct");
     let sessions = [(); 4].map(|()| (open_updated_grid(&small, "direct").0, x.clone()));
-    eventually("one has moved", || {
+    eventually("a session moves to the large node", || {
         sessions.iter().for_each(|session| check_solution(&small, session));
         let mut statuses = sessions.iter().map(|(session, _)| small.get(session).json());
         statuses.find(|it| it["owner"] == large.name() && it["system_version"] != 1)
@@ -53,7 +55,7 @@ fn sessions_that_outgrow_their_node_move_to_one_with_capacity() {
 #[test]
 fn drain_loses_no_session_when_successor_is_short_of_memory() {
     let redis = Redis::start();
-    // With its long lease the roomy node takes nothing over by itself.
+    // Because of its long lease, the large node does not take over sessions on its own.
     let [mut owner, _large] = [LONG_LEASE; 2].map(|flags| Node::start(&redis, flags));
     let small = node_with_memory(&redis, SHORT_LEASE, "3MiB");
     let sessions: Vec<_> = ["hybrid", "direct"]
@@ -85,7 +87,7 @@ fn oversized_session_reports_error_and_waits_for_a_larger_node() {
     assert!(problem["detail"].as_str().unwrap().contains("409600"), "{problem}");
     assert!(problem["retry_after_s"].is_null() && problem["hint"].is_string(), "{problem}");
 
-    // The refusal of one line ends no stream of lines.
+    // A rejected line must not end an NDJSON update stream.
     let line = |path: &str| {
         let costs = json!({ "indices": [0], "values": [1] });
         format!("{}\n", json!({ "session_id": path.rsplit('/').next(), "delta_costs": costs }))
@@ -101,7 +103,7 @@ fn oversized_session_reports_error_and_waits_for_a_larger_node() {
     let mut lines = curl.stdin.take().unwrap();
     for count in 1..=3 {
         lines.write_all((line(&session.0) + &line(&other)).as_bytes()).unwrap();
-        eventually("the next line counts", || (tiny.additions(&other) == count).then_some(()));
+        eventually("the next line is applied", || (tiny.additions(&other) == count).then_some(()));
     }
     drop(lines);
     assert!(curl.wait().unwrap().success());
@@ -116,12 +118,12 @@ fn oversized_session_is_restored_when_memory_is_freed() {
     let node = node_with_memory(&redis, LONG_LEASE, "2500KiB");
     let (first, x) = open_updated_grid(&node, "direct");
     let second = node.open(&grid("direct"));
-    let (waiting, staying) = eventually("one has no room", || {
+    let (waiting, staying) = eventually("one session is out of memory", || {
         [(&first, &second), (&second, &first)].into_iter().find(|(it, _)| {
             node.add(it, idempotency_key(1)).json()["type"] == "/problems/insufficient-memory"
         })
     });
-    // A browser would not come again after a refusal.
+    // A browser's `EventSource` does not reconnect after an error status.
     let last_event = format!("{}:1", waiting.rsplit('/').next().unwrap());
     let headers = [("accept", "text/event-stream"), ("last-event-id", &last_event)];
     assert_eq!(request(node.address, &format!("GET {waiting}/stream"), &headers, b"").status, 200);

@@ -1,4 +1,4 @@
-//! What readers that have stopped cost the node that relays their streams.
+//! Tests how much memory stalled readers use on the node that relays their streams.
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -15,12 +15,12 @@ use crate::http::systems::poisson;
 use crate::storage::Redis;
 
 const STREAMS: u64 = 1_000;
-/// The bound that the guide states for each relayed stream.
+/// Memory limit per relayed stream, as documented in the manual.
 const MAX_STREAM_BYTES: u64 = 512 << 10;
 
 #[test]
 fn stalled_readers_stay_within_documented_relay_memory() {
-    // The nodes inherit this. Huge pages would round their memory up.
+    // Huge pages would round up the memory usage. The nodes inherit this setting.
     let _ = disable_transparent_huge_pages(true);
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
@@ -42,7 +42,8 @@ fn stalled_readers_stay_within_documented_relay_memory() {
     assert!(readers.iter().all(|reader| reader.status == 200));
     assert_eq!(relay.get(&session).json()["subscribers"], STREAMS);
 
-    // All buffers are full when one more reader is served, and the link carries less than a frame for each of the others.
+    // All buffers are full once the link carries less than one frame per stalled reader while an
+    // extra reader is served.
     loop {
         let forwarded = owner.proxy().forwarded_bytes();
         let reader = Response::read_from(
@@ -52,10 +53,10 @@ fn stalled_readers_stay_within_documented_relay_memory() {
         assert_eq!(reader.frames().take(50).count(), 50);
         let is_full = owner.proxy().forwarded_bytes() - forwarded < 400 * STREAMS;
         let bytes_per_stream = (peak_bytes(relay.process.id()) - before) / STREAMS;
-        assert!(bytes_per_stream < MAX_STREAM_BYTES, "{bytes_per_stream} bytes for each stream");
+        assert!(bytes_per_stream < MAX_STREAM_BYTES, "{bytes_per_stream} bytes per stream");
         if is_full {
             println!(
-                "{bytes_per_stream} bytes for each stream, after {} over the link",
+                "{bytes_per_stream} bytes of memory per stream, after relaying {} bytes per stream",
                 forwarded / STREAMS
             );
             break;
@@ -63,17 +64,17 @@ fn stalled_readers_stay_within_documented_relay_memory() {
     }
 }
 
-/// A connection that is soon full.
+/// Connects with small socket buffers, so that the connection stalls quickly.
 fn connect_with_small_buffer(address: SocketAddr) -> TcpStream {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.set_recv_buffer_size(1 << 10).unwrap();
-    // The system gives the sender a buffer by the size of segments.
+    // The kernel sizes the sender's buffer according to the segment size.
     socket.set_tcp_mss(536).unwrap();
     socket.connect(&address.into()).unwrap();
     socket.into()
 }
 
-/// Sends a request, whose answer may take any time.
+/// Sends a request without waiting for the response or setting a read timeout.
 fn send_request(mut socket: TcpStream, request_line: &str) -> TcpStream {
     socket
         .write_all(format!("{request_line} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes())

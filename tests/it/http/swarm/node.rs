@@ -1,4 +1,4 @@
-//! A node of a swarm as a process behind its proxy, and what the tests ask of it.
+//! A cluster node running as a process behind a proxy, with request helpers for tests.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,33 +11,34 @@ use crate::http::process::Process;
 use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::storage::Redis;
 
-/// Flags of a node with the longest lease, which a busy machine does not let lapse.
+/// Flags for a node with the maximum lease, which does not expire even on a busy machine.
 pub const LONG_LEASE: &str = "--durability sync --lease 10s";
-/// Flags of a node that soon notices what others do.
+/// Flags for a node with a short lease, which detects changes in the cluster quickly.
 pub const SHORT_LEASE: &str = "--durability sync --lease 300ms";
 
-/// A live system whose solution is `b`.
+/// Request for a live session with the identity matrix, so that `x` equals `b`.
 pub const IDENTITY: &str =
     r#"{"matrix": [[1, 0], [0, 1]], "vector": [0, 1], "options": {"live": true}}"#;
 
+/// A server process that other nodes reach through a [`Proxy`].
 pub struct Node {
     pub process: Process,
-    /// Where clients reach it. No cut touches them.
+    /// The address for clients. Partitions do not affect it.
     pub address: SocketAddr,
     pub advertised: SocketAddr,
     proxy: Option<Proxy>,
     flags: String,
-    /// They keep both ports from other tests while the node is down.
+    /// Sockets that reserve both ports against other tests while the node is down.
     _ports: [Socket; 2],
 }
 
 impl Node {
-    /// `flags` are separated by spaces.
+    /// Starts a node with the given space-separated `flags`.
     pub fn start(redis: &Redis, flags: &str) -> Self {
         Self::with_store(&redis.address(), flags)
     }
 
-    /// Starts a node that reaches Redis at this URL.
+    /// Starts a node that reaches Redis at the URL `store`.
     pub fn with_store(store: &str, flags: &str) -> Self {
         let ports = [reserve_port(), reserve_port()];
         let [address, advertised] =
@@ -56,7 +57,7 @@ impl Node {
         self.process.kill();
     }
 
-    /// Returns its exit code.
+    /// Sends SIGTERM, waits for the node to exit and returns its exit code.
     pub fn drain(&mut self) -> Option<i32> {
         self.process.signal("-TERM");
         let code = self.process.wait().unwrap().code();
@@ -65,20 +66,20 @@ impl Node {
     }
 
     pub fn proxy(&self) -> &Proxy {
-        self.proxy.as_ref().expect("the node runs")
+        self.proxy.as_ref().expect("the node should be running")
     }
 
-    /// Cuts the connections that the other node dials to this one.
+    /// Disrupts the connections that `other` opens to this node.
     pub fn partition_from(&self, other: &Self, mode: PartitionMode) {
         self.proxy().partition(other.process.id(), mode);
     }
 
-    /// How answers name it.
+    /// Returns the URL that identifies this node in API responses.
     pub fn name(&self) -> String {
         format!("http://{}", self.advertised)
     }
 
-    /// Waits until it lists so many nodes, with itself.
+    /// Waits until this node lists `count` nodes, including itself, and returns the list.
     pub fn await_nodes(&self, count: usize) -> Vec<Value> {
         eventually("the nodes know each other", || {
             let cluster = get(self.address, "/api/v1/swarm").json();
@@ -97,13 +98,14 @@ impl Node {
         self.retry_on_503(|| get(self.address, path))
     }
 
-    /// Asks again after a 503, as clients do: on a busy machine short leases lapse.
+    /// Retries `send` while it returns 503, as a client would. Short leases can expire on a busy
+    /// machine.
     pub fn retry_on_503(&self, send: impl Fn() -> Response) -> Response {
-        let description = format!("{} answers", self.name());
+        let description = format!("{} responds with a status other than 503", self.name());
         eventually(&description, || Some(send()).filter(|response| response.status != 503))
     }
 
-    /// Adds 1 to the first entry of `b`, by an update that has these members beside.
+    /// Adds 1 to `b[0]`. `update` supplies any other fields of the request.
     pub fn add(&self, session: &str, mut update: Value) -> Response {
         update["delta_costs"] = json!({"indices": [0], "values": [1]});
         post_json(self.address, &format!("{session}/costs"), &update.to_string())
@@ -115,18 +117,19 @@ impl Node {
         serde_json::from_value(state["x"].clone()).unwrap()
     }
 
-    /// How many additions have counted in a session of [`IDENTITY`].
+    /// Returns the number of additions applied to an [`IDENTITY`] session.
     pub fn additions(&self, session: &str) -> i64 {
         self.solution(session)[0].round() as i64
     }
 }
 
-/// The members that give an update a name.
+/// Returns the JSON fields that form an update's idempotency key.
 pub fn idempotency_key(sequence: u64) -> Value {
     json!({"source_node": "test", "sequence": sequence})
 }
 
-/// Looks until something is found, for a minute at least.
+/// Calls `poll` until it returns a value. Panics with `description` after trying for at least a
+/// minute.
 #[track_caller]
 pub fn eventually<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     for _ in 0..6_000 {
@@ -135,10 +138,10 @@ pub fn eventually<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> 
         }
         pause();
     }
-    panic!("it never came true that {description}");
+    panic!("timed out waiting until {description}");
 }
 
-#[allow(clippy::disallowed_methods, reason = "a client that waits before it asks again")]
+#[allow(clippy::disallowed_methods, reason = "a client waits between retries")]
 pub fn pause() {
     std::thread::sleep(Duration::from_millis(10));
 }
@@ -148,7 +151,7 @@ fn launch(address: SocketAddr, advertised: SocketAddr, flags: &str) -> (Option<P
     (Some(Proxy::start(advertised, address)), Process::start_at(address, &flags))
 }
 
-/// A free port that refuses connections until somebody listens there.
+/// Reserves a free port. It refuses connections until another socket listens on it.
 fn reserve_port() -> Socket {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.set_reuse_address(true).unwrap();

@@ -1,31 +1,34 @@
-//! What senders were told of their updates, held against the solution. It trusts no counter of a server.
+//! Checks a solution against the update outcomes reported to senders, without trusting any
+//! server-side counter.
 
 use std::collections::BTreeSet;
 
 use weir_solver::advanced::LinearSystem;
 
-/// An update that adds a whole number to an entry of `b`. Amounts are drawn, so that one hardly stands in for another.
+/// An update that adds an integer to an entry of `b`. Amounts are random, so that one update is
+/// unlikely to be mistaken for another.
 #[derive(Debug, Clone, Copy)]
 pub struct Addition {
     pub row: usize,
     pub amount: i64,
 }
 
-/// The updates of one session.
+/// The outcomes of all updates sent to one session.
 #[derive(Debug, Default)]
 pub struct Outcomes {
-    /// Each has counted once.
+    /// Updates that were applied exactly once.
     pub durable: Vec<Addition>,
-    /// Each has counted once or not at all.
+    /// Updates that were applied at most once.
     pub unknown: Vec<Addition>,
-    /// None of so many has counted.
+    /// Number of updates that were rejected, and thus not applied.
     pub rejected: usize,
-    /// So many named ones were sent again after they had counted.
+    /// Number of keyed updates that were retried after they had been applied.
     pub duplicates: usize,
 }
 
 impl Outcomes {
-    /// Checks that `A x − b`, with the `b` of the opening, is all that was kept and a part of what is unknown.
+    /// Asserts that `A x − b`, with the initial `b`, is the sum of all durable updates and a subset
+    /// of the unknown updates.
     pub fn check(&self, initial: &LinearSystem, x: &[f64]) {
         for (row, entries) in initial.matrix().outer_iterator().enumerate() {
             let product: f64 = entries.iter().map(|(col, value)| value * x[col]).sum();
@@ -34,7 +37,10 @@ impl Outcomes {
             for amount in amounts(&self.unknown, row) {
                 possible = possible.iter().flat_map(|sum| [*sum, sum + amount]).collect();
             }
-            assert!(possible.contains(&added), "row {row} grew by {added}, not by {possible:?}");
+            assert!(
+                possible.contains(&added),
+                "row {row} grew by {added}, expected one of {possible:?}"
+            );
         }
     }
 }

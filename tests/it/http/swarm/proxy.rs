@@ -1,4 +1,5 @@
-//! What stands at the address that a node advertises. Other nodes reach the node through it, so a test can cut them off.
+//! A TCP proxy at a node's advertised address. Other nodes connect through it, so that tests can
+//! create network partitions.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -8,18 +9,18 @@ use std::sync::{Arc, Condvar, Mutex, OnceLock, Weak};
 
 use socket2::SockRef;
 
-/// What becomes of the connections that one process dials.
+/// How a partition affects the connections that one process opens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartitionMode {
-    /// No byte arrives until the cut heals.
+    /// No data is delivered until the partition heals.
     Blackhole,
-    /// Requests arrive. Answers wait until the cut heals.
+    /// Requests are delivered, but responses are held until the partition heals.
     HoldResponses,
-    /// A connection breaks in place of its next bytes.
+    /// A connection is closed as soon as it carries data.
     Disconnect,
 }
 
-/// Its port refuses connections once it is dropped.
+/// A proxy in front of one node. Its port refuses connections after it is dropped.
 pub struct Proxy {
     listener: TcpListener,
     gate: Arc<Gate>,
@@ -27,7 +28,7 @@ pub struct Proxy {
 
 #[derive(Default)]
 struct Gate {
-    /// The process that is cut off, and how.
+    /// The PID of the partitioned process, and the partition mode.
     partition: Mutex<Option<(u32, PartitionMode)>>,
     changed: Condvar,
     connections: Mutex<Vec<Weak<Connection>>>,
@@ -37,7 +38,7 @@ struct Gate {
 struct Connection {
     client: TcpStream,
     node: TcpStream,
-    /// What the dialer's end is called among the files of its process.
+    /// The client socket's name in `/proc/{pid}/fd`.
     socket_name: OnceLock<String>,
 }
 
@@ -48,7 +49,7 @@ enum Direction {
 }
 
 impl Proxy {
-    #[allow(clippy::disallowed_methods, reason = "its threads end with their sockets")]
+    #[allow(clippy::disallowed_methods, reason = "the proxy threads exit when their sockets close")]
     pub fn start(address: SocketAddr, node: SocketAddr) -> Self {
         let (listener, gate) = (TcpListener::bind(address).unwrap(), Arc::<Gate>::default());
         let proxy = Self { listener: listener.try_clone().unwrap(), gate: gate.clone() };
@@ -79,7 +80,7 @@ impl Proxy {
         self.gate.forwarded_bytes.load(Ordering::Relaxed)
     }
 
-    /// Breaks all present connections. What they held back is lost.
+    /// Closes all open connections, discarding any data held back.
     pub fn break_connections(&self) {
         let connections = self.gate.connections.lock().unwrap();
         connections.iter().filter_map(Weak::upgrade).for_each(|connection| connection.close());
@@ -99,7 +100,8 @@ impl Gate {
         self.changed.notify_all();
     }
 
-    /// Waits while bytes are held back, and tells whether they pass.
+    /// Blocks while the partition holds data back. Returns `true` to forward the data, `false` to
+    /// close the connection.
     fn wait_to_forward(&self, connection: &Connection, direction: Direction) -> bool {
         loop {
             let partition = *self.partition.lock().unwrap();
@@ -128,7 +130,7 @@ impl Connection {
         let mut bytes = vec![0; 64 << 10];
         loop {
             let count = from.read(&mut bytes).unwrap_or(0);
-            // A cut holds back the end of a connection, too.
+            // A partition also delays the end of the stream.
             if !gate.wait_to_forward(self, direction)
                 || count == 0
                 || to.write_all(&bytes[..count]).is_err()
@@ -144,9 +146,10 @@ impl Connection {
         let _ = self.node.shutdown(Shutdown::Both);
     }
 
-    /// Whether this process has dialled it. All nodes have one IP address and TLS hides their keys, so the system is asked.
+    /// Returns whether process `pid` opened this connection. Uses `/proc`, because all nodes share
+    /// one IP address and TLS hides their keys.
     fn is_from_process(&self, pid: u32) -> bool {
-        // The system's table can skip a line while it changes.
+        // A read of `/proc/net/tcp` can skip a line while the table changes.
         let socket_name = self
             .socket_name
             .get_or_init(|| (0..5).find_map(|_| self.find_socket_name()).unwrap_or_default());

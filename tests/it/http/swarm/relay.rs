@@ -1,4 +1,4 @@
-//! What a node answers for a session that another one owns.
+//! Tests of requests for a session that another node owns.
 
 use serde_json::{Value, json};
 
@@ -65,7 +65,7 @@ fn unreachable_live_owner_is_reported_and_keeps_its_session() {
             assert_eq!(problem_code(&problem), "owner-unreachable", "{problem}");
             assert_eq!(problem["owner"], owner.name(), "{problem}");
         }
-        // A browser would never come again after a 503.
+        // A browser's `EventSource` does not reconnect after a 503.
         let last_event_id = format!("{}:1", session.rsplit('/').next().unwrap());
         let headers = [("accept", "text/event-stream"), ("last-event-id", &last_event_id)];
         let reconnect = request(isolated.address, &format!("GET {session}/stream"), &headers, b"");
@@ -76,7 +76,8 @@ fn unreachable_live_owner_is_reported_and_keeps_its_session() {
     }
 }
 
-/// The answer to an update whose link breaks after it has counted. It must not count again.
+/// Returns the response to an update whose link fails after the update is applied. Asserts that it
+/// is applied only once.
 fn response_after_link_failure(update: Value) -> Value {
     let redis = Redis::start();
     let [owner, other] = [LONG_LEASE; 2].map(|flags| Node::start(&redis, flags));
@@ -85,7 +86,7 @@ fn response_after_link_failure(update: Value) -> Value {
     owner.partition_from(&other, PartitionMode::HoldResponses);
     let response = std::thread::scope(|scope| {
         let sending = scope.spawn(|| other.add(&session, update).json());
-        eventually("the update counts", || (owner.additions(&session) == 2).then_some(()));
+        eventually("the update is applied", || (owner.additions(&session) == 2).then_some(()));
         owner.proxy().break_connections();
         owner.proxy().heal();
         sending.join().unwrap()
@@ -138,7 +139,7 @@ fn relay_enforces_tenants_permissions_and_signed_links() {
         let headers = &headers[..if body.is_empty() { 1 } else { 2 }];
         node.retry_on_503(|| request(node.address, request_line, headers, body.as_bytes()))
     };
-    // The second is opened by the owner, too: the other node has no room.
+    // The second session also opens at `owner`, because `other` has no capacity.
     let [session, second] = [&owner, &other].map(|node| {
         let opened = send(node, &creator, "POST /api/v1/sessions", IDENTITY).json();
         format!("/api/v1/sessions/{}", opened["session_id"].as_str().unwrap())

@@ -1,4 +1,4 @@
-//! Agents and their reports outlast nodes.
+//! Tests that agents and their reports survive failovers, restarts and store outages.
 
 use crate::http::client::{get, post_json, request};
 use crate::http::process::Process;
@@ -12,7 +12,7 @@ fn agents_are_shared_by_all_nodes_and_reports_survive_two_failovers() {
     let [mut first, mut second] = [SHORT_LEASE; 2].map(|flags| Node::start(&redis, flags));
     let mut session = Session::open(first.address, Some("sum"));
     let send = |session: &Session, body| {
-        eventually("it counts", || session.send(&body)["system_version"].as_u64())
+        eventually("the report is applied", || session.send(&body)["system_version"].as_u64())
     };
     session.server = second.address;
     for (name, value) in [("a", 1), ("b", 2), ("c", 4)] {
@@ -20,19 +20,23 @@ fn agents_are_shared_by_all_nodes_and_reports_survive_two_failovers() {
         send(&session, report(name, 5, value.into()));
     }
     assert_eq!(problem_summary(&join(first.address, "a", 9)), "409 agent-conflict /node_id");
-    // The second owner reads these from the log, and the third from a checkpoint.
+    // The second owner restores these reports from the log, the third from a checkpoint.
     first.kill();
     send(&session, withdrawal("b"));
     let third = Node::start(&redis, SHORT_LEASE);
     second.kill();
     session.server = third.address;
-    assert_eq!(send(&session, report("c", 5, 4.0)), 3, "it has counted in the first life");
+    assert_eq!(
+        send(&session, report("c", 5, 4.0)),
+        3,
+        "the report was already applied in the first epoch"
+    );
     send(&session, report("a", 6, 8.0));
     session.assert_first_cost(12.0);
 
     first.restart();
     request(first.address, "DELETE /api/v1/swarm/agents/a", &[], b"");
-    eventually("the owner misses the agent", || {
+    eventually("the owner notices that the agent was removed", || {
         (session.send(&report("a", 6, 8.0))["status"] == 403).then_some(())
     });
 }
@@ -60,7 +64,7 @@ fn reports_in_folder_store_survive_eviction_and_restart() {
     join(server.address, "a", 1);
     join(server.address, "b", 2);
     session.assert_accepted(&report("a", 5, 3.0));
-    eventually("it makes room", || {
+    eventually("the session is evicted", || {
         (post_json(server.address, "/api/v1/sessions", IDENTITY).status == 201).then_some(())
     });
     assert_eq!(get(server.address, &session.path()).json()["state"], "evicted");

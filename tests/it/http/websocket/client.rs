@@ -1,5 +1,5 @@
-//! A plain WebSocket client over a blocking socket (RFC 6455), written against the RFC and not with the
-//! server's library, so that a test can send what no client should and sees every frame that comes back.
+//! A minimal blocking WebSocket client (RFC 6455). It does not use the server's library, so that
+//! tests can send invalid frames and inspect every frame they receive.
 
 use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::http::contract::check_message;
 
-/// No answer of a healthy server takes longer.
+/// Read timeout. A healthy server always responds sooner.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const MASK: [u8; 4] = [0x12, 0x34, 0x56, 0x78];
 
@@ -20,12 +20,12 @@ pub const CLOSE: u8 = 8;
 pub const PING: u8 = 9;
 pub const PONG: u8 = 10;
 
-/// An open socket.
+/// An open WebSocket connection.
 pub struct Socket {
     reader: BufReader<TcpStream>,
 }
 
-/// One frame of the protocol.
+/// A WebSocket protocol frame, as opposed to a session's JSON frame.
 #[derive(Debug, PartialEq)]
 pub struct WireFrame {
     pub is_final: bool,
@@ -33,7 +33,7 @@ pub struct WireFrame {
     pub payload: Vec<u8>,
 }
 
-/// The head of the answer to a request to upgrade, and the socket.
+/// Sends an upgrade request with additional `headers`. Returns the response head and the socket.
 pub fn upgrade(address: SocketAddr, path: &str, headers: &str) -> (String, Socket) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -53,7 +53,7 @@ pub fn upgrade(address: SocketAddr, path: &str, headers: &str) -> (String, Socke
     (String::from_utf8(response).unwrap(), Socket { reader })
 }
 
-/// A frame as a client sends it.
+/// Encodes a masked client frame. `first_byte` holds the FIN bit, the reserved bits and the opcode.
 pub fn masked(first_byte: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = vec![first_byte];
     match payload.len() {
@@ -73,7 +73,7 @@ pub fn masked(first_byte: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 impl Socket {
-    /// Opens one at `/ws/solver`.
+    /// Opens a socket at `/ws/solver`.
     pub fn open(address: SocketAddr) -> Self {
         Self::open_at(address, "/ws/solver")
     }
@@ -81,13 +81,13 @@ impl Socket {
     pub fn open_at(address: SocketAddr, path: &str) -> Self {
         let (response, socket) = upgrade(address, path, "");
         assert!(response.starts_with("HTTP/1.1 101 "), "{response}");
-        // The RFC's own example (§1.3).
+        // The example value from RFC 6455, §1.3.
         let accept = "sec-websocket-accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=";
         assert!(response.to_ascii_lowercase().contains(&accept.to_ascii_lowercase()), "{response}");
         socket
     }
 
-    /// What is left to be done by hand.
+    /// Returns the underlying TCP stream.
     pub fn into_stream(self) -> TcpStream {
         self.reader.into_inner()
     }
@@ -104,18 +104,23 @@ impl Socket {
         self.send(&message.to_string());
     }
 
-    /// The next frame; `None` when the server has ended the connection, at whatever byte.
+    /// Reads the next frame. Returns `None` if the server has closed the connection, even in the
+    /// middle of a frame.
     pub fn frame(&mut self) -> Option<WireFrame> {
         let mut head = [0; 2];
         match self.reader.read_exact(&mut head) {
             Ok(()) => {}
             Err(error) => {
-                assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock, "nothing came");
+                assert_ne!(
+                    error.kind(),
+                    std::io::ErrorKind::WouldBlock,
+                    "timed out waiting for a frame"
+                );
                 return None;
             }
         }
-        assert_eq!(head[0] & 0x70, 0, "no extension was negotiated");
-        assert_eq!(head[1] & 0x80, 0, "a server does not mask");
+        assert_eq!(head[0] & 0x70, 0, "reserved bits are set, but no extension was negotiated");
+        assert_eq!(head[1] & 0x80, 0, "a server must not mask its frames");
         let length = match head[1] {
             126 => u64::from(u16::from_be_bytes(self.read_array()?)),
             127 => u64::from_be_bytes(self.read_array()?),
@@ -131,15 +136,20 @@ impl Socket {
         self.reader.read_exact(&mut bytes).ok().map(|()| bytes)
     }
 
-    /// The next text message, and in how many frames it came; pings are answered.
+    /// Reads the next text message, and returns it with its number of fragments. Responds to pings.
     pub fn message(&mut self) -> (String, usize) {
         let (mut text, mut frames) = (vec![], 0);
         loop {
-            let frame = self.frame().expect("a message comes");
+            let frame =
+                self.frame().expect("the connection should stay open until a message arrives");
             match frame.opcode {
                 PING => self.send_bytes(&masked(0x80 | PONG, &frame.payload)),
                 TEXT | CONTINUE => {
-                    assert_eq!(frame.opcode == TEXT, frames == 0, "fragments follow each other");
+                    assert_eq!(
+                        frame.opcode == TEXT,
+                        frames == 0,
+                        "exactly the first fragment must have the text opcode"
+                    );
                     frames += 1;
                     text.extend(frame.payload);
                     if frame.is_final {
@@ -148,7 +158,9 @@ impl Socket {
                         return (text, frames);
                     }
                 }
-                other => panic!("no message, but opcode {other}: {:?}", frame.payload),
+                other => {
+                    panic!("expected a text message, found opcode {other}: {:?}", frame.payload)
+                }
             }
         }
     }
@@ -158,7 +170,7 @@ impl Socket {
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
     }
 
-    /// The next message of this type; those before it are passed over.
+    /// Returns the next message of type `name`, skipping all others.
     pub fn next_of_type(&mut self, name: &str) -> Value {
         loop {
             let message = self.json();
@@ -168,7 +180,7 @@ impl Socket {
         }
     }
 
-    /// Asks, and waits for the answer; messages before it are passed over.
+    /// Sends a request and returns its response, skipping all other messages.
     pub fn request(&mut self, message: &Value) -> Value {
         self.send_json(message);
         loop {
@@ -179,17 +191,17 @@ impl Socket {
         }
     }
 
-    /// The code and the reason of the server's close frame, after which the connection ends; what comes
-    /// before it is passed over.
+    /// Skips to the server's close frame and returns its code and reason. Asserts that the
+    /// connection then ends.
     pub fn await_close(&mut self) -> (u16, String) {
         loop {
-            let frame = self.frame().expect("a close frame comes");
+            let frame = self.frame().expect("the server should send a close frame");
             if frame.opcode == CLOSE {
                 let (code, reason) = frame.payload.split_at(2.min(frame.payload.len()));
                 let code = code.try_into().map_or(1005, u16::from_be_bytes);
-                // The answer of a client that plays by the rules.
+                // Complete the closing handshake.
                 let _ = self.reader.get_mut().write_all(&masked(0x80 | CLOSE, &frame.payload));
-                assert_eq!(self.frame(), None, "nothing follows a close frame");
+                assert_eq!(self.frame(), None, "no frame may follow a close frame");
                 return (code, String::from_utf8(reason.to_vec()).unwrap());
             }
         }

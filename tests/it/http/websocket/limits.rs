@@ -1,4 +1,4 @@
-//! What a socket does not take, and how it says so: close codes, limits, clients that are silent or slow.
+//! Tests of WebSocket close codes, resource limits, and unresponsive or slow clients.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn assert_closes(server: &TestServer, bytes: &[u8], code: u16) -> String {
     socket.send_bytes(bytes);
     let (found, reason) = socket.await_close();
     assert_eq!(found, code, "{reason}");
-    assert!(reason.len() <= 123, "it fits a control frame");
+    assert!(reason.len() <= 123, "the close reason must fit in a control frame");
     reason
 }
 
@@ -43,7 +43,7 @@ fn client_close_code_is_echoed() {
     assert_closes(&server, &masked(0x80 | CLOSE, b""), 1005);
     let with_reason = [&4001u16.to_be_bytes()[..], b"done here"].concat();
     assert_eq!(assert_closes(&server, &masked(0x80 | CLOSE, &with_reason), 4001), "done here");
-    // What was asked before is answered first.
+    // Requests sent before the close frame get their responses first.
     let session = live_session(&server);
     let mut socket = Socket::open(server.address);
     let verify = session_message("verify", &session).to_string();
@@ -86,7 +86,7 @@ fn incoming_messages_share_one_memory_budget() {
         masked(0x80 | TEXT, text.as_bytes())
     };
     assert_closes(&server, &ping(1_500 << 10)[..1_200 << 10], 1013);
-    // What has been read makes room for the next.
+    // Each processed message frees its share of the budget.
     let mut socket = Socket::open(server.address);
     for _ in 0..5 {
         socket.send_bytes(&ping(900 << 10));
@@ -110,7 +110,7 @@ fn subscriptions_per_socket_are_limited() {
         "unsubscribed"
     );
     assert_eq!(socket.request(&session_message("subscribe", &sessions[2]))["type"], "subscribed");
-    // The end of a session makes room, too.
+    // The end of a session also frees a subscription slot.
     socket.send_json(&session_message("cancel", &sessions[1]));
     assert_eq!(socket.next_of_type("end")["session_id"], sessions[1].as_str());
     assert_eq!(socket.request(&session_message("subscribe", &sessions[0]))["type"], "subscribed");
@@ -128,11 +128,11 @@ fn unresponsive_client_is_disconnected() {
         assert_eq!(frame.opcode, PING);
         pings += 1;
     }
-    assert!(pings >= 2, "it was asked {pings} times");
-    // One that answers is kept far longer.
+    assert!(pings >= 2, "expected at least 2 pings, found {pings}");
+    // A client that responds to pings stays connected far longer.
     let mut responsive = Socket::open(server.address);
     for _ in 0..20 {
-        let ping = responsive.frame().expect("it is kept");
+        let ping = responsive.frame().expect("a responsive client should stay connected");
         assert_eq!(ping.opcode, PING);
         responsive.send_bytes(&masked(0x8A, &ping.payload));
     }
@@ -144,14 +144,14 @@ fn stalled_client_is_disconnected_without_blocking_others() {
     let mut stalled = Socket::open(server.address);
     stalled.send_json(&solve_request(&long_running(20), Value::Null));
     let session = stalled.json()["session_id"].as_str().unwrap().to_owned();
-    // It reads no more; another listener of the same session goes on meanwhile.
+    // The stalled client stops reading, while other subscribers of the same session continue.
     let mut lines = get(server.address, &format!("/api/v1/sessions/{session}/stream")).frames();
     let mut other = Socket::open(server.address);
     assert_eq!(other.request(&session_message("subscribe", &session))["type"], "subscribed");
     let (mut first_iteration, mut is_disconnected) = (None, false);
     while !is_disconnected {
         for _ in 0..200 {
-            let http_frame = lines.next().expect("the stream goes on");
+            let http_frame = lines.next().expect("the HTTP stream should continue");
             let socket_frame = other.next_of_type("iteration_update");
             first_iteration = first_iteration.or(http_frame["iteration"].as_u64());
             assert!(socket_frame["iteration"].as_u64() >= first_iteration);
@@ -160,9 +160,12 @@ fn stalled_client_is_disconnected_without_blocking_others() {
         assert_eq!(status["state"], "running", "{status}");
         is_disconnected = status["subscribers"] == 2;
     }
-    // What it finds when it reads again breaks off, at whatever byte.
+    // When the stalled client reads again, its data ends abruptly at an arbitrary byte.
     while let Some(frame) = stalled.frame() {
-        assert_ne!(frame.opcode, CLOSE, "it took too little to be told");
+        assert_ne!(
+            frame.opcode, CLOSE,
+            "a stalled client should be disconnected without a close frame"
+        );
     }
 }
 
@@ -177,5 +180,8 @@ fn drain_sends_end_frames_and_closes_sockets() {
     server.begin_drain();
     assert_eq!(busy.next_of_type("end")["reason"], "draining");
     assert_eq!(busy.await_close().0, 1001);
-    assert_eq!(idle.await_close(), (1001, "the server is shutting down".to_owned()));
+    assert_eq!(
+        idle.await_close(),
+        (1001, "the server is shutting down; reconnect later or to another node".to_owned())
+    );
 }

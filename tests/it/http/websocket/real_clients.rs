@@ -1,4 +1,4 @@
-//! websocat, as the plan calls it (9.5), and a browser.
+//! Tests of the WebSocket API with real clients: websocat and a browser.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -10,7 +10,7 @@ use crate::http::browser::run_in_browser;
 use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 
-/// Runs websocat with this on its standard input; the messages that it prints.
+/// Runs websocat with `input` on its standard input, and returns the messages that it prints.
 fn websocat(server: &TestServer, args: &[&str], path: &str, input: &str) -> Vec<Value> {
     let mut child = Command::new("websocat")
         .args(args)
@@ -18,7 +18,7 @@ fn websocat(server: &TestServer, args: &[&str], path: &str, input: &str) -> Vec<
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("websocat is installed: `.ci/run setup` sees to it");
+        .expect("websocat should be installed; run `.ci/run setup`");
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success());
@@ -41,7 +41,7 @@ fn websocat_subscribes_with_multiline_json() {
 fn websocat_streams_a_solve() {
     let server = TestServer::start();
     let request = solve_request(&poisson(8, "cg", serde_json::json!({})), Value::Null);
-    // It stays after its input has ended, until it has had what it was told to wait for.
+    // Keep websocat running after the end of its input, until it has received five messages.
     let stay_open_args = ["--no-close", "--max-messages-rev", "5"];
     let messages =
         websocat(&server, &stay_open_args, "/api/v1/solve-stream", &format!("{request}\n"));
@@ -58,5 +58,5 @@ fn browser_solves_updates_and_verifies_over_websocket() {
     assert_eq!(report["verified"], true, "{report}");
     assert_eq!(report["close"]["code"], 1000, "{report}");
     assert_eq!(report["close"]["wasClean"], true, "{report}");
-    assert_eq!(report["refused"]["code"], 1003, "{report}");
+    assert_eq!(report["binary_close"]["code"], 1003, "{report}");
 }

@@ -1,4 +1,6 @@
-name: any node answers for any session
+# Minimized regression case; run with seed 1367. The store loses its latest writes, and the owner
+# crashes 2.3 ms later.
+name: the owner crashes while rewriting lost data
 time_limit: 10 s
 nodes: 3
 node:

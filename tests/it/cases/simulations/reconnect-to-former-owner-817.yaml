@@ -1,6 +1,8 @@
-name: any node answers for any session
+# Minimized regression case; run with seed 817. The store loses its latest writes, the owner freezes
+# for longer than its lease, and another node loses power.
+name: a client reconnects to a former owner
 time_limit: 10 s
-nodes: 3
+nodes: 4
 node:
   picoseconds_per_nonzero: 100000
   store:
@@ -30,17 +32,12 @@ sessions:
     unkeyed_every: 2
 faults:
 - node: 1
-  at: 79 ms
-  kind: one_way_cut
-  peer: 0
-  duration: 591.146 ms
+  at: 36 ms
+  kind: store_loses_latest
 - node: 1
-  at: 567 ms
+  at: 309 ms
   kind: freeze
-  duration: 613.954 ms
-- at: 897 ms
-  kind: crash
-  duration: 373.82 ms
+  duration: 514.116 ms
 - node: 2
-  at: 1.132 s
-  kind: store_loses_all
+  at: 785 ms
+  kind: power_loss

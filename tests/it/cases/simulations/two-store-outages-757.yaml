@@ -1,4 +1,6 @@
-name: sessions outlive their nodes
+# Minimized regression case; run with seed 757. The store loses all data in the short interval
+# between two outages of the owner's connection.
+name: data loss between two store outages
 time_limit: 10 s
 nodes: 3
 node:

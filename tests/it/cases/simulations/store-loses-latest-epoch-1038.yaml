@@ -1,6 +1,8 @@
-name: any node answers for any session
+# Minimized regression case; run with seed 1038. The owner is partitioned and frozen, another node
+# crashes, and the store then loses all data.
+name: the store loses the latest epoch
 time_limit: 10 s
-nodes: 4
+nodes: 3
 node:
   picoseconds_per_nonzero: 100000
   store:
@@ -30,12 +32,17 @@ sessions:
     unkeyed_every: 2
 faults:
 - node: 1
-  at: 36 ms
-  kind: store_loses_latest
+  at: 79 ms
+  kind: one_way_cut
+  peer: 0
+  duration: 591.146 ms
 - node: 1
-  at: 309 ms
+  at: 567 ms
   kind: freeze
-  duration: 514.116 ms
+  duration: 613.954 ms
+- at: 897 ms
+  kind: crash
+  duration: 373.82 ms
 - node: 2
-  at: 785 ms
-  kind: power_loss
+  at: 1.132 s
+  kind: store_loses_all

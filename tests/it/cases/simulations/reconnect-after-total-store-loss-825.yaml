@@ -1,4 +1,6 @@
-name: sessions outlive their nodes
+# Minimized regression case; run with seed 825. The owner cannot reach the store, which loses all
+# data shortly before the outage ends.
+name: the owner reconnects after the store lost all data
 time_limit: 1 s
 nodes: 3
 node:

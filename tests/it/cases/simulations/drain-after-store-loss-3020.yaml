@@ -1,5 +1,7 @@
-# After restart of node-1 at 706 ms for 879.823 ms, then store loses all of node-1 at 762 ms, then slow link of node-2 at 1.007 s for 71 ms, then store loses latest of node-3 at 1.045 s, then restart at 1.066 s for 276.2 ms, acknowledged-updates-survive does not hold for client/grid/costs: 0 unnamed updates count in row 11, 1 to 1 may. An update that was acknowledged as kept is in every later state, whatever ends. It takes 5 of 10 faults and 3 of 3 clients (grid, dominant, wind).
-name: any node answers for any session
+# Minimized regression case; run with seed 3020. Nodes restart while the store loses all data and
+# then its latest writes. This used to violate acknowledged-updates-survive for client/grid/costs:
+# an acknowledged unkeyed update was missing from row 11.
+name: a node drains after the store lost data
 time_limit: 10 s
 nodes: 4
 node:

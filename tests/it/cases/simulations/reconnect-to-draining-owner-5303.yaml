@@ -1,5 +1,7 @@
-# After cut towards node-2 at 342 ms for 303.9 ms, then restart at 505 ms for 52.6 ms, then restart of node-2 at 529 ms, then restart of node-1 at 580 ms, frames-are-numbered does not hold for client/wind: frame 1 comes after frame 10000000014. A listener gets every frame once and in order, or is told what replaces it. It takes 4 of 8 faults and 1 of 3 clients (wind).
-name: any node answers for any session
+# Minimized regression case; run with seed 5303. A partition is followed by restarts of all three
+# nodes. This used to violate frames-are-numbered for client/wind: frame 1 arrived after frame
+# 10000000014.
+name: a subscriber reconnects to a draining owner
 time_limit: 1 s
 nodes: 3
 node:

@@ -1,5 +1,8 @@
-# After cut of node-1 at 701 ms for 612.732 ms, then store down of node-2 at 704.9 ms for 395.702 ms, then store loses all of node-1 at 756 ms, acknowledged-updates-survive does not hold for client/wind/costs: the session is gone with 12 updates that were said to be kept. An update that was acknowledged as kept is in every later state, whatever ends. It takes 3 of 8 faults and 1 of 3 clients (wind).
-name: any node answers for any session
+# Minimized regression case; run with seed 3754. The store loses all data while one node is
+# partitioned and the owner cannot reach the store. This used to violate
+# acknowledged-updates-survive for client/wind/costs: the session was lost with 12 updates that were
+# acknowledged as durable.
+name: the owner recovers before its session is reported missing
 time_limit: 10 s
 nodes: 3
 node:

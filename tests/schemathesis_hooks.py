@@ -1,8 +1,8 @@
-"""Tells the fuzzer how a body of lines is sent: as the text that it is."""
+"""Schemathesis hooks: serializes NDJSON request bodies as plain text."""
 
 import schemathesis
 
 
 @schemathesis.serializer("application/x-ndjson")
-def lines(_context, value):
+def serialize_ndjson(_context, value):
     return value if isinstance(value, bytes) else str(value).encode(errors="replace")

@@ -1,5 +1,7 @@
-# After slow link at 13 ms for 300 us, then store down at 31 ms for 49.416 ms, then torn record at 60 ms, then worker panic at 98 ms, latency-is-bounded does not hold for client/dominant/costs: update 6 was answered after 460.964554ms in which all was well. Without faults, updates and states come within the times that are promised. It takes 4 of 5 faults and 3 of 4 clients (grid, dominant, wind).
-name: mixed faults
+# Minimized regression case; run with seed 714. A slow link, a store outage, a torn record and a
+# worker panic. This used to violate latency-is-bounded for client/dominant/costs: update 6 took 461
+# ms although no fault was active.
+name: a store retry delays other commits
 time_limit: 10 s
 node:
   picoseconds_per_nonzero: 50000

@@ -1,0 +1,32 @@
+'use strict';
+// DOM helpers.
+
+const $ = id => document.getElementById(id);
+
+const prefersReducedMotion = () => matchMedia('(prefers-reduced-motion: reduce)').matches;
+
+/** Creates an element. Each entry of `attributes` is set as a property if the element has one of that name. */
+function createElement(tag, attributes = {}, ...children) {
+  const element = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) {
+    if (name in element) element[name] = value; else element.setAttribute(name, value);
+  }
+  element.append(...children);
+  return element;
+}
+
+/** Copies `text` to the clipboard and briefly replaces the label of `button` with `confirmation`. */
+async function copyToClipboard(button, text, confirmation = 'Copied') {
+  if (navigator.clipboard) await navigator.clipboard.writeText(text);
+  else {
+    // The Clipboard API is unavailable on pages served over plain HTTP from another machine.
+    const field = createElement('textarea', { value: text });
+    document.body.append(field);
+    field.select();
+    document.execCommand('copy');
+    field.remove();
+  }
+  button.dataset.label ??= button.textContent;
+  button.textContent = confirmation;
+  setTimeout(() => { button.textContent = button.dataset.label; }, 1500);
+}

@@ -1,0 +1,242 @@
+'use strict';
+// Interactive editing: dragging a node updates b, and clicking an edge updates A.
+
+/** Maximum number of buttons for the edges of the selected node. */
+const MAX_EDGE_BUTTONS = 12;
+
+const MOUSE_RADIUS_PX = 14, TOUCH_RADIUS_PX = 26;
+
+class Editor {
+  /**
+   * `onEdit` is called with `{ index, delta }` after an update of b, `{ entries }` after an update of A, `{}` after an
+   * undo, and `{ error }` after a failure.
+   */
+  constructor(picture, onEdit) {
+    Object.assign(this, { picture, onEdit });
+    this.reset();
+    const canvas = picture.canvas;
+    const canvasPoint = event => {
+      const bounds = canvas.getBoundingClientRect();
+      return [event.clientX - bounds.left, event.clientY - bounds.top];
+    };
+    const hitAt = event => this.hitTest(canvasPoint(event), event.pointerType === 'mouse' ? MOUSE_RADIUS_PX : TOUCH_RADIUS_PX);
+    // If both a node and an edge are in range, the gesture decides: a drag moves the node and a click toggles the edge.
+    canvas.addEventListener('pointerdown', event => {
+      const hit = hitAt(event);
+      this.gesture = { ...hit, startY: event.clientY, startValue: picture.values?.[hit.node], isDrag: false };
+      if (hit.node === undefined) return;
+      if (!hit.isEdge) this.select(hit.node);
+      canvas.setPointerCapture(event.pointerId);
+    });
+    canvas.addEventListener('pointermove', event => {
+      const { gesture } = this;
+      if (!gesture) return this.hover(hitAt(event), canvasPoint(event));
+      if (gesture.node === undefined) return;
+      if (!gesture.isDrag && Math.abs(event.clientY - gesture.startY) > 3) {
+        gesture.isDrag = picture.isDragging = true;
+        this.select(gesture.node);
+        this.hover({});
+      }
+      if (!gesture.isDrag) return;
+      const [low, high] = picture.range;
+      this.moveNode(gesture.node, gesture.startValue + (gesture.startY - event.clientY) / picture.maxHeightPx * (high - low));
+    });
+    const endGesture = event => {
+      const { gesture } = this;
+      this.gesture = null;
+      picture.isDragging = false;
+      if (gesture?.isEdge && !gesture.isDrag && event.type === 'pointerup') this.toggleEdge(gesture.edge);
+      if (this.session?.x) picture.setSolution(this.session.x);
+    };
+    canvas.addEventListener('pointerup', endGesture);
+    canvas.addEventListener('pointercancel', endGesture);
+    canvas.addEventListener('pointerleave', () => this.gesture || this.hover({}));
+    // A touch on a node drags it. A touch anywhere else scrolls the page.
+    canvas.addEventListener('touchstart', event => {
+      if (this.session && this.hitTest(canvasPoint(event.touches[0]), TOUCH_RADIUS_PX).node !== undefined) event.preventDefault();
+    }, { passive: false });
+    $('node').addEventListener('input', () => {
+      const node = picture.positions && picture.nodeOf(Number($('node').value));
+      if ($('node').value === '' || !picture.positions?.[node]) return;
+      picture.selected = node;
+      this.render();
+    });
+    $('value-slider').addEventListener('input', () => this.moveNode(picture.selected, Number($('value-slider').value)));
+    $('undo').addEventListener('click', () => this.undo());
+  }
+
+  /** Discards the record of edits and makes the editor read-only. */
+  reset() {
+    Object.assign(this, {
+      session: null,
+      /** Total added to b, by index. */
+      rhsDeltas: new Map(),
+      /** Original couplings of the disconnected edges, by edge. */
+      disconnected: new Map(),
+      /** Measured Δb / Δx, by index. */
+      stiffness: new Map(),
+      /** Largest magnitude seen of the diagonal entry, by node. */
+      maxDiagonal: new Map(),
+      target: null,
+      gesture: null,
+    });
+  }
+
+  /** Enables editing of `session`, continuing from the result of an earlier `savedEdits`. */
+  enable(session, { rhsDeltas = [], disconnected = [] }) {
+    const stillDisconnected = disconnected.filter(([edge]) => this.picture.isDisconnected(edge));
+    Object.assign(this, { session, rhsDeltas: new Map(rhsDeltas), disconnected: new Map(stillDisconnected) });
+    this.updateLabels();
+  }
+
+  disable() {
+    this.session = null;
+    this.render();
+  }
+
+  /** Returns the edits in a form that can be stored as JSON. */
+  savedEdits() { return { rhsDeltas: [...this.rhsDeltas], disconnected: [...this.disconnected] }; }
+
+  /** Finds the node and edge near a canvas point. Edges are ignored while the editor is read-only. */
+  hitTest(point, radius) {
+    const hit = this.picture.values ? this.picture.hitTest(point, radius) : {};
+    return this.session ? hit : { node: hit.node };
+  }
+
+  hover(hit, [left, top] = []) {
+    const { picture } = this, { node, edge, isEdge } = hit;
+    picture.hovered = isEdge || node !== undefined ? hit : null;
+    picture.canvas.style.cursor = !picture.hovered ? '' : isEdge ? 'pointer' : 'ns-resize';
+    $('tooltip').hidden = !picture.hovered;
+    if (picture.hovered) {
+      $('tooltip').value = isEdge
+        ? `${this.edgeAction(edge)} ${picture.edges[edge].map(end => picture.indexOf(end)).join('–')}`
+        : `${picture.indexOf(node)}: ${formatNumber(picture.values[node])}`;
+      $('tooltip').style.translate = `${left + 14}px ${top - 34}px`;
+    }
+    picture.requestPaint();
+  }
+
+  edgeAction(edge) { return this.picture.isDisconnected(edge) ? 'Reconnect' : 'Disconnect'; }
+
+  select(node) {
+    this.picture.selected = node;
+    $('node').value = this.picture.indexOf(node);
+    this.render();
+  }
+
+  /** Updates the controls for the selected node. */
+  render() {
+    const { picture } = this, node = picture.selected, slider = $('value-slider');
+    if (node === null || !picture.values) return;
+    const value = picture.values[node], [low, high] = picture.range, margin = (high - low) / 4;
+    if (!this.isMoving) Object.assign(slider, { min: low - margin, max: high + margin, value });
+    slider.disabled = $('undo').hidden = !this.session;
+    slider.setAttribute('aria-valuetext', formatNumber(value));
+    $('value').value = formatNumber(value);
+    $('undo').disabled = !this.rhsDeltas.size && !this.disconnected.size;
+    const edges = this.session && picture.couplings ? picture.incidentEdges[node].slice(0, MAX_EDGE_BUTTONS) : [];
+    const key = edges.map(edge => `${edge}${picture.isDisconnected(edge)}`).join();
+    if ($('edges').dataset.key !== key) {
+      $('edges').dataset.key = key;
+      $('edges').replaceChildren(...edges.map(edge => this.createEdgeButton(edge, node)));
+    }
+    picture.requestPaint();
+  }
+
+  createEdgeButton(edge, node) {
+    const { picture } = this, neighbor = picture.indexOf(picture.edges[edge].find(end => end !== node));
+    const label = `${this.edgeAction(edge)} the line to node ${neighbor}`;
+    const className = picture.isDisconnected(edge) ? 'edge disconnected' : 'edge';
+    const onclick = async () => {
+      await this.toggleEdge(edge);
+      $('edges').querySelector(`[data-edge="${edge}"]`)?.focus();
+    };
+    const attributes = { type: 'button', className, 'aria-label': label, title: label, 'data-edge': edge, onclick };
+    return createElement('button', attributes, `${neighbor}`);
+  }
+
+  /** Adjusts a node's entry of b until its entry of x reaches `value`, using the secant method. */
+  async moveNode(node, value) {
+    if (!this.session || node === null) return;
+    this.target = { node, value, retries: 0 };
+    if (this.isMoving) return;
+    this.isMoving = true;
+    const { session, picture, rhsDeltas, stiffness } = this;
+    while (this.target && this.session === session) {
+      const { target } = this, index = picture.indexOf(target.node);
+      const before = session.x[index], previousTotal = rhsDeltas.get(index) ?? 0;
+      this.target = null;
+      // Start with a small step. The neighbors move too, so the stiffness is much lower than the diagonal entry.
+      const initialStiffness = 1e-4 * Math.abs(picture.diagonal?.[target.node] || this.matrixNorm);
+      const estimate = previousTotal + (target.value - before) * (stiffness.get(index) ?? initialStiffness);
+      const total = stiffness.has(index) ? Number(estimate.toPrecision(3)) : estimate, step = total - previousTotal;
+      if (!Number.isFinite(step) || step === 0) continue;
+      if (!await this.sendUpdate({ delta_costs: { indices: [index], values: [step] } })) break;
+      rhsDeltas.set(index, total);
+      const moved = session.x[index] - before, remaining = target.value - session.x[index];
+      if (moved) stiffness.set(index, step / moved);
+      const missedTarget = Math.abs(remaining) > 0.005 * (picture.range[1] - picture.range[0]);
+      if (!this.target && missedTarget && target.retries < 4) this.target = { ...target, retries: target.retries + 1 };
+      this.updateLabels();
+      this.onEdit({ index, delta: total });
+    }
+    this.isMoving = false;
+    this.render();
+  }
+
+  /** Disconnects or reconnects an edge. The diagonal absorbs the off-diagonal entries, which preserves the row sums. */
+  async toggleEdge(edge) {
+    const { picture, disconnected } = this;
+    if (!this.session || !picture.couplings) return;
+    const ends = picture.edges[edge], reconnect = disconnected.has(edge);
+    if (!reconnect && picture.isDisconnected(edge)) return;
+    const original = reconnect ? disconnected.get(edge) : picture.couplings[edge];
+    const couplings = reconnect ? original : [0, 0];
+    const diagonal = ends.map((end, i) => {
+      const sum = picture.diagonal[end] + (reconnect ? -original[i] : original[i]);
+      const magnitude = Math.max(this.maxDiagonal.get(end) ?? 0, Math.abs(picture.diagonal[end]));
+      this.maxDiagonal.set(end, magnitude);
+      // Once a node has lost all its edges, only rounding error remains on its diagonal.
+      return Math.abs(sum) < 1e-13 * magnitude ? 0 : sum;
+    });
+    const [row, col] = ends.map(end => picture.indexOf(end));
+    const entries = [[row, col, couplings[0]], [col, row, couplings[1]], [row, row, diagonal[0]], [col, col, diagonal[1]]];
+    if (!await this.sendUpdate({ matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) })) return;
+    picture.couplings[edge] = couplings;
+    ends.forEach((end, i) => { picture.diagonal[end] = diagonal[i]; });
+    reconnect ? disconnected.delete(edge) : disconnected.set(edge, original);
+    this.stiffness.clear();
+    this.onEdit({ entries });
+    this.render();
+  }
+
+  /** Sends an update and returns whether it was applied. */
+  async sendUpdate(update) {
+    try {
+      await this.session.update(update);
+      return true;
+    } catch (error) {
+      this.onEdit({ error });
+      return false;
+    }
+  }
+
+  async undo() {
+    const deltas = [...this.rhsDeltas];
+    for (const edge of [...this.disconnected.keys()]) await this.toggleEdge(edge);
+    const delta_costs = { indices: deltas.map(([index]) => index), values: deltas.map(([, delta]) => -delta) };
+    if (deltas.length && !await this.sendUpdate({ delta_costs })) return;
+    this.rhsDeltas.clear();
+    this.updateLabels();
+    this.onEdit({});
+    this.render();
+  }
+
+  /** Labels each edited node with the total added to its entry of b. */
+  updateLabels() {
+    const { picture } = this, label = delta => `${delta > 0 ? '+' : '−'}${formatNumber(Math.abs(delta), 2)}`;
+    const visible = [...this.rhsDeltas].filter(([index, delta]) => Math.abs(delta) > 1e-9 && picture.nodeOf(index) !== undefined);
+    picture.labels = new Map(visible.map(([index, delta]) => [picture.nodeOf(index), label(delta)]));
+  }
+}

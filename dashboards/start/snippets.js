@@ -1,0 +1,68 @@
+'use strict';
+// Client code that reproduces the most recent edit.
+
+const snippetTemplates = {
+  python: ({ origin, id, index, delta, entries }) => {
+    const column = i => `[${entries.map(entry => entry[i]).join(', ')}]`;
+    return [
+      access.key ? 'import os, weir' : 'import weir',
+      `system = weir.connect("${origin}"${access.key ? ', os.environ["WEIR_KEY"]' : ''}).attach("${id}")`,
+      isPermitted('change') && (entries ? `system.set((${column(0)}, ${column(1)}), ${column(2)})` : `system.add(${index}, ${delta})`),
+      `print(system.x[${index}], system.error_bound)`,
+    ];
+  },
+  curl: ({ url, index, body }) => {
+    const authorization = access.key ? ` -H "authorization: Bearer $WEIR_KEY"` : '';
+    return [
+      isPermitted('change') && `curl ${url}/costs${authorization} -H 'content-type: application/json' -d '${body}'`,
+      isPermitted('read') && `curl '${url}/solution?settled=1&indices=${index}'${authorization}`,
+    ];
+  },
+  javascript: ({ url, index, body }) => [
+    `const url = '${url}', headers = { 'content-type': 'application/json'${access.key ? ', authorization: `Bearer ${process.env.WEIR_KEY}`' : ''} }`,
+    isPermitted('change') && `await fetch(url + '/costs', { method: 'POST', headers, body: '${body}' })`,
+    isPermitted('read') && `const response = await fetch(url + '/solution?settled=1&indices=${index}'${access.key ? ', { headers }' : ''})`,
+    isPermitted('read') && 'console.log((await response.json()).x[0])',
+  ],
+};
+
+class Snippets {
+  constructor() {
+    this.tabs = [...document.querySelectorAll('[role=tab]')];
+    for (const [i, tab] of this.tabs.entries()) {
+      tab.addEventListener('click', () => this.selectTab(tab));
+      tab.addEventListener('keydown', event => {
+        const step = { ArrowRight: 1, ArrowLeft: -1 }[event.key];
+        if (step) this.selectTab(this.tabs.at((i + step) % this.tabs.length)).focus();
+      });
+    }
+    $('copy').addEventListener('click', () => copyToClipboard($('copy'), $('snippet').textContent));
+    this.selectTab(this.tabs.find(tab => tab.dataset.language === localStorage.getItem('language')) ?? this.tabs[0]);
+  }
+
+  selectTab(selected) {
+    for (const tab of this.tabs) {
+      tab.setAttribute('aria-selected', tab === selected);
+      tab.tabIndex = tab === selected ? 0 : -1;
+    }
+    localStorage.setItem('language', selected.dataset.language);
+    $('snippet').setAttribute('aria-labelledby', selected.id);
+    this.render();
+    return selected;
+  }
+
+  /** Shows code for session `id` that adds `delta` to `b[index]`, or sets `entries` of A, each `[row, col, value]`. */
+  show(id, { index, delta, entries }) {
+    const update = entries
+      ? { matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) }
+      : { delta_costs: { indices: [index], values: [delta] } };
+    const { origin } = location, url = `${origin}/api/v1/sessions/${id}`;
+    this.edit = { id, origin, url, index: index ?? entries[0][0], delta, entries, body: JSON.stringify(update) };
+    this.render();
+  }
+
+  render() {
+    const language = this.tabs.find(tab => tab.tabIndex === 0).dataset.language;
+    $('snippet').textContent = this.edit ? snippetTemplates[language](this.edit).filter(Boolean).join('\n') : '';
+  }
+}
