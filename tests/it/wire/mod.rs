@@ -1,6 +1,8 @@
-//! What goes over the wire: requests as they are read, frames as they are written.
+//! Tests of the wire format: request parsing, frame and response encoding, and the OpenAPI
+//! document.
 
 mod frames;
 mod openapi;
+mod reference;
 mod requests;
 mod responses;
