@@ -52,13 +52,16 @@ enum DemoError {
     Listen(std::io::Error),
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("the server rejected the request with status {status}: {problem}")]
+    #[error(
+        "the server rejected the request with status {status}: {problem}; please report this as a \
+         bug"
+    )]
     Rejected { status: u16, problem: Value },
     #[error("the server did not reject cg for an indefinite matrix; please report this as a bug")]
     NotRejected,
     #[error(transparent)]
     Gallery(#[from] weir_solver::gallery::GalleryError),
-    #[error("the server failed: {0}")]
+    #[error("the server failed: {0}; please report this as a bug")]
     Server(std::io::Error),
 }
 

@@ -109,12 +109,15 @@ fn write_report(arguments: &ReportArguments) -> Result<(), String> {
 fn read_recording(arguments: &ReportArguments) -> Result<(Summary, ReportData), String> {
     let path = &arguments.recording;
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let mut lines = BufReader::new(File::open(path).map_err(|error| with_path(&error))?);
+    let unreadable = |error: std::io::Error| {
+        with_path(&format!("{error}; pass a readable file written by `weir serve --record`"))
+    };
+    let mut lines = BufReader::new(File::open(path).map_err(unreadable)?);
     let (mut builder, mut summary) = (ReportBuilder::default(), Summary::default());
     let mut text = String::new();
     for number in 1.. {
         text.clear();
-        let bytes_read = lines.read_line(&mut text).map_err(|error| with_path(&error))?;
+        let bytes_read = lines.read_line(&mut text).map_err(unreadable)?;
         // Skip an incomplete last line: the server may still be writing it.
         if bytes_read == 0 || !text.ends_with('\n') {
             break;

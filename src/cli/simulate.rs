@@ -85,7 +85,8 @@ fn has_passed(outcome: &RunOutcome) -> bool {
 
 pub(super) fn read_scenario(path: &Path) -> Result<Scenario, String> {
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let text = fs::read_to_string(path).map_err(|error| with_path(&error))?;
+    let text = fs::read_to_string(path)
+        .map_err(|error| with_path(&format!("{error}; pass a readable scenario file (YAML)")))?;
     let scenario = Scenario::from_yaml(&text).map_err(|error| with_path(&error))?;
     Ok(scenario.with_base_dir(path.parent().unwrap_or(Path::new(""))))
 }
@@ -147,9 +148,9 @@ pub(super) fn write_output(text: &str, path: Option<&Path>) -> Result<(), String
         }),
         None => match std::io::stdout().write_all(text.as_bytes()) {
             // Ignore a broken pipe, as with `| head`.
-            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-                Err(format!("cannot write to standard output: {error}"))
-            }
+            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(format!(
+                "cannot write to standard output: {error}; redirect it to a writable file"
+            )),
             _ => Ok(()),
         },
     }

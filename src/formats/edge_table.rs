@@ -20,7 +20,7 @@ const CONDUCTANCE_COLUMNS: [&str; 3] = ["siemens", "conductance", "weight"];
 /// An error from reading an edge table or building its system. Line numbers are 1-based.
 #[derive(Debug, thiserror::Error)]
 pub enum EdgeTableError {
-    #[error("{0}")]
+    #[error("{}", describe_csv_error(.0))]
     Csv(#[from] csv::Error),
     #[error(
         "line 1: expected a header with the columns `from`, `to` and `ohm` (or `siemens`), found \
@@ -37,8 +37,27 @@ pub enum EdgeTableError {
     InjectionAtGround { name: String },
     #[error("every node is grounded, so there are no unknowns; leave at least one node ungrounded")]
     AllGrounded,
-    #[error("{}", .0.first().map(ToString::to_string).unwrap_or_default())]
+    #[error(
+        "{}; check the conductances and the injected currents",
+        .0.first().map(ToString::to_string).unwrap_or_default()
+    )]
     InvalidSystem(Vec<SystemError>),
+}
+
+fn describe_csv_error(error: &csv::Error) -> String {
+    let line = error.position().map_or(1, csv::Position::line);
+    match error.kind() {
+        csv::ErrorKind::Io(error) => {
+            format!("{error}; check that the file exists and is readable")
+        }
+        csv::ErrorKind::Utf8 { .. } => {
+            format!("line {line}: invalid UTF-8; save the file as UTF-8")
+        }
+        csv::ErrorKind::UnequalLengths { expected_len, len, .. } => {
+            format!("line {line}: expected {expected_len} fields as in the header, found {len}")
+        }
+        _ => format!("{error}; check that the file is valid CSV"),
+    }
 }
 
 fn format_suggestion(suggestion: Option<&str>) -> String {

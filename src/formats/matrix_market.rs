@@ -53,8 +53,8 @@ pub enum MatrixMarketError {
     /// The file is valid but uses an unsupported feature.
     #[error("line {line}: {feature} is not supported; {hint}")]
     Unsupported { line: usize, feature: &'static str, hint: &'static str },
-    #[error("line {line}: found {found} {quantity}, expected at most {limit}")]
-    TooLarge { line: usize, quantity: &'static str, found: u64, limit: usize },
+    #[error("line {line}: found {found} {quantity}, expected at most {limit}; {hint}")]
+    TooLarge { line: usize, quantity: &'static str, found: u64, limit: usize, hint: &'static str },
     #[error(
         "too few {quantity}: expected {expected}, found {found}; check whether the file was \
          truncated after line {line}"

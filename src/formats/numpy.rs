@@ -44,7 +44,7 @@ pub enum NumpyError {
     Shape { array: String, expected: String, found: String },
     #[error("the archive has no array `{array}`; {hint}")]
     Missing { array: &'static str, hint: String },
-    #[error("found {found} {quantity}, expected at most {limit}")]
+    #[error("found {found} {quantity}, expected at most {limit}; use a smaller matrix")]
     TooLarge { quantity: &'static str, found: u64, limit: u64 },
 }
 

@@ -8,6 +8,7 @@ use actix_web::http::header::{
     WWW_AUTHENTICATE,
 };
 use actix_web::{HttpResponse, ResponseError};
+use weir_solver::advanced::ByteSize;
 
 use crate::node::NodeError;
 use crate::policy::admission::Overload;
@@ -91,7 +92,15 @@ impl From<NodeError> for HttpProblem {
                 Problem::new(ProblemKind::TooManyStreams, detail)
                     .with_retry_after(OVERLOAD_RETRY_AFTER)
             }
-            NodeError::Rejected(OpenError::Overloaded(overload)) if overload.is_permanent() => {
+            NodeError::Rejected(OpenError::Overloaded(
+                overload @ Overload::Memory { needed_bytes, limit_bytes, .. },
+            )) if overload.is_permanent() => {
+                let detail = format!(
+                    "the session needs {}, but the server's memory limit is \
+                     {}",
+                    ByteSize(needed_bytes),
+                    ByteSize(limit_bytes)
+                );
                 Problem::new(ProblemKind::InsufficientMemory, detail)
                     .with_hint("start the server with a larger `--max-memory`")
             }

@@ -67,7 +67,8 @@ pub(super) fn register(config: &mut ServiceConfig) {
     config.default_service(web::to(not_found));
     // Otherwise actix responds to an invalid path segment with its own error format.
     config.app_data(web::PathConfig::default().error_handler(|error, _| {
-        HttpProblem::from(Problem::new(ProblemKind::NotFound, error.to_string())).into()
+        let problem = Problem::new(ProblemKind::NotFound, format!("invalid path: {error}"));
+        HttpProblem::from(problem.with_hint("see the API reference at `/api/v1/docs`")).into()
     }));
 }
 

@@ -212,18 +212,30 @@ impl Reader {
         let Record { node, event, .. } = record;
         self.totals.add(event);
         match event {
-            Event::QuantumFailed { .. }
-            | Event::SetupFailed { .. }
-            | Event::RestoreFailed { .. }
-            | Event::DurabilityLost { .. } => tracing::error!(%node, "{event}"),
-            Event::PeerLost { .. }
-            | Event::LinkRejected { .. }
+            Event::QuantumFailed { .. } | Event::SetupFailed { .. } => {
+                tracing::error!(%node, "{event}; please report this bug")
+            }
+            Event::RestoreFailed { .. } => tracing::error!(
+                %node,
+                "{event}; restore the store from a backup, or open a new session"
+            ),
+            Event::DurabilityLost { .. } => {
+                tracing::error!(%node, "{event}; check that the store is reachable and has space")
+            }
+            Event::PeerLost { .. } => {
+                tracing::warn!(%node, "{event}; unless it was stopped, check the peer and the network")
+            }
+            Event::LedgerFailed { .. } => {
+                tracing::warn!(%node, "{event}; if this persists, check the `--ledger` file")
+            }
+            Event::QuorumMissed { .. } => {
+                tracing::warn!(%node, "{event}; check the validators with `GET /api/v1/swarm`")
+            }
+            Event::LinkRejected { .. }
             | Event::ReplicaMismatch { .. }
             | Event::ValidatorContradicted { .. }
-            | Event::QuorumMissed { .. }
             | Event::ValidatorUnverified { .. }
-            | Event::ValidatorsMissing { .. }
-            | Event::LedgerFailed { .. } => tracing::warn!(%node, "{event}"),
+            | Event::ValidatorsMissing { .. } => tracing::warn!(%node, "{event}"),
             Event::SessionOpened { .. }
             | Event::SessionRestored { .. }
             | Event::SessionEnded { .. }

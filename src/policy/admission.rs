@@ -5,6 +5,7 @@
 //! store.
 
 use serde::{Deserialize, Serialize};
+use weir_solver::advanced::ByteSize;
 
 /// A node's session counts and memory usage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -62,8 +63,8 @@ pub enum Overload {
     )]
     Streams { limit: usize },
     #[error(
-        "the session needs {needed_bytes} bytes, but only {free_bytes} of {limit_bytes} bytes are \
-         free; delete unused sessions or increase `--max-memory`"
+        "the session needs {}, but only {} of {} are \
+         free; delete unused sessions or increase `--max-memory`", ByteSize(*needed_bytes), ByteSize(*free_bytes), ByteSize(*limit_bytes)
     )]
     Memory { needed_bytes: u64, free_bytes: u64, limit_bytes: u64 },
 }

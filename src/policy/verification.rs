@@ -259,8 +259,9 @@ mod tests {
     fn verify(claim: &Claim, probes: &[Vec<RowProbe>]) -> Verdict {
         let samples =
             probes.iter().map(|probe| probe.iter().map(|probed| probed.row as u32).collect());
-        let probe_row =
-            |row| *probes.iter().flatten().find(|probed| probed.row == row).expect("the row was sampled");
+        let probe_row = |row| {
+            *probes.iter().flatten().find(|probed| probed.row == row).expect("the row was sampled")
+        };
         Verdict::from_probes(claim, &samples.collect::<Vec<_>>(), probe_row)
     }
 

@@ -86,7 +86,7 @@ pub struct Grant {
 /// A syntax error or an invalid value in `access.yaml`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AccessFileError {
-    #[error("{0}")]
+    #[error("{0}; check the YAML syntax and the field names")]
     Syntax(String),
     #[error("{path}: expected {expected}, found {found}")]
     InvalidValue { path: String, expected: &'static str, found: String },

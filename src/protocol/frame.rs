@@ -29,10 +29,12 @@ use crate::protocol::warning::Warning;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-variant-suffix" = "Frame"))]
 pub struct Frame {
+    /// The session that published the frame.
     pub session_id: SessionId,
     /// Sequence number of the frame. It increases by one per frame within a session, so a client
     /// can detect gaps.
     pub sequence: FrameSequence,
+    /// Time at which the frame was created.
     pub timestamp: Timestamp,
     /// Version of the system that the frame describes. Each accepted update increments it.
     pub system_version: SystemVersion,
@@ -86,6 +88,7 @@ pub enum FrameBody {
     Heartbeat(Heartbeat),
     /// An error occurred. The stream may continue.
     Error {
+        /// The error, in the problem details format (RFC 9457).
         problem: StreamError,
     },
     /// The last frame of a stream.
@@ -139,6 +142,7 @@ pub struct Restored {
 /// A change in whether accepted updates are persisted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DurabilityChanged {
+    /// Whether accepted updates are being persisted.
     #[serde(rename = "durable")]
     pub durable: bool,
     /// The reason why updates are not being persisted.
@@ -177,36 +181,52 @@ impl CostsAccepted {
 /// that choice.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionOpened {
+    /// The `method` option of the request.
     pub method_requested: MethodName,
+    /// The method with which the solve starts.
     pub method: MethodName,
+    /// The preconditioner with which the solve starts.
     pub preconditioner: PreconditionerName,
     /// Reasons for the choice of method, most important first.
     pub reasons: Vec<String>,
+    /// The relative residual tolerance.
     pub tolerance: f64,
     /// The largest residual norm that is accepted as converged: `tolerance · ‖b‖₂`.
     #[serde(serialize_with = "finite")]
     pub residual_threshold: f64,
+    /// The norm of the right-hand side, `‖b‖₂`.
     #[serde(serialize_with = "finite")]
     pub rhs_norm: f64,
+    /// Maximum total number of iterations, over all methods used.
     pub max_iterations: u64,
+    /// Time limit for the solve, in milliseconds; `null` if there is none.
     pub time_budget_ms: Option<u64>,
+    /// Memory used by the session, in megabytes (10⁶ bytes).
     pub memory_usage_mb: f64,
+    /// Non-fatal issues in the request, such as unknown fields that were ignored.
     pub warnings: Vec<Warning>,
+    /// The properties of the matrix on which the choice of method is based.
     pub analysis: Arc<Analysis>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Prepared {
+    /// The method for which the setup was done.
     pub method: MethodName,
+    /// The preconditioner in use.
     pub preconditioner: PreconditionerName,
+    /// Human-readable summary of what was set up.
     pub description: String,
+    /// Duration of the setup, in milliseconds.
     pub preparation_time_ms: f64,
+    /// Memory used by the session, in megabytes (10⁶ bytes).
     pub memory_usage_mb: f64,
 }
 
 /// The current state of the solve. The residual is computed from the `x` that this frame describes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IterationUpdate {
+    /// Number of iterations completed so far.
     pub iteration: u64,
     /// The entries of `x` that have changed most since they were last sent to the subscriber.
     pub x_partial: XPartial,
@@ -227,6 +247,7 @@ pub struct IterationUpdate {
     /// follow in later updates, largest change first. Present only if the subscriber was slow.
     #[serde(default, skip_serializing_if = "is_default")]
     pub withheld: u64,
+    /// Time per iteration, memory usage and operation count.
     pub performance: Performance,
     /// Additional fields for live sessions.
     #[serde(flatten)]
@@ -244,10 +265,12 @@ pub struct IterationUpdate {
 pub struct LastVerification {
     /// Whether the latest verification passed and the current state also meets the tolerance.
     pub verified: bool,
+    /// The fraction of the checked rows that passed the latest verification.
     #[serde(rename = "verification_score")]
     pub score: f64,
-    /// System version of the state that was checked. `checked_iteration` is its iteration.
+    /// System version of the state that was checked.
     pub checked_version: SystemVersion,
+    /// Iteration of the state that was checked.
     pub checked_iteration: u64,
 }
 
@@ -259,8 +282,10 @@ pub struct LiveStatus {
     /// The latest version of the system that `x` is known to solve, if any.
     #[serde(flatten)]
     pub settled: Option<SettledVersion>,
+    /// The strategy that a live session used since the previous iteration update, and its cost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strategy: Option<StrategyStats>,
+    /// Bound on the error `x* − x`, where `x*` is the exact solution. Live sessions only.
     #[serde(with = "ErrorBoundDef")]
     pub error_bound: ErrorBound,
 }
@@ -269,6 +294,8 @@ pub struct LiveStatus {
 /// `system_version` if the solve has converged, and may be earlier while updates keep arriving.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SettledVersion {
+    /// The latest system version for which `x` is known to meet the tolerance. It may be earlier
+    /// than `system_version` while updates keep arriving.
     #[serde(rename = "settled_version")]
     pub version: SystemVersion,
     /// Upper bound on `‖b − A x‖₂` at `settled_version`.
@@ -279,9 +306,11 @@ pub struct SettledVersion {
 /// The strategy used since the previous iteration update, and its cost.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StrategyStats {
+    /// The strategy that was used.
     pub name: Strategy,
-    /// Predicted duration of the work, in milliseconds. `elapsed_ms` is the measured duration.
+    /// Predicted duration of the work, in milliseconds.
     pub predicted_ms: f64,
+    /// Measured duration of the work, in milliseconds.
     pub elapsed_ms: f64,
     /// Number of matrix entries read or written.
     pub touched_entries: u64,
@@ -290,11 +319,13 @@ pub struct StrategyStats {
 /// A run of consecutively accepted updates. The frame's `system_version` is that of the last one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CostsAccepted {
+    /// Number of updates that were applied.
     pub updates: u64,
-    /// Number of edits to `b`. `entries` counts the edits to `A`, and `new_entries` those that
-    /// added a stored entry.
+    /// Number of edits to `b`.
     pub costs: u64,
+    /// Number of edits to `A`.
     pub entries: u64,
+    /// Number of edits to `A` that added a stored entry.
     pub new_entries: u64,
     /// Number of earlier `costs_accepted` frames that were summed into this one because the
     /// subscriber was slow.
@@ -335,6 +366,7 @@ impl XPartial {
 pub struct Performance {
     /// Mean time per iteration since the previous update, in milliseconds.
     pub iteration_time_ms: f64,
+    /// Memory used by the session, in megabytes (10⁶ bytes).
     pub memory_usage_mb: f64,
     /// Number of floating-point operations since the session opened.
     pub flops: u64,
@@ -343,10 +375,15 @@ pub struct Performance {
 /// The solve has switched to a different method.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MethodChanged {
+    /// The iteration at which the method changed.
     pub iteration: u64,
+    /// The previous method.
     pub from: MethodName,
+    /// The new method.
     pub to: MethodName,
+    /// The preconditioner of the new method.
     pub preconditioner: PreconditionerName,
+    /// Human-readable reason for the change.
     pub reason: String,
     /// Residual norm of the last published state.
     #[serde(serialize_with = "finite")]
@@ -356,9 +393,13 @@ pub struct MethodChanged {
 /// A correction of the solve: its cause, the action taken and the effect.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CorrectionApplied {
+    /// The iteration at which the correction was applied.
     pub iteration: u64,
+    /// The fault that was detected, and its severity.
     pub cause: CorrectionCause,
+    /// The correction that was applied.
     pub action: Correction,
+    /// The state of the solve after the correction.
     pub effect: CorrectionEffect,
 }
 
@@ -392,8 +433,11 @@ pub struct CorrectionEffect {
 /// Whether the solve has converged, and by which criteria.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConvergenceSignal {
+    /// The thresholds for convergence.
     pub criteria: ConvergenceCriteria,
+    /// The current values that are compared with `criteria`.
     pub current_state: ConvergenceState,
+    /// Whether the solve has converged.
     pub converged: bool,
     /// In a live session, the system version to which `criteria` and `current_state` refer. Each
     /// version gets at most one signal, and versions that are superseded before they settle get
@@ -432,11 +476,15 @@ pub struct ConvergenceState {
 /// The complete solution vector `x`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Solution {
+    /// Number of iterations completed so far.
     pub iteration: u64,
+    /// The residual norm of `x`, `‖b − A x‖₂`.
     #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
+    /// `residual_norm / ‖b‖₂`, or `residual_norm` if `b = 0`.
     #[serde(serialize_with = "finite")]
     pub relative_residual: f64,
+    /// Whether `x` meets the tolerance.
     pub converged: bool,
     /// Length of `x`.
     pub unknowns: u32,
@@ -446,11 +494,13 @@ pub struct Solution {
     #[schemars(flatten)]
     pub accuracy: Option<AccuracyFields>,
     // Must be the last field: it is streamed in chunks after the others.
+    /// The solution vector, with one entry per unknown.
     pub x: Arc<Vec<f64>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Heartbeat {
+    /// Number of iterations completed so far.
     pub iteration: u64,
     /// Milliseconds since the session opened.
     pub uptime_ms: u64,
@@ -475,16 +525,21 @@ pub struct StreamError {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct End {
+    /// The reason why the stream ended.
     pub reason: EndReason,
     /// Human-readable explanation of `reason`.
     pub detail: String,
+    /// Total number of iterations completed.
     pub iterations: u64,
     /// Residual norm of the last known state; `null` if there is none.
     #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
+    /// `residual_norm / ‖b‖₂`, or `residual_norm` if `b = 0`; `null` if there is no known state.
     #[serde(serialize_with = "finite")]
     pub relative_residual: Option<f64>,
+    /// Milliseconds since the session opened; 0 if unknown.
     pub elapsed_ms: f64,
+    /// Number of floating-point operations since the session opened.
     pub flops: u64,
 }
 
@@ -538,20 +593,39 @@ impl EndReason {
     /// one.
     pub fn description(self) -> String {
         let text = match self {
-            Self::TimeBudget => "the time budget is exhausted",
-            Self::Expired => "the session reached its maximum duration",
-            Self::Idle => "the session reached its idle timeout",
-            Self::Evicted => {
-                "the session was evicted to the store and will be restored on the next request"
+            Self::TimeBudget => "the time budget is exhausted; increase `time_budget_ms`",
+            Self::Expired => {
+                "the session reached its maximum duration; open a new session, or increase \
+                 `--max-session-duration`"
             }
+            Self::Idle => {
+                "the session reached its idle timeout; open a new session, or increase \
+                 `--max-idle`"
+            }
+            Self::Evicted => "the session was evicted to the store; reconnect to restore it",
             Self::Moved => "another node took over the session; reconnect through any node",
-            Self::Lost => "the session ended while it was unreachable, or was lost with its node",
-            Self::Deleted => "the session was deleted",
-            Self::SubscriberDisconnected => "the last subscriber disconnected",
-            Self::AccessEnded => "the subscriber is no longer authorized to read the session",
-            Self::MemoryBudget => "the server has insufficient memory for the solve",
-            Self::Draining => "the server is shutting down",
-            Self::InternalError => "a solver worker failed",
+            Self::Lost => {
+                "the session ended while it was unreachable, or was lost with its node; open a \
+                 new session"
+            }
+            Self::Deleted => "the session was deleted; open a new session to continue",
+            Self::SubscriberDisconnected => {
+                "the last subscriber disconnected; open a new session, with a larger \
+                 `linger_ms` to allow time to reconnect"
+            }
+            Self::AccessEnded => {
+                "the subscriber is no longer authorized to read the session; reconnect with a \
+                 valid API key or token"
+            }
+            Self::MemoryBudget => {
+                "the server has insufficient memory for the solve; delete unused sessions, or \
+                 increase `--max-memory`"
+            }
+            Self::Draining => {
+                "the server is shutting down; retry after it has restarted, or use another \
+                 server"
+            }
+            Self::InternalError => "a solver worker failed; please report this bug",
             Self::Converged
             | Self::MaxIterations
             | Self::Breakdown

@@ -161,8 +161,10 @@ impl RequestOptions {
         for warning in std::mem::take(&mut options.warnings) {
             let Warning { pointer, detail } = warning;
             // In a query string, an unknown option is an error rather than a warning.
-            let found = detail.replace(", ignored", "");
-            errors.push(FieldError { pointer, expected: "a known option".into(), found });
+            let found =
+                detail.replace("unknown field", "an unknown parameter").replace(", ignored", "");
+            let expected = "an option listed at `/api/v1/docs`".to_owned();
+            errors.push(FieldError { pointer, expected, found });
         }
         options
             .solve

@@ -239,6 +239,6 @@ mod tests {
             alternative: MethodName::Hybrid,
         });
         let text = String::from_utf8(problem.to_json()).unwrap();
-        insta::assert_snapshot!(text, @r#"{"type":"/problems/unsuitable-method","title":"Unsuitable method","status":422,"detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1; try method `hybrid`","errors":[{"pointer":"/method","detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1; try method `hybrid`"}],"hint":"use method `hybrid`, which selects a suitable method automatically"}"#);
+        insta::assert_snapshot!(text, @r#"{"type":"/problems/unsuitable-method","title":"Unsuitable method","status":422,"detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1","errors":[{"pointer":"/method","detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1"}],"hint":"use method `hybrid`, which selects a suitable method automatically"}"#);
     }
 }

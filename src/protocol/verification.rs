@@ -230,17 +230,21 @@ pub struct VerificationResult {
     pub residual_norm_estimated: f64,
     /// Number of distinct rows that were checked.
     pub rows_probed: usize,
+    /// Number of unknowns, which is also the number of rows.
     pub unknowns: usize,
     /// Whether all rows were checked.
     pub exhaustive: bool,
     /// Whether the check was extended to all rows because the sampled or requested rows failed.
     pub escalated: bool,
+    /// The faults found in the checked rows.
     pub faults: RowFaults,
+    /// The probability that a check of this size detects faulty rows.
     pub detection: Detection,
     /// Whether the tracked residual differs from the true residual.
     pub drift_detected: bool,
     /// Whether the session will apply a correction for the faults found.
     pub correction_applied: bool,
+    /// Duration of the check, in milliseconds.
     pub verification_time_ms: f64,
 }
 

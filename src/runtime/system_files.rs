@@ -16,7 +16,7 @@ pub const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Why a system or vector could not be read from a file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {source}; check the path and that the file is readable", path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
     #[error("{}: {source}", path.display())]
     Malformed { path: PathBuf, source: MatrixFileError },

@@ -186,8 +186,8 @@ pub struct SolutionState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SolutionError {
     #[error(
-        "no solution is available: the session is in a long setup or ended without one; check its \
-         status and retry if it is still running"
+        "no solution is available; check `GET /api/v1/status/{{id}}`: if the session is still \
+         running, retry when its setup has finished; if it has ended, open a new session"
     )]
     NoState,
     #[error("too many requests are waiting for this session's solution ({waiting}); retry later")]

@@ -76,7 +76,7 @@ pub enum RunError {
     Scenario(#[from] ScenarioError),
     #[error("session `{session}`: {error}")]
     System { session: String, error: SystemError },
-    #[error("session `{session}`: {error}")]
+    #[error("session `{session}`: {error:#}")]
     Rejected { session: String, error: weir_solver::Error },
 }
 

@@ -137,7 +137,9 @@ pub enum Diagnosis {
     #[error(transparent)]
     Stuck(StrategyError),
     /// The solve was cancelled.
-    #[error("the solve was cancelled")]
+    #[error(
+        "the solve was cancelled; to resume it, call `CancelToken::reset` and continue solving"
+    )]
     Cancelled,
 }
 
@@ -220,6 +222,11 @@ impl From<Diagnosis> for Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.diagnosis())?;
+        if let (Diagnosis::Stopped(reason), None) = (self.diagnosis(), self.hint())
+            && let Some(advice) = hint::general_advice(reason)
+        {
+            write!(f, "; {advice}")?;
+        }
         match self.hint() {
             Some(hint) if f.alternate() => write!(f, "\nhint: {hint}"),
             Some(_) | None => Ok(()),

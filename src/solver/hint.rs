@@ -1,6 +1,8 @@
 //! Hints that tell the caller how to fix an error.
 
 use crate::cold::AlternativeMethod;
+use crate::direct::updatable::FactorizationError;
+use crate::error::{Diagnosis, Error};
 use crate::live::report::StrategyError;
 use crate::types::options::MethodName;
 use crate::types::outcome::{MethodError, StopReason};
@@ -11,15 +13,53 @@ pub(crate) fn for_method_error(error: &MethodError) -> Option<String> {
         MethodError::ZeroDiagonal { alternative, .. }
         | MethodError::NotSymmetric { alternative, .. }
         | MethodError::NotPositiveDefinite { alternative, .. }
-        | MethodError::UnsuitableMatrix { alternative, .. } => Some(format!(
-            "use method `{alternative}`, which selects a suitable method automatically"
-        )),
+        | MethodError::UnsuitableMatrix { alternative, .. } => Some(use_method(*alternative)),
         MethodError::UnsupportedPreconditioner { .. } => {
             Some("omit `preconditioner` to have a compatible one selected automatically".to_owned())
         }
         MethodError::GuessLength { .. }
         | MethodError::GuessNotFinite { .. }
         | MethodError::Option(_) => None,
+    }
+}
+
+fn use_method(alternative: MethodName) -> String {
+    format!("use method `{alternative}`, which selects a suitable method automatically")
+}
+
+/// Returns what to check after a method failed and no other method is known to succeed.
+///
+/// This advice is appended to the message instead of being a hint, because a hint names a specific
+/// fix. [`StopReason`] omits it, because its text also explains automatic method switches.
+pub(crate) fn general_advice(reason: &StopReason) -> Option<&'static str> {
+    match reason {
+        StopReason::Breakdown { .. } | StopReason::Diverged { .. } => {
+            Some("check that the matrix is nonsingular and well scaled")
+        }
+        StopReason::Stagnated { .. } => {
+            Some("check that the matrix is nonsingular and well scaled, or increase `tolerance`")
+        }
+        StopReason::Indefinite { .. } => {
+            Some("check the signs of the matrix entries, and that the matrix is nonsingular")
+        }
+        StopReason::Unsuitable { .. } => {
+            Some("check that the matrix is nonsingular, or choose another `preconditioner`")
+        }
+        StopReason::IterationLimit { .. }
+        | StopReason::Singular { .. }
+        | StopReason::Inconsistent { .. }
+        | StopReason::PrecisionLimit { .. }
+        | StopReason::OutOfMemoryBudget { .. }
+        | StopReason::Corrupted { .. } => None,
+    }
+}
+
+/// Returns the message of `diagnosis` followed by its hint, for errors that have no hint field.
+pub(crate) fn message_with_hint(diagnosis: Diagnosis) -> String {
+    let error = Error::from(diagnosis);
+    match error.hint() {
+        Some(hint) => format!("{error}; {hint}"),
+        None => error.to_string(),
     }
 }
 
@@ -113,7 +153,11 @@ pub(crate) fn for_strategy_error(stop: &StrategyError, requested: MethodName) ->
                 _ => hybrid,
             })
         }
-        StrategyError::Rejected(_) | StrategyError::DominanceLost { .. } => hybrid,
+        StrategyError::Rejected(error) => for_method_error(error),
+        StrategyError::DominanceLost { alternative, .. } => Some(use_method(*alternative)),
+        StrategyError::FactorUpdate(FactorizationError::OutOfMemoryBudget { .. }) => {
+            Some("increase the memory limit".to_owned())
+        }
         StrategyError::NoRelaxationProof { .. }
         | StrategyError::NoStrategy
         | StrategyError::Relaxation(_)

@@ -64,8 +64,9 @@ pub enum LinkError {
     )]
     Malformed(#[from] MessageError),
     #[error(
-        "the message exceeds the limit of {MAX_MESSAGE_BYTES} bytes; send the request directly to \
-         the session's owner"
+        "the message exceeds the limit of {} MiB; send the request directly to the session's \
+         owner",
+        MAX_MESSAGE_BYTES >> 20
     )]
     TooLong,
     #[error("too many open calls on this connection (limit {MAX_OPEN_CALLS}); retry later")]

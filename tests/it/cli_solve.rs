@@ -326,7 +326,7 @@ fn unsuitable_methods_reject_indefinite_grids_with_evidence() {
             let output = weir(&["solve", &grid_path(name), "--method", method]);
             assert_eq!(output.status.code(), Some(1));
             let text = String::from_utf8_lossy(&output.stdout);
-            for part in ["NOT CONVERGED", class, "entry", " is -", "try method `hybrid`"] {
+            for part in ["NOT CONVERGED", class, "entry", " is -", "use method `hybrid`"] {
                 assert!(text.contains(part), "{name}, {method}: `{part}` not found in: {text}");
             }
         }

@@ -15,11 +15,11 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// A transport or decoding error in a request to the demo's server.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error("the request failed: {0}")]
+    #[error("the request failed: {0}; run the demo again, and report a bug if it recurs")]
     Request(String),
-    #[error("the stream was interrupted: {0}")]
+    #[error("the stream was interrupted: {0}; run the demo again, and report a bug if it recurs")]
     BrokenStream(String),
-    #[error("line {line} of the stream is not valid JSON: {source}")]
+    #[error("line {line} of the stream is not valid JSON: {source}; please report this as a bug")]
     NotJson { line: u64, source: serde_json::Error },
 }
 

@@ -260,10 +260,10 @@ impl Report {
         }
     }
 
-    /// Records that the method was rejected before it started. The error message already names an
-    /// alternative.
+    /// Records that the method was rejected before it started.
     pub fn record_rejection(&mut self, error: &Error) {
         self.detail = error.to_string();
+        self.hint = error.hint().map(str::to_owned);
     }
 
     /// Stops the clock and records the time of each phase.

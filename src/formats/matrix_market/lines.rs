@@ -205,7 +205,8 @@ impl<'a> ChunkLines<'a> {
 
 fn too_long(line: usize) -> MatrixMarketError {
     let (quantity, found) = ("or more bytes", MAX_LINE_BYTES as u64 + 1);
-    MatrixMarketError::TooLarge { line, quantity, found, limit: MAX_LINE_BYTES }
+    let hint = "write one entry per line, and split long comments";
+    MatrixMarketError::TooLarge { line, quantity, found, limit: MAX_LINE_BYTES, hint }
 }
 
 /// A cursor over the whitespace-separated tokens of one line.
@@ -369,7 +370,8 @@ impl<'a> Line<'a> {
     }
 
     pub fn too_large(&self, quantity: &'static str, found: u64, limit: usize) -> MatrixMarketError {
-        MatrixMarketError::TooLarge { line: self.line_number, quantity, found, limit }
+        let hint = "correct the declared size, or use a smaller matrix";
+        MatrixMarketError::TooLarge { line: self.line_number, quantity, found, limit, hint }
     }
 
     pub fn unsupported(&self, feature: &'static str, hint: &'static str) -> MatrixMarketError {

@@ -291,15 +291,18 @@ fn complex_and_array_pattern_are_rejected_with_a_hint() {
 fn declared_size_does_not_allocate() {
     assert_rejected(
         &format!("{GENERAL}3 3 1000000000000\n"),
-        "line 2: found 1000000000000 entries, expected at most 500000000",
+        "line 2: found 1000000000000 entries, expected at most 500000000; \
+         correct the declared size, or use a smaller matrix",
     );
     assert_rejected(
         &format!("{GENERAL}3 3 99999999999999999999999\n"),
-        "line 2: found 18446744073709551615 entries, expected at most 500000000",
+        "line 2: found 18446744073709551615 entries, expected at most 500000000; \
+         correct the declared size, or use a smaller matrix",
     );
     assert_rejected(
         "%%MatrixMarket matrix array real general\n4000000000 4000000000\n",
-        "line 2: found 16000000000000000000 entries, expected at most 500000000",
+        "line 2: found 16000000000000000000 entries, expected at most 500000000; \
+         correct the declared size, or use a smaller matrix",
     );
     assert_rejected(
         &format!("{GENERAL}3 3 400000000\n1 1 1\n"),
@@ -331,7 +334,11 @@ fn declared_order_does_not_allocate_rhs() {
 fn overlong_line_is_rejected() {
     let text = format!("{GENERAL}% {}", "x".repeat(200_000));
     let message = read(&text).unwrap_err().to_string();
-    assert_eq!(message, "line 2: found 65537 or more bytes, expected at most 65536");
+    assert_eq!(
+        message,
+        "line 2: found 65537 or more bytes, expected at most 65536; write one entry per line, and \
+         split long comments"
+    );
 }
 
 #[test]

@@ -11,6 +11,7 @@ use awc::error::SendRequestError;
 use awc::{Client, ClientResponse};
 use futures_util::Stream;
 use futures_util::future::{Either, select};
+use jsonwebtoken::errors::{Error as JwtError, ErrorKind as JwtErrorKind};
 use jsonwebtoken::jwk::{Jwk, JwkSet, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header, Validation, dangerous};
 use serde::Deserialize;
@@ -57,6 +58,26 @@ impl AuthError {
     fn invalid(reason: impl ToString) -> Self {
         Self::Invalid(reason.to_string())
     }
+
+    /// Describes why a JWT was rejected, and what the caller can do.
+    fn from_jwt(error: JwtError) -> Self {
+        match error.into_kind() {
+            JwtErrorKind::ExpiredSignature => Self::invalid("the token has expired; get a new one"),
+            JwtErrorKind::InvalidAudience => Self::invalid(
+                "the token has the wrong audience (`aud`); get a token for this server",
+            ),
+            JwtErrorKind::InvalidSignature => {
+                Self::invalid("the token's signature is invalid; get a new token from the issuer")
+            }
+            JwtErrorKind::MissingRequiredClaim(claim) => Self::invalid(format!(
+                "the token lacks a valid `{claim}` claim; configure the issuer to include it"
+            )),
+            other => Self::invalid(format!(
+                "the token is not a valid JWT ({}); get a new token from the issuer",
+                JwtError::from(other)
+            )),
+        }
+    }
 }
 
 /// Validates the JWTs of one issuer and caches its signing keys (JWKS).
@@ -98,7 +119,7 @@ impl JwtValidator {
     /// # Errors
     /// Fails if the token is invalid or the issuer's keys cannot be fetched.
     pub async fn validate(&self, token: &str, clock: &Clock) -> Result<VerifiedToken, AuthError> {
-        let header = jsonwebtoken::decode_header(token).map_err(AuthError::invalid)?;
+        let header = jsonwebtoken::decode_header(token).map_err(AuthError::from_jwt)?;
         if header.alg.family() == AlgorithmFamily::Hmac {
             return Err(AuthError::invalid(
                 "HMAC-signed tokens are not supported; use a token signed with RSA, ECDSA or EdDSA",
@@ -117,7 +138,7 @@ impl JwtValidator {
         for key in keys {
             match jsonwebtoken::decode::<Value>(token, &key, &validation) {
                 Ok(token) => return validate_claims(&self.issuer.grant, &token.claims),
-                Err(error) => last_error = AuthError::invalid(error),
+                Err(error) => last_error = AuthError::from_jwt(error),
             }
         }
         Err(last_error)
@@ -152,7 +173,8 @@ impl JwtValidator {
                 }
                 Err(error) => {
                     tracing::warn!(
-                        "cannot fetch the signing keys of issuer {}: {error}",
+                        "cannot fetch the signing keys of issuer {}: {error}; check the \
+                         issuer's URL in the access file, and that this server can reach it",
                         self.issuer.url
                     );
                 }
@@ -185,8 +207,8 @@ impl JwtValidator {
             receive_json(client().get(&discovery_url).send(), clock).await?;
         if issuer != *url {
             return Err(format!(
-                "its discovery document names the issuer `{issuer}`; make the URL in the access \
-                 file match exactly"
+                "its discovery document names the issuer `{issuer}`, which must match the URL \
+                 exactly"
             ));
         }
         let set: Value = receive_json(client().get(&jwks_uri).send(), clock).await?;
@@ -234,7 +256,10 @@ pub async fn introspect(
     let form = [("token", token), ("token_type_hint", "access_token")];
     let response = receive_json(request.send_form(&form), clock).await;
     let IntrospectionResponse { active, claims } = response.map_err(|error| {
-        tracing::warn!("token introspection at {url} failed: {error}");
+        tracing::warn!(
+            "token introspection at {url} failed: {error}; check `introspection` in the access \
+             file, and that this server can reach the URL"
+        );
         AuthError::Unavailable(
             "the token introspection endpoint is unavailable; retry later".to_owned(),
         )

@@ -166,10 +166,15 @@ fn entries_problem(cause: EntrySolveError) -> Problem {
     match cause {
         EntrySolveError::Rejected(rejection) => rejection.into(),
         EntrySolveError::Stopped(ref reason) => {
-            let error = Diagnosis::Stopped(reason.clone()).into();
-            Problem::new(ProblemKind::from_solver_error(&error), cause.to_string())
+            let error = weir_solver::Error::from(Diagnosis::Stopped(reason.clone()));
+            let hint = error.hint().unwrap_or(
+                "solve the whole system with `POST /api/v1/solve-stream`, where you can set \
+                 `method`, `preconditioner` and `max_iterations`",
+            );
+            Problem::new(ProblemKind::from_solver_error(&error), cause.to_string()).with_hint(hint)
         }
         // Unreachable: indices and options were validated during parsing.
-        EntrySolveError::Entry(cause) => Problem::new(ProblemKind::Internal, cause.to_string()),
+        EntrySolveError::Entry(cause) => Problem::new(ProblemKind::Internal, cause.to_string())
+            .with_hint("please report this bug"),
     }
 }

@@ -102,12 +102,18 @@ impl SolveSummary {
     fn to_document<'a>(&'a self, session_id: SessionId, end: &'a End) -> SolveResponse<'a> {
         let (method, preconditioner) = self.method.unzip();
         let accuracy = self.solution.as_ref().and_then(|solution| solution.accuracy.clone());
+        let limit_hint = limit_hint(end.reason).filter(|_| self.hint.is_none());
+        // An `end` frame has no `hint`, so its `detail` ends with the same advice.
+        let detail = match (limit_hint, end.detail.split_once("; ")) {
+            (Some(_), Some((cause, _))) => cause,
+            _ => &end.detail,
+        };
         SolveResponse {
             session_id,
             converged: end.reason == EndReason::Converged,
             end_reason: end.reason,
-            detail: &end.detail,
-            hint: self.hint.as_deref().or_else(|| limit_hint(end.reason)),
+            detail,
+            hint: self.hint.as_deref().or(limit_hint),
             method,
             preconditioner,
             iterations: end.iterations,

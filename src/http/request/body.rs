@@ -12,6 +12,7 @@ use actix_web::web::{Bytes, Payload};
 use futures_util::future::{Either, select};
 use futures_util::{Stream, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use weir_solver::advanced::ByteSize;
 
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
@@ -168,8 +169,8 @@ impl BodyMeter {
         self.rate_window = (Duration::ZERO, 0);
         if is_slow {
             let detail = format!(
-                "the upload is slower than {MIN_BYTES_PER_SECOND} bytes per second; retry \
-                     over a faster connection"
+                "the upload is slower than {} KiB/s; retry over a faster connection",
+                MIN_BYTES_PER_SECOND / 1024.0
             );
             return Err(Problem::new(ProblemKind::BodyTimeout, detail));
         }
@@ -338,8 +339,9 @@ fn header<'r>(request: &'r HttpRequest, name: &HeaderName) -> Option<&'r str> {
 
 pub fn too_large(max_bytes: usize) -> Problem {
     let detail = format!(
-        "the body exceeds the limit of {max_bytes} bytes, which also applies after decompression; \
-         send less data, or increase `--max-body`"
+        "the body exceeds the limit of {}, which also applies after decompression; \
+         send less data, or increase `--max-body`",
+        ByteSize(max_bytes as u64)
     );
     Problem::new(ProblemKind::BodyTooLarge, detail)
 }

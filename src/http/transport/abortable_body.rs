@@ -62,7 +62,10 @@ impl<T> Drop for AbortOnDrop<T> {
 
 /// The error that ends a body whose client has stopped reading for too long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the client stopped reading for too long")]
+#[error(
+    "the client stopped reading for too long; make it read continuously, or increase \
+     `--stall-timeout`"
+)]
 pub struct ClientStalled;
 
 impl<P: ChunkSource + 'static> AbortableBody<P> {

@@ -54,7 +54,7 @@ struct ReloadState {
 /// An error in loading a TLS certificate or private key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TlsError {
-    #[error("expected {expected} in {}: {found}", file.display())]
+    #[error("expected {expected} in {}: {found}; check `--tls-cert` and `--tls-key`", file.display())]
     Unreadable { file: PathBuf, found: String, expected: &'static str },
     #[error("the private key in {} does not match the first certificate in {}: {found}; check \
          `--tls-key`, and put the server's certificate first in the chain", key.display(), certificate.display())]

@@ -7,6 +7,7 @@ use actix_http::ws::{CloseCode, CloseReason, Codec, Frame, Item, ProtocolError};
 use actix_web::web::{Bytes, BytesMut};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::codec::Decoder;
+use weir_solver::advanced::ByteSize;
 
 use crate::http::request::body::{BodyMeter, UNMETERED_BYTES};
 use crate::http::request::decoder::RequestDecoder;
@@ -137,8 +138,9 @@ impl MessageDecoder {
             usize::try_from(header.payload_bytes).unwrap_or(usize::MAX).saturating_add(buffered);
         if total > max_bytes {
             let detail = format!(
-                "the message exceeds the limit of {max_bytes} bytes; send less data, or increase \
-                 `--max-body`"
+                "the message exceeds the limit of {}; send less data, or increase \
+                 `--max-body`",
+                ByteSize(max_bytes as u64)
             );
             return Err((CloseCode::Size, detail).into());
         }
@@ -164,7 +166,7 @@ impl MessageDecoder {
 }
 
 fn protocol_error(error: ProtocolError) -> CloseReason {
-    (CloseCode::Protocol, error.to_string()).into()
+    (CloseCode::Protocol, format!("{error}; use a client that conforms to RFC 6455")).into()
 }
 
 /// The fields of a WebSocket frame header that the size check needs (RFC 6455 §5.2).

@@ -154,7 +154,11 @@ impl FeedHub {
                     continue;
                 }
                 Err(error) if is_first_failure => {
-                    tracing::warn!("cannot read feed `{}`, retrying: {error}", feed.name);
+                    tracing::warn!(
+                        "cannot read feed `{}`, retrying: {error}; if this persists, check the \
+                         store",
+                        feed.name
+                    );
                     SLOW_INTERVAL
                 }
                 Err(_) => SLOW_INTERVAL,

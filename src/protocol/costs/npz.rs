@@ -148,5 +148,4 @@ impl NpzReader<'_> {
 
 fn malformed(error: &NumpyError) -> Problem {
     Problem::new(ProblemKind::MalformedBody, error.to_string())
-        .with_hint("create the archive with `numpy.savez`")
 }

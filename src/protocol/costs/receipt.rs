@@ -9,6 +9,8 @@ use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
+const NEW_KEY_HINT: &str = "send each new update with a new `sequence` or `update_id`";
+
 /// The data needed to acknowledge an update: its target, idempotency key, warnings and position in
 /// the request.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -58,7 +60,7 @@ impl Receipt {
             "an unused idempotency key, or the same content as the update applied as version {}",
             version.0
         );
-        self.key_problem(ProblemKind::IdempotencyConflict, expected)
+        self.key_problem(ProblemKind::IdempotencyConflict, expected).with_hint(NEW_KEY_HINT)
     }
 
     /// Returns the problem for an idempotency key that was already used by a different update, at
@@ -68,7 +70,7 @@ impl Receipt {
             "an unused idempotency key, or the same content as the update at position {}",
             position.0
         );
-        self.key_problem(ProblemKind::IdempotencyConflict, expected)
+        self.key_problem(ProblemKind::IdempotencyConflict, expected).with_hint(NEW_KEY_HINT)
     }
 
     /// Returns the problem for an update at or below `watermark`, where duplicates can no longer be

@@ -352,7 +352,7 @@ impl<'a> JsonReader<'a> {
             .collect();
         match token.trim_start_matches(['-', '+']).to_ascii_lowercase().as_str() {
             "nan" | "infinity" | "inf" => {
-                self.syntax_error(format!("numbers must be finite, found `{token}`"))
+                self.syntax_error(format!("expected a finite number, found `{token}`"))
             }
             "" if self.pos == self.text.len() => {
                 self.syntax_error("expected a value, found end of input")
@@ -435,7 +435,7 @@ mod tests {
         let mut reader = JsonReader::new("[1, NaN]", "/vector");
         let error = reader.numbers().unwrap_err();
         assert_eq!(error.pointer, "/vector/1");
-        assert!(error.detail.contains("numbers must be finite"), "{error}");
+        assert!(error.detail.contains("expected a finite number"), "{error}");
     }
 
     #[test]

@@ -129,9 +129,9 @@ impl FolderStorage {
             .map_err(StorageError::new)?;
         let file = File::create(lock).map_err(StorageError::new)?;
         file.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => {
-                StorageError::new("the store folder is locked by another process")
-            }
+            TryLockError::WouldBlock => StorageError::new(
+                "the store folder is locked by another process; stop it, or change `--store`",
+            ),
             TryLockError::Error(error) => StorageError::new(error),
         })?;
         self.remove_temp_files().map_err(StorageError::new)?;
@@ -442,7 +442,7 @@ mod tests {
         let storage = FolderStorage::open(&path).unwrap();
         assert_eq!(
             FolderStorage::open(&path).err().unwrap().to_string(),
-            "the store folder is locked by another process"
+            "the store folder is locked by another process; stop it, or change `--store`"
         );
         drop(storage);
         assert!(FolderStorage::open(&path).is_ok());

@@ -61,7 +61,9 @@ impl State {
                         },
                     }]);
                 }
-                self.end_with_detail(end_reason(&stop), stop.to_string());
+                // Without a hint, the error's own message says what to check.
+                let detail = error.hint().map_or_else(|| error.to_string(), |_| stop.to_string());
+                self.end_with_detail(end_reason(&stop), detail);
             }
         }
     }

@@ -31,7 +31,7 @@ pub use crate::sparse::assembly::{assemble, matrix_errors};
 pub use crate::sparse::convergence::row_limit;
 pub use crate::sparse::system::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};
 pub use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};
-pub use crate::types::decimal::Decimal;
+pub use crate::types::decimal::{ByteSize, Decimal};
 pub use crate::types::memory_fault::{FaultTarget, MemoryFault};
 pub use crate::types::options::OptionError;
 pub use crate::types::outcome::{

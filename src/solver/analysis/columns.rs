@@ -23,7 +23,7 @@ impl ColumnSum {
         self.entries as usize
     }
 
-    pub fn to_line_sum(&self, diagonal: f64) -> LineSum {
+    pub fn to_line_sum(self, diagonal: f64) -> LineSum {
         LineSum::from_parts(diagonal, self.off_diagonal, self.entries())
     }
 

@@ -22,12 +22,12 @@ pub enum RepairError {
     /// repair is not local. The caller should search from scratch.
     #[error(
         "scaling vector repair reached its work limit ({touched_entries} of {max_entries} entries \
-         read; rows still violated: {violated_rows})"
+         read; rows still violated: {violated_rows}); falling back to a full search"
     )]
     OverBudget { touched_entries: u64, max_entries: u64, violated_rows: usize },
-    #[error("diagonal entry {row} is 0, so the matrix is not an H-matrix")]
+    #[error("cannot repair the scaling vector: diagonal entry {row} is 0; continuing without it")]
     ZeroDiagonal { row: usize },
-    #[error("entry {row} of the scaling vector overflows")]
+    #[error("entry {row} of the scaling vector overflows; falling back to a full search")]
     Overflow { row: usize },
 }
 

@@ -7,6 +7,7 @@
 use crate::bounds::rounding::{mul_up, sub_down, sum_slack};
 use crate::sparse::kernel::truncated;
 use crate::sparse::system::Rows;
+use crate::types::decimal::Decimal;
 
 /// A vector `v > 0` with `w = ⟨A⟩ v > 0`, which proves that `A` is a nonsingular H-matrix.
 ///
@@ -38,14 +39,18 @@ pub enum ScalingVectorError {
     /// `A` is provably not an H-matrix: an H-matrix has `⟨A⟩⁻¹ ≥ 0`, so `⟨A⟩ v > 0` would imply
     /// `v > 0`.
     #[error(
-        "not an H-matrix: its comparison matrix ⟨A⟩ maps a vector v with v[{row}] = {v:.3e} ≤ 0 \
-         to ⟨A⟩v ≥ {w_min:.3e} > 0"
+        "not an H-matrix: its comparison matrix ⟨A⟩ maps a vector v with v[{row}] = {:.4} ≤ 0 \
+         to ⟨A⟩v ≥ {:.4} > 0",
+        Decimal(*v),
+        Decimal(*w_min)
     )]
     NotHMatrix { row: usize, v: f64, w_min: f64 },
     /// The result is inconclusive: `A` may or may not be an H-matrix.
     #[error(
         "no scaling vector found: for the best candidate v, the lower bound on (⟨A⟩v)[{row}] is \
-         {w:.3e}, which is not positive (smallest entry of v: {v_min:.3e})"
+         {:.4}, which is not positive (smallest entry of v: {:.4})",
+        Decimal(*w),
+        Decimal(*v_min)
     )]
     NotFound { row: usize, w: f64, v_min: f64 },
     /// The length of `v` differs from the order of the matrix.

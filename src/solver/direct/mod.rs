@@ -38,6 +38,7 @@ use crate::direct::fill::FillEstimate;
 use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::sparse::system::{CsrMatrix, Rows};
 use crate::sparse::{assembly, kernel, residual};
+use crate::types::decimal::Decimal;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
 pub(crate) use condition::estimate_inverse_norm;
@@ -296,12 +297,16 @@ impl DirectSolver {
         let (entries, flops) = (fill.entries, fill.flops);
         if flops > self.max_flops {
             let reason = format!(
-                "{name} would need {flops:.1e} operations and {entries:.1e} factor entries"
+                "{name} would need {:.2} operations and {:.2} factor entries",
+                Decimal(flops),
+                Decimal(entries)
             );
             return MethodStep::TooExpensive(reason);
         }
-        let description =
-            format!("ordering for {name}: at most {entries:.0} entries, {flops:.2e} operations");
+        let description = format!(
+            "ordering for {name}: at most {entries:.0} entries, {:.3} operations",
+            Decimal(flops)
+        );
         MethodStep::Prepared(Preparation { description, work: ordering_work(problem) })
     }
 

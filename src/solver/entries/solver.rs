@@ -11,6 +11,8 @@ use crate::entries::{
     AccuracyTarget, Basis, CsrSource, Deadline, EntryEstimate, EntryOutcome, EntryQuery,
     EntryQueryError, PushWorkspace, bidirectional, push,
 };
+use crate::error::Diagnosis;
+use crate::hint::message_with_hint;
 use crate::sparse::system::LinearSystem;
 use crate::types::accuracy;
 use crate::types::outcome::{MethodError, StopReason};
@@ -134,9 +136,15 @@ pub enum EntrySolveError {
     #[error(transparent)]
     Entry(#[from] EntryQueryError),
     /// The entry requires a full solve, which could not start.
-    #[error("this entry requires a full solve, which could not start: {0}")]
+    #[error(
+        "this entry requires a full solve, which could not start: {}",
+        message_with_hint(Diagnosis::Rejected(.0.clone()))
+    )]
     Rejected(#[from] MethodError),
-    #[error("this entry requires a full solve, which failed: {0}")]
+    #[error(
+        "this entry requires a full solve, which failed: {}",
+        message_with_hint(Diagnosis::Stopped(.0.clone()))
+    )]
     Stopped(#[from] StopReason),
 }
 

@@ -86,7 +86,7 @@ pub enum StrategyError {
     Rejected(#[from] MethodError),
     /// The requested method relies on generalized diagonal dominance, which can no longer be
     /// proven.
-    #[error("method `{method}` requires an H-matrix: {reason}; try `{alternative}`")]
+    #[error("method `{method}` requires an H-matrix: {reason}")]
     DominanceLost { method: MethodName, reason: String, alternative: MethodName },
     #[error("relaxation requires a proof that the matrix is an H-matrix: {reason}")]
     NoRelaxationProof { reason: String },

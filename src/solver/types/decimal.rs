@@ -1,4 +1,4 @@
-//! Formatting of floating-point numbers in messages.
+//! Formatting of numbers in messages.
 
 use std::fmt;
 
@@ -23,6 +23,19 @@ impl fmt::Display for Decimal {
     }
 }
 
+/// Displays a number of bytes for people, with four significant digits: `512 B`, `1.5 MiB`.
+#[derive(Debug, Clone, Copy)]
+pub struct ByteSize(pub u64);
+
+impl fmt::Display for ByteSize {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+        let power = self.0.max(1).ilog(1024);
+        let value = self.0 as f64 / 1024_u64.pow(power) as f64;
+        write!(f, "{:.4} {}", Decimal(value), UNITS[power as usize])
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -44,5 +57,12 @@ mod tests {
         assert_eq!(format!("{:.12}", Decimal(0.7267999999999302)), "0.7268");
         assert_eq!(format!("{:.3}", Decimal(12_345.0)), "12300");
         assert_eq!(format!("{:.2}", Decimal(f64::MAX)), "1.7976931348623157e308");
+    }
+
+    #[test]
+    fn byte_sizes_use_binary_units() {
+        let texts =
+            [0, 1023, 1024, 3 << 19, 123_456_789, u64::MAX].map(|n| ByteSize(n).to_string());
+        assert_eq!(texts, ["0 B", "1023 B", "1 KiB", "1.5 MiB", "117.7 MiB", "16 EiB"]);
     }
 }

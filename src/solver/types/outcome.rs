@@ -1,7 +1,7 @@
 //! The result of one solver step, and the ways in which a solve can end. Every ending is typed, so
 //! a solve neither returns a wrong answer silently nor loops forever.
 
-use crate::types::decimal::Decimal;
+use crate::types::decimal::{ByteSize, Decimal};
 use crate::types::options::{MethodName, PreconditionerName};
 
 /// The actual or predicted cost of a step.
@@ -144,8 +144,8 @@ pub enum StopReason {
     #[error("preconditioner `{preconditioner}` is not suitable for this matrix: {evidence}")]
     Unsuitable { preconditioner: PreconditionerName, evidence: String },
     #[error(
-        "memory limit exceeded: the solve needs {needed_bytes} bytes, but `max_memory_bytes` is \
-         {limit_bytes}"
+        "memory limit exceeded: the solve needs {}, but `max_memory_bytes` is \
+         {}", ByteSize(*needed_bytes), ByteSize(*limit_bytes)
     )]
     OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
     /// The stored system is corrupted, and there is no second copy to restore it from.
@@ -177,32 +177,31 @@ impl StopReason {
     }
 }
 
-/// Why a method cannot start on a system. Names an alternative method where one applies.
+/// Why a method cannot start on a system. The hint of [`Error`](crate::Error) names the
+/// `alternative`.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum MethodError {
     #[error(
         "{method} requires a nonzero diagonal, but the diagonal entry of row {row} is zero or \
-         missing; try method `{alternative}`"
+         missing"
     )]
     ZeroDiagonal { method: String, row: usize, alternative: MethodName },
     #[error(
         "cg requires a symmetric matrix, but entry ({row}, {col}) is {value} and entry ({col}, \
-         {row}) is {mirrored}; try method `{alternative}`"
+         {row}) is {mirrored}"
     )]
     NotSymmetric { row: usize, col: usize, value: f64, mirrored: f64, alternative: MethodName },
     /// A diagonal entry is negative or zero, which proves that `A` is not positive definite.
     #[error(
-        "cg requires a positive definite matrix, but diagonal entry {row} is {}; try method \
-         `{alternative}`", Decimal(*value)
+        "cg requires a positive definite matrix, but diagonal entry {row} is {}",
+        Decimal(*value)
     )]
     NotPositiveDefinite { row: usize, value: f64, alternative: MethodName },
     /// Jacobi or Gauss-Seidel was requested for a matrix outside its class, such as a symmetric
     /// indefinite matrix that is not an H-matrix.
-    #[error("{method} is not suitable for this matrix: {evidence}; try method `{alternative}`")]
+    #[error("{method} is not suitable for this matrix: {evidence}")]
     UnsuitableMatrix { method: MethodName, evidence: String, alternative: MethodName },
-    #[error(
-        "{method} does not support the preconditioner `{preconditioner}`; omit the preconditioner"
-    )]
+    #[error("{method} does not support the preconditioner `{preconditioner}`")]
     UnsupportedPreconditioner { method: MethodName, preconditioner: PreconditionerName },
     #[error("initial guess: expected length {expected} (one entry per unknown), found {found}")]
     GuessLength { expected: usize, found: usize },

@@ -284,7 +284,7 @@ fn malformed_json_errors_report_their_location() {
     let not_finite = problem(r#"{"matrix": [[NaN]], "vector": [1]}"#);
     assert_eq!(not_finite.kind, ProblemKind::MalformedBody);
     assert_eq!(not_finite.errors[0].pointer, "/matrix/0/0");
-    assert!(not_finite.detail.contains("must be finite"), "{}", not_finite.detail);
+    assert!(not_finite.detail.contains("expected a finite number"), "{}", not_finite.detail);
     assert_eq!(problem("").kind, ProblemKind::MalformedBody);
     let not_utf8 = SolveRequest::from_json(b"{\"a\": \"\xff\"}").unwrap_err();
     assert_eq!(not_utf8.detail, "invalid UTF-8 at byte 7; encode the body as UTF-8");

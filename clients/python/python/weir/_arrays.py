@@ -112,7 +112,7 @@ def as_indices(indices: Any, size: int) -> Array:
         raise TypeError(f"expected an integer index, found {array.flat[0]}")
     invalid = (array >= size) | (array < -size)
     if invalid.any():
-        raise IndexError(f"index {array[invalid][0]} is out of range for {size:,} unknowns")
+        raise IndexError(f"index {array[invalid][0]} is out of range; expected {-size} to {size - 1}")
     array = array.astype(np.int64)
     return np.where(array < 0, array + size, array)
 

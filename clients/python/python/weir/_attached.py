@@ -100,7 +100,9 @@ def attach(server: Client, session: str) -> Attached:
         except ServerError as error:
             if error.reason not in ("unknown_session", "session_ended", "not_live"):
                 raise
-            raise InvalidOption(f"cannot attach to live session {session}: {error.args[0]}", error.reason) from None
+            detail = f"cannot attach to live session {session}: {error.args[0]}"
+            hint = "pass the ID of a running live session, or open a new system with weir.live(A, b)"
+            raise InvalidOption(detail, error.reason, hint) from None
 
     status = server.retry(fetch_status)
     system = NoLocalCopy(status["unknowns"])

@@ -24,7 +24,8 @@ def find_binary() -> str:
     if configured:
         if os.access(configured, os.X_OK):
             return configured
-        raise ServerError(f"WEIR_BINARY is set to {configured}, which is not an executable")
+        hint = "set it to the path of the weir executable, or unset it"
+        raise ServerError(f"WEIR_BINARY is set to {configured}, which is not an executable", hint=hint)
     for path in _install_locations():
         if os.access(path, os.X_OK):
             return str(path)

@@ -130,7 +130,9 @@ class Client:
         if response.status != 204 and accept not in ("*/*", response_type.partition(";")[0]):
             self.close_connection()
             raise ServerError(
-                f"{self.url} returned {response_type} instead of {accept}; is it a weir server?", "unexpected_response"
+                f"{self.url} returned {response_type} instead of {accept}",
+                    "unexpected_response",
+                    "check that the URL points to a weir server",
             )
         return response
 
@@ -151,7 +153,7 @@ class Client:
             warn(f"rate limited by {self.url}, waiting to retry (its operator can raise the limits): {error}")
         time.sleep(error.retry_after)
         if threading.get_ident() in self._interrupted:
-            raise ConnectionLost("interrupted while waiting for the rate limit")
+            raise ConnectionLost("interrupted while waiting for the rate limit; repeat the call if it is still needed")
 
     def _raise_for_status(self, response: Response) -> None:
         """Raise the exception for an unsuccessful response.
@@ -247,7 +249,8 @@ class Client:
         thread, deadline, pause = threading.get_ident(), None, 0.0
         while True:
             if self._is_disconnected:
-                raise ServerError("the client has disconnected because Python is shutting down", "disconnected")
+                hint = "finish all calls to weir, and join the threads that make them, before the program exits"
+                raise ServerError("the client has disconnected because Python is shutting down", "disconnected", hint)
             try:
                 return action()
             except (ConnectionLost, ServerBusy, SessionGone, UpdateLost) as error:
@@ -258,7 +261,8 @@ class Client:
                     if isinstance(error, WeirError):
                         raise
                     detail = f"{error} (retried for {self._retry_timeout:g} s)"
-                    raise ServerError(detail, "unreachable") from error
+                    hint = "check that the server is reachable, or pass a larger retry_timeout to weir.connect"
+                    raise ServerError(detail, "unreachable", hint) from error
                 time.sleep(wait)
                 pause = min(2 * pause + 0.01, 1.0)
                 if thread in self._interrupted:

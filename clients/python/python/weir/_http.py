@@ -52,7 +52,7 @@ class Address:
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(f"expected a server URL such as http://127.0.0.1:3000, found {url!r}")
         if key and not (key.isascii() and key.isprintable()):
-            raise ValueError("an API key or token must contain only printable ASCII characters")
+            raise ValueError("an API key or token must be printable ASCII; remove any line break or stray character")
         self.key = key
         self.was_key_accepted = False
         """Whether any request with this key has succeeded."""

@@ -472,7 +472,8 @@ class Live:
                 error.x = x if len(x) else None
             raise error
         if "end_reason" in status:
-            raise SessionGone(f"the session has ended: {status['end_reason']}")
+            hint = "open a new system with weir.live(A, b)"
+            raise SessionGone(f"the session has ended: {status['end_reason']}", hint=hint)
 
 
 def _or_default(value: float | None, default: float) -> float:

@@ -103,7 +103,9 @@ class PrivateServer(Server):
             if self._starts > max_starts:
                 report = self._exit_report(self._process)
                 raise ServerError(
-                    f"the private server exited {MAX_STARTS} times during this operation: {report}", "server_ended"
+                    f"the private server exited {MAX_STARTS} times during this operation: {report}",
+                    "server_ended",
+                    "free some memory or solve a smaller system; if memory is not the cause, report this as a bug",
                 )
             return action()
 
@@ -147,7 +149,8 @@ class PrivateServer(Server):
                 url_match = re.search(rb"http://[0-9.:]+", output.readline())
             if url_match is None:
                 process.wait()
-                raise ServerError(f"{binary} failed to start: {self._exit_report(process)}", "server_ended")
+                hint = "check the WEIR_* environment variables, or reinstall the package"
+                raise ServerError(f"{binary} failed to start: {self._exit_report(process)}", "server_ended", hint)
             start_new_thread(process.wait, ())
         except BaseException:
             process.kill()
@@ -250,7 +253,7 @@ def _connect_and_check(
     except (ServerBusy, PermissionDenied, QuotaExceeded):
         pass  # The server is reachable.
     except ConnectionLost as error:
-        raise ServerError(str(error), "unreachable") from error
+        raise ServerError(str(error), "unreachable", "check the URL, and that the server is running") from error
     return server
 
 

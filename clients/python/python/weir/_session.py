@@ -211,7 +211,7 @@ class Session:
 
     def _check_open(self) -> None:
         if self.is_closed:
-            raise Closed("the live system is closed")
+            raise Closed("the live system is closed; open a new one with weir.live(A, b)")
 
     def _flush(self) -> None:
         """Send all pending updates. If the server rejects one, roll it back together with all later ones."""
@@ -260,7 +260,8 @@ class Session:
             self._count_updates(session, self.server.request_json("GET", f"sessions/{session}")["system_version"])
             if update.version:
                 self.abandon()
-                raise SessionGone("the server restarted from an outdated state") from None
+                hint = "if the client does not recover automatically, open a new system with weir.live(A, b)"
+                raise SessionGone("the server restarted from an outdated state", hint=hint) from None
             hint = "set the entries instead of adding to them: system.set((i, j), value)"
             detail = "cannot add to entries of A that another client has changed"
             raise UpdateConflict(detail, "update_conflict", hint) from None

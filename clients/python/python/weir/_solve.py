@@ -105,7 +105,7 @@ class Solution:
 
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> Array:
         if copy is False and dtype not in (None, self.x.dtype):
-            raise ValueError("cannot convert the solution to another dtype without a copy")
+            raise ValueError("cannot convert the solution to another dtype without a copy; omit copy=False")
         return np.array(self.x, dtype) if copy else np.asarray(self.x, dtype)
 
     def __len__(self) -> int:
@@ -179,6 +179,8 @@ def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, o
     parameters = inspect.signature(function).parameters.values()
     known = [parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY]
     for name in options:
+        if name == "time_budget":
+            raise TypeError(f"weir.{function.__name__} has no time_budget; omit it (only weir.solve takes that option)")
         matches = (
             [SCIPY_OPTION_NAMES[name]]
             if name in SCIPY_OPTION_NAMES

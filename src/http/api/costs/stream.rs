@@ -367,7 +367,7 @@ impl CostStream {
 }
 
 fn line_too_long() -> Problem {
-    let detail = format!("the line exceeds the limit of {MAX_LINE_BYTES} bytes");
+    let detail = format!("the line exceeds the limit of {} MiB", MAX_LINE_BYTES >> 20);
     Problem::new(ProblemKind::BodyTooLarge, detail)
         .with_hint("send this update in a separate request, as `application/json`")
 }

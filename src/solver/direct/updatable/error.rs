@@ -1,12 +1,18 @@
 //! Errors from planning, factorizing and updating an updatable factor.
 
+use crate::types::decimal::{ByteSize, Decimal};
+
 /// An error from planning or computing a factorization. A failed refactorization leaves the
 /// previous factor intact.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum FactorizationError {
-    #[error("an updatable factor would need {needed_bytes} bytes, but the limit is {limit_bytes}")]
+    #[error("an updatable factor would need {}, but the limit is {}", ByteSize(*needed_bytes), ByteSize(*limit_bytes))]
     OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
-    #[error("the factorization would need {flops:.1e} operations, but the limit is {limit:.1e}")]
+    #[error(
+        "the factorization would need {:.2} operations, but the limit is {:.2}",
+        Decimal(*flops),
+        Decimal(*limit)
+    )]
     OutOfWorkBudget { flops: f64, limit: f64 },
     /// The factor is too large for 32-bit indices.
     #[error("the factor would have {entries} entries, too many for 32-bit indices")]
@@ -14,8 +20,10 @@ pub enum FactorizationError {
     /// The pivot of `row` is zero or lost to cancellation. The factorization does not exchange
     /// rows.
     #[error(
-        "the pivot of row {row} is numerically zero ({pivot:.2e}, from terms of magnitude \
-         {magnitude:.2e}); the matrix is singular or needs pivoting"
+        "the pivot of row {row} is numerically zero ({:.3}, from terms of magnitude \
+         {:.3}); the matrix is singular or needs pivoting",
+        Decimal(*pivot),
+        Decimal(*magnitude)
     )]
     VanishingPivot { row: usize, pivot: f64, magnitude: f64 },
     /// Element growth has made the factors too inaccurate to represent `A`.
@@ -26,10 +34,11 @@ pub enum FactorizationError {
     Inaccurate { backward_error: f64, limit: f64 },
     /// `A` has an entry outside the planned sparsity pattern.
     #[error(
-        "entry ({row}, {col}) is outside the planned sparsity pattern; a new ordering is required"
+        "entry ({row}, {col}) is outside the planned sparsity pattern, so the factor needs a \
+         new ordering"
     )]
     OutsideFill { row: usize, col: usize },
-    #[error("the factorization was cancelled")]
+    #[error("the factorization was cancelled on request")]
     Cancelled,
     #[error("expected a system of order {expected} as in the factorization plan, found {found}")]
     DimensionMismatch { expected: usize, found: usize },
@@ -65,14 +74,15 @@ pub enum FactorUpdateError {
     /// The entry is outside the pattern of the factor. Plan and factorize the updated matrix
     /// instead.
     #[error(
-        "entry ({row}, {col}) is outside the sparsity pattern of the factor; refactorization is \
-         required"
+        "entry ({row}, {col}) is outside the sparsity pattern of the factor; the solver \
+         recovers automatically"
     )]
     OutsideFill { row: usize, col: usize },
     /// The update would lose a pivot to cancellation. Factorize the updated matrix instead.
     #[error(
-        "the pivot of row {row} would shrink to {pivot_ratio:.2e} times its value; \
-         refactorization is required"
+        "the pivot of row {row} would shrink to {:.3} times its value; the solver recovers \
+         automatically",
+        Decimal(*pivot_ratio)
     )]
     VanishingPivot { row: usize, pivot_ratio: f64 },
     /// A result overflowed.

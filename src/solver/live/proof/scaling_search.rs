@@ -52,7 +52,7 @@ impl ScalingTask {
         touched_entries += search.touched_entries;
         let description = match &search.result {
             Ok(_) => "H-matrix proof".to_owned(),
-            Err(error) => format!("no H-matrix proof: {error}"),
+            Err(error) => format!("continuing without an H-matrix proof: {error}"),
         };
         ScalingResult { found: search.result, description, work: entry_work(touched_entries) }
     }

@@ -1,6 +1,6 @@
 //! Errors of the multigrid setup.
 
-use crate::types::decimal::Decimal;
+use crate::types::decimal::{ByteSize, Decimal};
 
 /// The reason why a multigrid hierarchy could not be built. The partial hierarchy is discarded.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -11,8 +11,10 @@ pub enum AmgError {
     /// An off-diagonal entry is too large. `ratio` is `|aᵢⱼ| / √(aᵢᵢ aⱼⱼ)`; a ratio above 1 proves
     /// that a symmetric matrix is not positive definite.
     #[error(
-        "entry ({row}, {col}) is {ratio:.3e} times the geometric mean of its diagonal entries \
-         (limit: {limit:e})"
+        "entry ({row}, {col}) is {:.4} times the geometric mean of its diagonal entries \
+         (limit: {})",
+        Decimal(*ratio),
+        Decimal(*limit)
     )]
     LargeOffDiagonal { row: usize, col: usize, ratio: f64, limit: f64 },
     /// Too much of the off-diagonal weight is positive. Aggregation assumes that the slowest error
@@ -36,9 +38,9 @@ pub enum AmgError {
     )]
     ExcessiveFill { level: usize, entries: u64, limit: u64 },
     #[error(
-        "multigrid setup needs {needed_bytes} bytes, which exceeds max_memory_bytes = {limit_bytes}"
+        "multigrid setup needs {}, which exceeds max_memory_bytes = {}", ByteSize(*needed_bytes), ByteSize(*limit_bytes)
     )]
     OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
-    #[error("multigrid setup was cancelled")]
+    #[error("multigrid setup was cancelled on request; no action is needed")]
     Cancelled,
 }

@@ -84,7 +84,7 @@ fn oversized_session_reports_error_and_waits_for_a_larger_node() {
     assert_eq!(frames.last().unwrap()["reason"], "memory_budget");
     let problem = get(tiny.address, &format!("{}/solution", session.0)).json();
     assert_eq!(problem["type"], "/problems/insufficient-memory");
-    assert!(problem["detail"].as_str().unwrap().contains("409600"), "{problem}");
+    assert!(problem["detail"].as_str().unwrap().contains("400 KiB"), "{problem}");
     assert!(problem["retry_after_s"].is_null() && problem["hint"].is_string(), "{problem}");
 
     // A rejected line must not end an NDJSON update stream.
