@@ -105,7 +105,7 @@ impl fmt::Display for FeedName {
 #[serde(transparent)]
 pub struct FeedPosition(pub u64);
 
-/// ID of one verification of a solution.
+/// ID of one verification of a solution. It covers all probes (row samples) of that verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ProbeId(pub u64);
 
@@ -128,7 +128,8 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// An Ed25519 public key. It identifies an agent, or one run of a node.
+/// An Ed25519 public key. It identifies an agent (a client that reports entries of `b`), or a node
+/// until that node restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PublicKey(pub [u8; 32]);
@@ -155,7 +156,8 @@ impl SubscriptionId {
     pub const RELAYED: Self = Self(0);
 }
 
-/// Version of the linear system. It starts at 0 and increases by 1 with each applied update.
+/// Version of the linear system. It starts at 0, increases by 1 with each applied update, and jumps
+/// to the start of a new epoch's range when the session is restored.
 #[derive(
     Debug,
     Clone,
@@ -173,7 +175,8 @@ impl SubscriptionId {
 #[serde(transparent)]
 pub struct SystemVersion(pub u64);
 
-/// Sequence number of a frame in its session's stream, starting at 1.
+/// Sequence number of a frame in its session's stream. It starts at 1, and jumps to a new epoch's
+/// range when the session is restored.
 #[derive(
     Debug,
     Clone,

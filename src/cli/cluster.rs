@@ -20,7 +20,7 @@ use crate::runtime::clock::Clock;
 
 /// How often the child processes are checked for exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The validator list. The validators' signing keys are in `KEY_DIR`.
+/// File name of the validator list. The validators' signing keys are in the directory `KEY_DIR`.
 const VALIDATORS_FILE: &str = "validators.json";
 const KEY_DIR: &str = "validators";
 
@@ -242,7 +242,8 @@ fn print_failover_example(nodes: &[(u32, String)]) {
     );
 }
 
-/// Reports each child that exits, until a signal arrives or all have exited.
+/// Reports each child that exits. Returns success on SIGTERM or SIGINT, and failure once all
+/// children have exited.
 fn supervise(mut children: Vec<ChildProcess>) -> ExitCode {
     let system = actix::System::new();
     system.block_on(async {

@@ -219,7 +219,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Solves a Poisson problem that takes a few hundred iterations, and plots the residual as it
+    /// Solves a Poisson problem on a `side` × `side` grid with CG, and plots the residual as it
     /// converges.
     async fn show_poisson(&mut self, side: usize) -> Result<(), DemoError> {
         let system = systems::poisson(side)?;

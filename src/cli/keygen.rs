@@ -27,8 +27,8 @@ pub struct KeygenArguments {
     /// Secret key file
     #[arg(value_name = "FILE")]
     key: PathBuf,
-    /// Validator list to add the key to, under the key's file name without the extension. Not for
-    /// agent rosters
+    /// Validator list to add the public key to; the validator is named after the key file, without
+    /// its extension. Not for agent rosters
     #[arg(long, value_name = "FILE")]
     add: Option<PathBuf>,
 }

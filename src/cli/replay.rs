@@ -28,8 +28,8 @@ pub struct ReplayArguments {
     /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Show only events of this source: a session, a client, a node, `fault` or `memory`. May be
-    /// repeated
+    /// Show only events that come from or mention this source: a session, a client, a node, `fault`
+    /// or `memory`. May be repeated
     #[arg(long, value_name = "NAME")]
     source: Vec<String>,
     /// Show only events and frames whose kind contains this text. May be repeated

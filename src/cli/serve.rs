@@ -94,8 +94,8 @@ pub struct ServeArguments {
     /// TLS private key (PEM)
     #[arg(long, value_name = "FILE", env = "WEIR_TLS_KEY", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// Agent roster. Only the listed agents may report costs, and they must sign their reports.
-    /// Format: {"agents": [{"node_id": NAME, "public_key": HEX}]}
+    /// Agent roster. Only the listed agents may report costs (entries of b), and they must sign
+    /// their reports. Format: {"agents": [{"node_id": NAME, "public_key": HEX}]}
     #[arg(long, value_name = "FILE", env = "WEIR_AGENTS")]
     agents: Option<PathBuf>,
     /// File to record server activity to (up to 1 GB), for `weir report`. An existing file is
@@ -129,8 +129,8 @@ struct LimitArguments {
     /// Maximum request body size, both before and after decompression
     #[arg(long, value_name = "SIZE", default_value = "50MiB", value_parser = parse_bytes, env = "WEIR_MAX_BODY")]
     max_body: u64,
-    /// Memory limit for all request bodies being read. The same amount again is allowed for their
-    /// decoded form
+    /// Memory limit for all request bodies being read, raised to --max-body if that is larger. The
+    /// same amount again is allowed for their decoded form
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse_bytes, env = "WEIR_MAX_BODY_MEMORY")]
     max_body_memory: u64,
     /// Size of each session's frame history, from which subscribers resume after reconnecting
@@ -157,7 +157,7 @@ struct LimitArguments {
     /// Heartbeat interval on idle streams
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_interval, env = "WEIR_HEARTBEAT")]
     heartbeat: Duration,
-    /// Time that subscribers have to read their end frames at shutdown
+    /// Time that subscribers are given at shutdown to read the final frames of their streams
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_limit, env = "WEIR_DRAIN_TIMEOUT")]
     drain_timeout: Duration,
 }

@@ -92,7 +92,7 @@ struct OptionArguments {
     /// Preconditioner [default: chosen for the method and the matrix]
     #[arg(short, long, value_name = "NAME", ignore_case = true, value_parser = name_parser(PreconditionerName::ALL.map(PreconditionerName::as_str)).try_map(|name| name.parse::<PreconditionerName>()))]
     preconditioner: Option<PreconditionerName>,
-    /// Relative tolerance, for the residual norm and for each row
+    /// Relative tolerance for the residual b − A x, applied to its norm and to each row
     #[arg(short, long, value_name = "NUMBER", default_value = "1e-8")]
     tolerance: f64,
     /// Iteration limit

@@ -25,12 +25,13 @@ const MIN_SIDE: usize = 480;
 const BACKGROUND: Color = [0xff, 0xff, 0xff];
 const FOREGROUND: Color = [0x1f, 0x29, 0x37];
 const MUTED: Color = [0x6b, 0x72, 0x80];
-/// The color of a cell with one nonzero. The fullest cell is `DARK`.
+/// The light end of the color scale, for cells with the fewest nonzeros. The fullest cell is
+/// `DARK`.
 const LIGHT: Color = [0x4f, 0x95, 0xdb];
 const DARK: Color = [0x0b, 0x1f, 0x4b];
 
-/// Returns the maximum number of cells per side. With few nonzeros, a cell is at least 2 × 2
-/// pixels, because isolated pixels are hard to see.
+/// Returns the maximum number of cells per side for a matrix with `entries` nonzeros. With few
+/// nonzeros, a cell is at least 2 × 2 pixels, because isolated pixels are hard to see.
 pub fn max_cells(entries: usize) -> usize {
     match entries < MAX_PIXELS * MAX_PIXELS / 8 {
         true => MAX_PIXELS / 2,
@@ -82,8 +83,8 @@ impl<'a> SparsityPlot<'a> {
         }
     }
 
-    /// Returns the matrix index and pixel offset of each axis tick. Ticks are round numbers at
-    /// least 90 pixels apart.
+    /// Returns the matrix index and pixel offset of each axis tick. Ticks are round numbers, about
+    /// 90 pixels or more apart.
     fn ticks(&self) -> Vec<(usize, usize)> {
         let order = self.grid.order;
         let max_ticks = (self.side() / 90).max(1);

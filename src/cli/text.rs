@@ -17,8 +17,8 @@ pub fn format_count(number: usize) -> String {
     text
 }
 
-/// Formats a duration with three significant digits and a suitable unit: `412 µs`, `1.25 ms`,
-/// `31.0 s`.
+/// Formats a duration in µs, ms or s, with up to two decimals to give three significant digits:
+/// `412 µs`, `1.25 ms`, `31.0 s`.
 pub fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();
     let (value, unit) = match seconds {

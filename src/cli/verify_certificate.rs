@@ -48,8 +48,8 @@ pub struct VerifyArguments {
     #[arg(long, value_name = "FILE")]
     solution: Option<PathBuf>,
     /// Matrix A with all updates up to the certified version, in any matrix format that
-    /// `weir solve` reads. A .json file contains either the rows or the request that opened the
-    /// session
+    /// `weir solve` reads. A .json file contains either an array of rows or the request that opened
+    /// the session
     #[arg(long, value_name = "FILE")]
     matrix: Option<PathBuf>,
     /// Right-hand side b with all updates up to the certified version: a JSON array, the request

@@ -11,7 +11,8 @@ use std::path::Path;
 use csv::{ReaderBuilder, StringRecord, Trim};
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError};
 
-/// Accepted header names for each column of the table, matched case-insensitively.
+/// Accepted header names for the column with an edge's first node. All header names are matched
+/// case-insensitively.
 const FROM_COLUMNS: [&str; 2] = ["from", "from_bus"];
 const TO_COLUMNS: [&str; 2] = ["to", "to_bus"];
 const RESISTANCE_COLUMNS: [&str; 5] = ["ohm", "ohms", "resistance", "x", "reactance"];
@@ -191,7 +192,8 @@ impl EdgeTable {
     }
 
     /// Returns the current imbalance at each ungrounded node for the potentials `x`: injected
-    /// current minus outflow.
+    /// current minus outflow. `unknowns` is [`NodalSystem::unknowns`]; `injections` and `x` have
+    /// one element per unknown.
     ///
     /// Currents are computed from potential differences. This preserves a small conductance next to
     /// a large one, which the diagonal of the matrix loses to rounding.

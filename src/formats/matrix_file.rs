@@ -38,8 +38,9 @@ pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixFil
     }
 }
 
-/// Returns the number of entries that a NumPy or Harwell-Boeing file declares, or `None` for other
-/// formats, whose line count bounds the number of entries.
+/// Returns the number of entries that a NumPy or Harwell-Boeing file declares, for estimating
+/// memory. For Harwell-Boeing, the number of columns is added and the sum is capped at the file
+/// length. Returns `None` for other formats, whose line count bounds the number of entries.
 pub fn declared_entries(file: &[u8]) -> Option<u64> {
     numpy::declared_entries(file)
         .or_else(|| Some(matrix_market::declared_entries(file)?.min(file.len()) as u64))

@@ -196,8 +196,8 @@ pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMar
     }
 }
 
-/// Maximum number of implicit zeros in a sparse right-hand side. Each takes 8 bytes, and only the
-/// untrusted size would otherwise limit them.
+/// Maximum number of implicit zeros in a sparse right-hand side. Each takes 8 bytes once the vector
+/// is dense, so an untrusted declared size could otherwise exhaust memory.
 const MAX_SPARSE_RHS_ZEROS: usize = 1 << 24;
 
 /// Converts a sparse vector to a dense one, summing duplicate entries.

@@ -96,7 +96,8 @@ pub fn read_rhs(file: &[u8], order: usize) -> Result<Vec<f64>, NumpyError> {
     to_values(array)
 }
 
-/// Returns the number of matrix entries that `file` declares, or `None` if it is not a NumPy file.
+/// Returns the number of matrix entries that `file` declares: 0 if it is malformed, or `None` if it
+/// is not a NumPy file.
 pub fn declared_entries(file: &[u8]) -> Option<u64> {
     let declared = match file.starts_with(ARCHIVE_MAGIC) {
         true => Archive::open(file).and_then(|archive| archive.array_len("data")),

@@ -11,8 +11,8 @@ pub struct Endpoint {
     pub method: Method,
     /// The path template, in the syntax that actix and OpenAPI share: `/api/v1/sessions/{id}`.
     pub path: &'static str,
-    /// Enforced by [`Access`](crate::http::access::Access), and published as the operation's
-    /// `security`.
+    /// The endpoint's access requirements. Enforced by [`Access`](crate::http::access::Access), and
+    /// published as the OpenAPI operation's `security`.
     pub access: AccessRule,
     /// Attaches the handler: `|route| route.to(handler)`.
     pub handler: fn(Route) -> Route,

@@ -18,7 +18,7 @@ use crate::http::websocket;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::schema::Components;
 
-/// Paths are matched in this order, so the most frequent requests come first.
+/// All endpoints. Paths are matched in this order, so the most frequently used come first.
 static ENDPOINTS: &[Endpoint] = &[
     costs::UPDATE_COSTS,
     solution::GET_SOLUTION,

@@ -148,7 +148,8 @@ pub fn listen(socket: &Socket) -> io::Result<()> {
     socket.listen(BACKLOG)
 }
 
-/// Like [`serve`], but uses a socket from [`bind`].
+/// Starts serving `node` on a socket from [`bind`], and returns as soon as the socket is listening.
+/// Must be called inside a running actix system.
 ///
 /// # Errors
 /// Fails if another process has started listening on the address since [`bind`].

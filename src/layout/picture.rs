@@ -1,5 +1,5 @@
-//! Chooses how to draw `x`: on a grid, on a graph laid out in the plane, or not at all if neither
-//! would be informative.
+//! Chooses how to draw the solution `x`: on a grid, on a graph laid out in the plane, or not at all
+//! if neither would be informative.
 //!
 //! This module defines the size and legibility limits. `multilevel` computes the node positions.
 
@@ -26,7 +26,7 @@ pub const MAX_ENTRIES: usize = 8_000_000;
 pub const MAX_NODES: usize = 10_000;
 const MAX_EDGES: usize = 4 * MAX_NODES;
 
-/// Maximum mean degree. Denser graphs are drawn as an unreadable tangle.
+/// Maximum mean node degree of a graph that is drawn. A denser graph would be an unreadable tangle.
 const MAX_MEAN_DEGREE: usize = 32;
 /// Graphs with at most this many nodes are exempt from [`MAX_EDGE_LENGTH`].
 const SMALL_GRAPH_NODES: usize = 200;

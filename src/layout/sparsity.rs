@@ -39,7 +39,8 @@ impl DensityGrid {
     }
 
     /// Returns the shade of a cell on a logarithmic scale, from 0 for one entry to 1 for
-    /// `max_count`, or `None` for an empty cell.
+    /// `max_count`, or `None` for an empty cell. If `max_count` is 1, every nonempty cell has shade
+    /// 1.
     pub fn shade(&self, count: u32, max_count: u32) -> Option<f64> {
         match count {
             0 => None,

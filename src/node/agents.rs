@@ -23,7 +23,7 @@ use crate::runtime::moment::Moment;
 use crate::session::solve::SourcedUpdate;
 
 /// Time to live of a cached roster. An agent removed on another node can keep reporting for this
-/// long.
+/// long, or longer while the store is unavailable.
 const ROSTER_CACHE_TTL: Duration = Duration::from_secs(1);
 /// Timeout for reading the roster while authenticating a report.
 const ROSTER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,7 +56,8 @@ impl Agents {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the cached roster and whether the caller should refresh it.
+    /// Returns the cached roster and whether it has expired, in which case the caller should
+    /// refresh it. An expired entry is extended, so that only one caller does so.
     fn cached_roster(&self, tenant: &Tenant, now: Moment) -> (Arc<Roster>, bool) {
         let mut cache = self.cache();
         let (roster, expires_at) = cache.entry(tenant.clone()).or_default();
@@ -69,12 +70,14 @@ impl Agents {
 }
 
 impl Node {
-    /// Returns whether the node has a static roster, in which case agents must sign their reports.
+    /// Returns whether the node has a static roster (a fixed list of permitted agents), in which
+    /// case agents must sign their reports.
     pub fn has_static_roster(&self) -> bool {
         self.inner.agents.static_roster.is_some()
     }
 
-    /// Returns the roster of the caller's tenant. Reads the store once.
+    /// Returns the roster (the registered agents and their public keys) of the caller's tenant.
+    /// Reads the store at most once.
     ///
     /// # Errors
     /// [`NodeError::Forbidden`], [`NodeError::Store`].

@@ -17,16 +17,16 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::session::messages::{GetSessionStatus, Outdated, SessionError, SessionHandle};
 
 impl Node {
-    /// Returns a view of the node whose reads and updates fail unless their session contains
-    /// `version`.
+    /// Returns a handle whose requests fail if their session has lost `version`, for example in a
+    /// failover. Reads that do not wait also fail if the session has not reached it yet.
     #[must_use]
     pub fn at_least(&self, version: Option<SystemVersion>) -> Self {
         Self { at_least: version, ..self.clone() }
     }
 
-    /// Finds a session that this node still owns and that has not lost the required version. A
-    /// handle belongs to one epoch, so the version check holds for every response that comes
-    /// through it.
+    /// Finds a session that this node still owns and that has not lost the version set with
+    /// `at_least`. A session handle belongs to one epoch, so the version check holds for every
+    /// response that comes through it.
     pub(super) async fn find_consistent(
         &self,
         permission: Permission,
@@ -38,8 +38,8 @@ impl Node {
         Ok(handle)
     }
 
-    /// Finds a session for a read that does not wait: the required version must also have been
-    /// reached.
+    /// Finds a session for a read that does not wait. Unlike `find_consistent`, it also fails if
+    /// the session has not yet reached the version set with `at_least`.
     pub(super) async fn find_at_version(
         &self,
         session: SessionId,

@@ -24,8 +24,8 @@ struct ObservedSession {
 }
 
 impl ObservedSession {
-    /// Records an observation and returns any significant drift. A residual gap takes precedence
-    /// over a trend.
+    /// Records an observation and returns any significant drift. A gap between the maintained and
+    /// the true residual takes precedence over a rising residual norm.
     fn observe(&mut self, observation: &Observe) -> Option<Drift> {
         if observation.is_new_run || !observation.growth_means_divergence {
             self.monitor = DriftMonitor::default();

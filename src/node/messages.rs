@@ -202,8 +202,8 @@ pub struct GetNodeStatus;
 #[rtype(result = "()")]
 pub struct Drain;
 
-/// Node → SessionStore: commits all pending writes and deletions now. The reply is the result for
-/// the given session.
+/// Node → SessionStore: commits the pending writes and deletions now, except for updates held back
+/// after a lease expiry. The reply is the given session's error in this commit, if any.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<(), StorageError>")]
 pub struct FlushStore(pub SessionId);
@@ -215,7 +215,7 @@ pub struct FlushStore(pub SessionId);
 pub struct ReleaseAll;
 
 /// Node → SessionStore, at shutdown: commits pending writes and closes the store. The reply is the
-/// number of sessions that could not be persisted or deleted.
+/// number of sessions with a failed write plus the number of writes and deletions still pending.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "usize")]
 pub struct CloseStore;

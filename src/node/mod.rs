@@ -153,7 +153,8 @@ pub struct Node {
     caller: Arc<Caller>,
     /// Number of times the current request has been relayed.
     hops: u8,
-    /// The version that the requested session must contain.
+    /// The system version that the requested session must not have lost, for read-your-writes
+    /// consistency.
     at_least: Option<SystemVersion>,
     /// Event counters, if the node was started with a recorder that maintains them.
     totals: Option<Arc<Totals>>,
@@ -173,7 +174,7 @@ struct NodeInner {
     /// One permit per subscriber stream.
     stream_permits: Arc<Semaphore>,
     max_streams: usize,
-    /// Limits the node to computing one picture at a time.
+    /// Limits the node to computing one picture (a layout for drawing `x`) at a time.
     picture_permit: Semaphore,
     agents: Agents,
 }
@@ -200,7 +201,7 @@ impl StoreHandle {
 
     /// Returns whether a deletion must be committed before it is acknowledged. This holds for
     /// synchronous durability, so that a restart cannot bring the session back, and for a shared
-    /// store, where another node may own it.
+    /// store, where another node may own the session.
     fn flushes_deletes(&self) -> bool {
         self.is_sync() || self.is_shared
     }
@@ -661,10 +662,11 @@ impl Node {
     }
 
     /// Shuts down gracefully: stops admitting sessions and ends the running ones. Resolves when
-    /// every stream has received its end frame or the drain timeout has expired, and pending writes
-    /// have been committed.
+    /// every stream has received its end frame or the drain timeout has expired, and a final commit
+    /// has been attempted.
     ///
-    /// Returns the number of sessions that could not be fully persisted.
+    /// Returns the number of sessions with a failed write plus the number of writes still pending,
+    /// which is 0 if everything was persisted.
     pub async fn drain(&self) -> usize {
         let relay = self.inner.relay.as_deref();
         // Renewing the lease detects recent data loss in the store while the sessions can still
@@ -691,8 +693,8 @@ impl Node {
         self.inner.store.as_ref()?.health.membership()
     }
 
-    /// Returns the milliseconds since the lease expired, while another node may have taken over
-    /// this node's sessions.
+    /// Returns the milliseconds since this node's lease expired, or `None` if no other node can
+    /// have taken over its sessions.
     pub fn outdated_ms(&self) -> Option<u32> {
         let now = self.inner.environment.clock.now().since(Moment::default());
         let outdated = self.inner.store.as_ref()?.health.outdated_for(now)?;
@@ -803,7 +805,7 @@ struct SessionDependencies {
     directory: Addr<SessionDirectory>,
     verifier: Addr<Verifier>,
     store: Option<StoreHandle>,
-    /// Present if the node has a validator list.
+    /// The thread and context for consensus coordinators. Present if the node has a validator list.
     coordinators: Option<(Executor, CoordinatorContext)>,
 }
 

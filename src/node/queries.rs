@@ -121,7 +121,7 @@ impl Node {
     }
 
     /// Computes selected entries of a live session's solution, to the requested accuracy or the
-    /// best that the session's `x`, proof and factor allow.
+    /// best that the session's current `x`, error bound and factorization allow.
     ///
     /// # Errors
     /// Fails if the session is not live or an index is out of range.

@@ -13,7 +13,7 @@ use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::recorder::{EventSink, Record};
 use crate::runtime::recording::Recording;
 
-/// Capacity of the event queue. Further records are dropped and counted.
+/// Capacity of the event queue. Records that arrive while it is full are dropped and counted.
 const QUEUE_CAPACITY: usize = 8_192;
 
 /// Polling interval of the event queue. At this interval, the queue can absorb two million events

@@ -54,9 +54,10 @@ pub struct Relay {
     validator_registry: Option<validators::ValidatorRegistry>,
     /// The last known owner of each remote session.
     routes: Mutex<BTreeMap<SessionId, Contact>>,
-    /// Starts when the node begins to drain. Each client stream holds a guard.
+    /// The shutdown phase in which client streams end. Each stream holds a guard.
     draining: ShutdownPhase,
-    /// Starts when the node has drained. Each incoming peer connection holds a guard.
+    /// The shutdown phase, after the drain, in which incoming peer connections close. Each
+    /// connection holds a guard.
     closing: ShutdownPhase,
 }
 

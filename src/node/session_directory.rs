@@ -52,14 +52,14 @@ pub struct SessionDirectory {
     retention: Duration,
     drain_timeout: Duration,
     start_session: StartSession,
-    /// Present if the node has a store.
+    /// Deletes a session's records from the store. Present if the node has a store.
     delete_stored: Option<Recipient<DeleteStored>>,
-    /// Present if the store is shared with other nodes.
+    /// Releases this node's sessions to other nodes during a drain. Present if the store is shared.
     release_all: Option<Recipient<ReleaseAll>>,
     session_ids: ChaCha8Rng,
     sessions: BTreeMap<SessionId, Entry>,
-    /// The reachable subset of `sessions`, which other threads can read without messaging this
-    /// actor.
+    /// The sessions that are neither deleted nor being evicted. Other threads can read this index
+    /// without messaging this actor.
     index: SessionIndex,
     evicted: BTreeMap<SessionId, EvictedEntry>,
     /// Sessions in a shared store that this node has failed to restore and will not try again.
@@ -67,7 +67,8 @@ pub struct SessionDirectory {
     admission_queue: AdmissionQueue,
     /// Sessions that have grown since memory usage was last within the limit, most recent last.
     over_limit: Vec<SessionId>,
-    /// Number of sessions opened so far, which also provides each session's `open_order`.
+    /// Number of sessions opened or restored since the node started, which also provides each
+    /// session's `open_order`.
     opened_total: u64,
     rejected_total: u64,
     running: usize,
@@ -183,9 +184,9 @@ impl SessionDirectory {
         self.memory_bytes - purgeable_bytes - idle_bytes - evicting_bytes
     }
 
-    /// Brings memory usage back within the limit by purging, evicting or stopping the session that
-    /// grew last. Returns early while memory is about to be released, and is called again once it
-    /// has been.
+    /// Reduces memory usage toward the limit by purging ended sessions, evicting idle ones and, as
+    /// a last resort, stopping the session that grew most recently. Returns early while memory is
+    /// about to be released, and is called again once it has been.
     fn enforce_memory_limit(&mut self) {
         while let Some(&session) = self.over_limit.last() {
             if self.memory_bytes <= self.capacity.max_memory_bytes

@@ -75,8 +75,8 @@ impl StoreHealth {
         self.lock().as_ref()?.others.iter().find(|peer| predicate(peer))?.contact()
     }
 
-    /// Returns for how long other nodes may have owned this node's sessions, by the local clock.
-    /// See [`LeaseState`].
+    /// Returns the time since this node's lease expired, by the local clock, or `None` if no other
+    /// node can have taken over its sessions. See [`LeaseState`].
     pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
         self.lock().as_ref()?.lease_state.stale_for(now)
     }
@@ -94,7 +94,8 @@ pub struct SessionStore {
     /// Notified when another node takes over a session that is not resident here.
     taken_over: Recipient<SessionTakenOver>,
     health: Arc<StoreHealth>,
-    /// Present if the storage is shared.
+    /// The state of this node's lease. Present if the storage is shared and a renewal has
+    /// succeeded.
     lease_state: Option<LeaseState>,
     /// Start time of the last lease renewal, or its end time if it failed.
     last_renewal_attempt: Moment,
@@ -105,7 +106,8 @@ pub struct SessionStore {
     /// acknowledged as durable.
     is_verify_due: bool,
     /// Sessions that this node owned when its lease expired. Their writes are not acknowledged
-    /// until the quarantine ends.
+    /// until the quarantine ends, the waiting period after which any takeover is visible in the
+    /// storage.
     in_doubt: BTreeSet<SessionId>,
     is_quarantine_timer_set: bool,
     /// Tracks the storage call in progress, so that sessions do not promise durability while the
@@ -113,9 +115,11 @@ pub struct SessionStore {
     store_activity: StoreActivity,
     is_closed: bool,
     pending: Vec<StorageWrite>,
-    /// Each session's latest unacknowledged ticket and the recipient of its acknowledgement.
+    /// For each session, the sequence number of its latest unacknowledged write and the recipient
+    /// of the acknowledgment.
     pending_acks: BTreeMap<SessionId, (u64, Recipient<PersistDone>)>,
-    /// The last ticket and the mailbox of each session that has written to the storage.
+    /// For each owned session that has written to the storage, the sequence number of its last
+    /// write and its mailbox.
     owned: BTreeMap<SessionId, (u64, WeakRecipient<PersistDone>)>,
     /// Sessions with a failed write. They need a new checkpoint, because appending updates would
     /// leave a gap.
@@ -196,8 +200,8 @@ impl SessionStore {
         }
     }
 
-    /// Commits the pending writes and acknowledges them. Returns the sessions whose writes or
-    /// deletions failed.
+    /// Commits the pending writes and acknowledges them, except for the updates of `in_doubt`
+    /// sessions, which are deferred. Returns the sessions whose writes or deletions failed.
     fn commit(&mut self, ctx: &mut Context<Self>) -> WriteFailures {
         self.is_commit_due = false;
         let quarantine = self.quarantine_remaining();
@@ -356,7 +360,7 @@ impl SessionStore {
     }
 
     /// Reports a storage error to a session and returns whether the session is resident. A session
-    /// with a pending write is notified through its acknowledgement instead.
+    /// with a pending write is notified through its acknowledgment instead.
     fn notify_session(&self, session: SessionId, error: &StorageError) -> bool {
         if self.pending_acks.contains_key(&session) {
             return true;
@@ -632,9 +636,9 @@ impl Handler<AcquireSession> for SessionStore {
 }
 
 impl SessionStore {
-    /// Commits a session's remaining writes before its next epoch starts. Writes deferred by the
-    /// quarantine are discarded so that they cannot leak into that epoch, and their senders are
-    /// told that the outcome is unknown.
+    /// Commits a session's remaining writes before its next epoch starts. Writes that are still
+    /// deferred after a lease expiry are discarded so that they cannot leak into that epoch, and
+    /// are reported to the session as `Fenced`.
     fn end_epoch(&mut self, session: SessionId, ctx: &mut Context<Self>) {
         if self.pending_acks.contains_key(&session) {
             self.commit(ctx);

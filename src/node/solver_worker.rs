@@ -21,18 +21,19 @@ use crate::runtime::stopwatch::Stopwatch;
 use crate::session::messages::{QuantumDone, RunQuantum, RunSetup, SetupDone};
 use crate::session::solve::{FinishedSetup, Quantum, QuantumReport, Solve, WorkerFailure};
 
-/// Number of inline runs after which the worker yields, so that the sessions on its thread can
-/// publish their results.
+/// Number of inline runs (short jobs that run on a session's own thread) after which a worker with
+/// a backlog yields, so that the sessions on its thread can publish their results.
 const INLINE_RUNS_PER_YIELD: u64 = 4;
 
-/// The actor that runs quanta and background setups.
+/// The actor that runs quanta (time slices of a solve) and background setups.
 pub struct SolverWorker {
     worker: WorkerId,
     lane: Lane,
     /// Number of jobs waiting in this worker's lane.
     queue_length: QueueLength,
     environment: Environment,
-    /// Number of inline runs so far.
+    /// Number of jobs that this worker has run in the inline lane, that is, on the sessions' own
+    /// thread.
     inline_runs: u64,
     /// The queue to notify when the worker is ready; `None` for an inline worker, which receives
     /// jobs directly in its mailbox.

@@ -27,7 +27,8 @@ impl Verifier {
         Self { rng: environment.entropy.stream("verifier") }
     }
 
-    /// Samples `probes` sets of distinct rows from `0..unknowns`, each sorted in ascending order.
+    /// Samples `probes` sets of up to `PROBE_ROWS` distinct rows from `0..unknowns`, each sorted in
+    /// ascending order.
     fn sample_probes(&mut self, probes: usize, unknowns: usize) -> Vec<Vec<u32>> {
         let amount = PROBE_ROWS.min(unknowns);
         let mut probe = |_| {

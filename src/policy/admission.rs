@@ -70,7 +70,8 @@ pub enum Overload {
 }
 
 impl Overload {
-    /// Returns whether the session would be rejected even by an empty node.
+    /// Returns whether the session needs more memory than the node's entire limit, so that a retry
+    /// cannot succeed.
     pub fn is_permanent(self) -> bool {
         matches!(self, Self::Memory { needed_bytes, limit_bytes, .. } if needed_bytes > limit_bytes)
     }

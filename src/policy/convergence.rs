@@ -28,7 +28,7 @@ pub struct ConvergenceTracker {
     residual_threshold: f64,
     last: Option<Measurement>,
     states_below_threshold: u64,
-    /// The latest version for which convergence was signaled.
+    /// The latest system version for which subscribers were sent a convergence signal.
     signaled: Option<SystemVersion>,
 }
 

@@ -10,8 +10,8 @@ use weir_solver::advanced::{AvailableCorrections, Correction};
 
 use crate::policy::residuals::MIN_DRIFT;
 
-/// Severity below which drift is only damped or remeasured. From here up to `MODERATE_DRIFT` the
-/// solve is preconditioned with ILU; above that it is restarted.
+/// Drift severity below which the recommended correction is only to damp the iteration or remeasure
+/// the residual. From here up to `MODERATE_DRIFT` it is ILU preconditioning; above that, a restart.
 const MINOR_DRIFT: f64 = 0.2;
 const MODERATE_DRIFT: f64 = 0.5;
 
@@ -24,7 +24,7 @@ const REFILL_INTERVAL: Duration = Duration::from_secs(10);
 /// The way in which a session's state has drifted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DriftKind {
-    /// The residual norm is rising above its baseline.
+    /// The smoothed residual norm has risen above its minimum so far.
     Trend,
     /// The incrementally maintained residual differs from the true residual.
     Gap,
@@ -147,8 +147,9 @@ impl Corrector {
 
     /// Chooses the correction for `drift`, or returns `None` if the rate limit is exhausted.
     ///
-    /// `now` is the time since the session was opened. If a correction has been tried since the
-    /// session was last solved, a stronger one is chosen.
+    /// `now` is the time since the session was opened. Corrupted rows are always repaired. For
+    /// other drift, if a correction has been tried since the session was last solved, a stronger
+    /// one is chosen where one is available.
     pub fn decide(
         &mut self,
         drift: Drift,
@@ -174,7 +175,8 @@ impl Corrector {
     }
 }
 
-/// Returns the next stronger correction after `tried` has failed.
+/// Returns the next stronger correction after `tried` has failed. Escalation stops at a method
+/// switch.
 fn escalate(tried: Correction) -> Correction {
     match tried {
         Correction::Measure | Correction::Damp => Correction::Precondition,

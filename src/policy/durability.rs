@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub enum Durability {
     /// Before the update is acknowledged.
     Sync,
-    /// At most this long after the update is acknowledged.
+    /// At most this long after the update is acknowledged, unless the store fails.
     Interval(Duration),
 }
 
@@ -57,9 +57,9 @@ impl StoreActivity {
     }
 }
 
-/// Size of the range of frame sequence numbers and versions reserved for each epoch. It lasts the
-/// fastest stream more than an hour, and 900,000 epochs still fit in the exact integer range of an
-/// `f64`.
+/// Size of the range of frame sequence numbers and versions reserved for each epoch (the period
+/// between two restores of a session). The fastest stream takes more than an hour to exhaust it,
+/// and 900,000 epochs still fit in the exact integer range of an `f64`.
 const EPOCH_SIZE: u64 = 10_000_000_000;
 
 /// Returns the base of the frame sequence numbers and versions of `epoch`. Epochs have disjoint
@@ -84,7 +84,8 @@ pub fn retry_backoff(failures: u32) -> Duration {
 }
 
 /// Returns whether to replace a log of `logged_bytes` with a checkpoint of about
-/// `checkpoint_bytes`. This rule limits write amplification to a factor of 2.
+/// `checkpoint_bytes`: the log must exceed both the checkpoint and 4 MiB. This limits write
+/// amplification to a factor of 2.
 pub fn needs_checkpoint(logged_bytes: u64, checkpoint_bytes: u64) -> bool {
     const MIN_LOG_BYTES: u64 = 4 << 20;
     logged_bytes > checkpoint_bytes.max(MIN_LOG_BYTES)

@@ -14,8 +14,9 @@ use crate::policy::durability::{epoch_of, epoch_start};
 /// Number of past epochs with updates that a session remembers, at 8 bytes each.
 const MAX_EPOCHS: usize = 1_024;
 
-/// The last surviving version of each past epoch. It is persisted with the session and does not
-/// change within an epoch.
+/// The last version of each past epoch that survived the restore. An epoch is the period between
+/// two restores of a session. The history is persisted with the session and does not change within
+/// an epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochHistory {
     /// The last surviving versions, in ascending order. Epochs without a surviving update are

@@ -20,8 +20,8 @@ pub const MIN_IDS: usize = 1 << 19;
 /// Minimum time for which an update ID is remembered.
 pub const MIN_ID_RETENTION: Duration = Duration::from_secs(10);
 /// Maximum number of senders whose watermarks are retained for the lifetime of the session. Once it
-/// is reached, sequence numbers and timestamps from unknown senders are rejected, because they may
-/// have been applied before.
+/// is reached, updates from unknown senders are rejected if they carry a sequence number or a
+/// timestamp, because they may have been applied before.
 const MAX_SENDERS: usize = 1 << 20;
 
 /// The idempotency keys of the updates that a session has applied.
@@ -180,10 +180,12 @@ impl IdempotencyTable {
         }
     }
 
-    /// Returns whether the table has capacity for the key of a new update.
+    /// Returns whether the table has capacity for the key of a new update. A sequence number always
+    /// fits.
     ///
-    /// If the newer generation of IDs is full, this expires the older one, unless that may contain
-    /// IDs younger than [`MIN_ID_RETENTION`].
+    /// If the key is an ID and the newer generation of IDs is full, this starts a new generation
+    /// and expires the older one. It returns `false` instead if the newer generation was started
+    /// less than [`MIN_ID_RETENTION`] ago.
     pub fn try_reserve(&mut self, source: &UpdateSource, now: Duration) -> bool {
         let since = *self.newer_since.get_or_insert(now);
         if self.ids.newer.applied.len() < MIN_IDS || matches!(source.key, UpdateKey::Sequence(_)) {

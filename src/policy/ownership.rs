@@ -21,13 +21,14 @@ pub struct LeaseState {
     /// Time since which the lease has been held continuously, without expiring or being lost by the
     /// store.
     held_since: Duration,
-    /// No write is acknowledged as durable before this time.
+    /// End of the quarantine that follows an expired lease. No write is acknowledged as durable
+    /// before this time.
     quarantined_until: Duration,
     /// Time at which the lease expired, if the ownership of this node's sessions has not been
     /// confirmed since.
     unconfirmed_since: Option<Duration>,
     has_peers: bool,
-    /// Whether the node has ever had peers.
+    /// Whether this node has ever seen another node hold a lease in the store.
     has_seen_peers: bool,
 }
 
@@ -65,8 +66,8 @@ impl LeaseState {
         has_expired || store_was_reset
     }
 
-    /// Records that, after the quarantine, this node's sessions were verified in the store or are
-    /// being rewritten to it.
+    /// Records that this node's sessions were verified in the store, or are being rewritten to it,
+    /// after the waiting period that follows an expired lease.
     pub fn confirm_ownership(&mut self) {
         self.unconfirmed_since = None;
     }

@@ -23,11 +23,12 @@ pub struct SincePublished {
 }
 
 impl SincePublished {
-    /// Returns whether to publish the state at the end of a run that solved a version of the
-    /// system, regardless of the publishing interval.
+    /// Returns whether to publish a state that has just solved a version of the system, regardless
+    /// of the publishing interval. True if the work since the last published state is at least
+    /// `publish_work`, the cost of publishing.
     ///
-    /// While updates keep arriving, this may be the only solved state. Runs that cost less than
-    /// `publish_work` share one published state.
+    /// While updates keep arriving, this may be the only solved state. Cheaper runs share one
+    /// published state.
     pub fn should_publish_run_end(self, publish_work: Work) -> bool {
         publish_work.nonzeros <= self.work.nonzeros
     }

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use crate::policy::access::Tenant;
 
-/// Maximum number of subjects whose requests are tracked. Beyond it, some subjects' quotas are
-/// reset.
+/// Maximum number of users and IP addresses whose requests are tracked. Beyond it, some of their
+/// quotas are reset.
 const MAX_SUBJECTS: usize = 1 << 16;
 
 /// A number of requests (at least one) allowed per time window.
@@ -33,7 +33,8 @@ impl Quota {
     }
 }
 
-/// The limits for one subject. `None` means unlimited.
+/// The request and stream limits for one user, one IP address or the whole server. `None` means
+/// unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
     pub requests: Option<Quota>,
@@ -50,8 +51,8 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// Returns the default limits. A limit of 100 requests per minute would be redundant with 100
-    /// per 5 minutes.
+    /// Returns the default limits: 1,000 requests per hour and 10 streams per user, 100 requests
+    /// per 5 minutes and 5 streams per IP address, and no server-wide limit.
     fn default() -> Self {
         let limit = |requests, minutes: u64, streams| Limit {
             requests: Some(Quota { requests, window: Duration::from_secs(60 * minutes) }),
@@ -65,7 +66,7 @@ impl Default for Limits {
     }
 }
 
-/// The user, IP address or group that a limit applies to.
+/// The user, IP address or whole server that a limit applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     User(Tenant, Arc<str>),
@@ -181,8 +182,8 @@ impl RateLimiter {
         self.full_at.clear();
     }
 
-    /// Shrinks the table if it is full: drops subjects whose quota has refilled and, if that is not
-    /// enough, every second remaining subject.
+    /// Shrinks the table if it is full: drops subjects whose quota has refilled and, if it is still
+    /// at least half full, every second remaining subject.
     fn prune(&mut self, now: Duration) {
         if self.full_at.len() < MAX_SUBJECTS {
             return;

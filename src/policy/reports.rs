@@ -21,13 +21,13 @@ pub const MAX_AGENTS: usize = 64;
 /// aggregation cannot fail.
 pub const MAX_REPORTED_VALUE: f64 = 1e28;
 const _: () = assert!(MAX_AGENTS as f64 * MAX_REPORTED_VALUE < MAX_VALUE);
-/// Maximum number of agents whose latest timestamp is remembered. It exceeds the roster size, so a
-/// listed agent is never dropped.
+/// Maximum number of agents whose latest report timestamp is remembered. It exceeds the roster
+/// size, so a registered agent is never dropped.
 const MAX_TRACKED_AGENTS: usize = 2 * MAX_ROSTER_SIZE;
 /// Maximum time by which an agent's clock may be ahead. A report from the future would make all
 /// later reports look outdated.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
-/// Maximum number of entries listed in an error.
+/// Maximum number of invalid or conflicting entries listed in one [`ReportError`].
 const MAX_LISTED_ERRORS: usize = 8;
 
 /// An agent's current values for some entries of `b`.
@@ -73,7 +73,7 @@ pub enum ReportError {
     BadSignature {
         is_signed: bool,
     },
-    /// The listed agents occupy all [`MAX_AGENTS`] slots.
+    /// The session already has values from [`MAX_AGENTS`] other agents, which `agents` names.
     TooManyAgents {
         agents: Vec<String>,
     },
@@ -264,7 +264,7 @@ impl Reports {
     }
 
     /// Stores a report that has passed [`check`](Self::check) and is applied as `version`. Returns
-    /// the rows whose values changed.
+    /// the rows of `b` for which a value was set or withdrawn.
     ///
     /// O(costs · agents); a withdrawal scans all values.
     pub fn record(&mut self, report: &CostReport, version: SystemVersion) -> BTreeSet<usize> {

@@ -6,19 +6,21 @@ use std::collections::VecDeque;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Number of states in the history.
+/// Maximum number of residual norms in a session's history, one per published state.
 pub const HISTORY_LEN: usize = 1_000;
 
 /// Maximum number of states to which a trend is fitted.
 const TREND_WINDOW: usize = 50;
 
-/// Relative change over the window below which the trend is flat.
+/// Relative change of the residual norm across the fitted states below which the trend is flat.
 const FLAT_THRESHOLD: f64 = 0.01;
 
 /// Weight of the newest norm in the exponentially weighted moving average (EWMA).
 const EWMA_WEIGHT: f64 = 0.1;
 
-/// Tolerated relative excess of the smoothed norm over its baseline.
+/// Largest relative drift that is tolerated without a correction. It applies to the rise of the
+/// smoothed residual norm above its minimum, and to the gap between the tracked and the true
+/// residual.
 pub const MIN_DRIFT: f64 = 0.1;
 
 /// The residual norm of a published state.
@@ -99,7 +101,8 @@ impl ResidualHistory {
 /// minimum so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct DriftMonitor {
-    /// The smoothed norm and its baseline, or `None` before the first state.
+    /// The smoothed residual norm and its minimum so far (the baseline), or `None` before the first
+    /// state.
     level: Option<(f64, f64)>,
 }
 

@@ -1,5 +1,5 @@
 //! Assigns work to worker lanes, so that long steps starve no session and short ones need no thread
-//! switch.
+//! switch. Work is scheduled in quanta: a quantum is one time slice of a solve on a worker.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,7 +29,8 @@ pub fn lane_for_step(next_step: Work) -> Lane {
     if next_step.nonzeros <= MAX_SHORT_STEP_NONZEROS { Lane::Short } else { Lane::Heavy }
 }
 
-/// Maximum mean flops of an inline run: about 0.1 ms, the cost of a round trip to another thread.
+/// Maximum mean flops per run at which a session's updates still run inline, on its own thread:
+/// about 0.1 ms, the cost of a round trip to another thread.
 ///
 /// The limit is in flops rather than time, because every run is slow when all cores are busy, and
 /// more threads would make it slower. With a time limit, a node that fell behind never caught up.
@@ -40,8 +41,8 @@ const MAX_INLINE_FLOPS: u64 = 100_000;
 const MAX_INLINE_WAITING: usize = 512;
 
 /// Returns the maximum number of queued inline runs on a node with `workers` workers. The limit
-/// shrinks with more cores, because one is more likely to be idle and taking it from other work
-/// matters less.
+/// shrinks with more cores, because another core is then more likely to be idle, and using it
+/// delays other work less.
 pub fn max_inline_waiting(workers: u16) -> usize {
     MAX_INLINE_WAITING / usize::from(workers.max(1)).pow(2)
 }
@@ -59,7 +60,8 @@ const ENTRIES_PER_EDIT: u64 = 1_000;
 /// The kind of work in a quantum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
-    /// Only applying `edits` edits to a settled live system with `entries` entries.
+    /// Only applying `edits` edits to a live system that is already solved. `entries` is its size:
+    /// rows plus nonzeros.
     Updates {
         entries: u64,
         edits: u64,
@@ -77,7 +79,9 @@ pub struct RunCostEstimator {
 }
 
 impl RunCostEstimator {
-    /// Returns the lane for the next quantum. `lane` is the one that its first step would select.
+    /// Returns the lane for the next quantum: [`Lane::Inline`] if `lane` is [`Lane::Short`] and the
+    /// quantum only applies updates that are predicted to be cheap, and otherwise `lane`, which is
+    /// the lane for its first step.
     pub fn lane(&mut self, lane: Lane, workload: Workload) -> Lane {
         let Workload::Updates { entries, edits } = workload else {
             self.in_flight = false;
@@ -90,8 +94,8 @@ impl RunCostEstimator {
         if lane == Lane::Short && is_inline { Lane::Inline } else { lane }
     }
 
-    /// Records the flops of a completed quantum. An unfinished run is counted as too expensive to
-    /// run inline.
+    /// Records the flops of a completed quantum, if its workload was [`Workload::Updates`]. An
+    /// unfinished run is counted as too expensive to run inline.
     pub fn record(&mut self, flops: u64, is_finished: bool) {
         let flops = if is_finished { flops } else { flops.max(4 * MAX_INLINE_FLOPS) };
         if self.in_flight {
@@ -124,8 +128,11 @@ impl QuantumBudget {
         self.lane != Lane::Inline || !is_setup && next.nonzeros <= MAX_INLINE_ENTRIES
     }
 
-    /// Returns whether the quantum must end after `elapsed`. `defers_edits` receives the number of
-    /// queued edits and returns whether they would be deferred anyway.
+    /// Returns whether the quantum must end after `elapsed`.
+    ///
+    /// It ends after `fair_share` if it has results to report (`must_report`) or if other jobs or
+    /// edits are waiting, and otherwise after `UNCONTENDED_FACTOR` times that. Queued edits are
+    /// ignored if `defers_edits`, given their number, returns that they would be deferred anyway.
     pub fn is_exhausted(
         &self,
         elapsed: Duration,

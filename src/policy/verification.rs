@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{RowProbe, row_limit};
 
-/// Maximum number of rows per probe.
+/// Maximum number of rows per probe, which is one random sample of rows.
 pub const PROBE_ROWS: usize = 100;
 
 /// Default number of probes per check. A client may request up to [`MAX_PROBES`].
@@ -41,10 +41,11 @@ pub struct Claim {
 /// The result of verifying a state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// Whether the state is claimed to be settled and the sample does not contradict that claim.
+    /// Whether the state is claimed to solve the system and the sample does not contradict that
+    /// claim.
     pub verified: bool,
     /// Fraction of the sampled rows that are fault-free and within tolerance, or 1 if no row was
-    /// sampled. It is also computed for unsettled states.
+    /// sampled. It is computed even if the state is not claimed to solve the system.
     pub score: f64,
     /// Number of distinct rows sampled.
     pub rows: usize,
@@ -81,7 +82,7 @@ pub struct RowFaults {
 /// faults.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Coverage {
-    /// Number of unknowns. `rows` is the number of distinct rows sampled.
+    /// Number of rows in the system.
     order: usize,
     rows: usize,
 }
@@ -151,8 +152,9 @@ impl Verdict {
         }
     }
 
-    /// Returns whether the sample warrants a full check: it contains a faulty row, or suggests that
-    /// the residual norm exceeds the tolerance.
+    /// Returns whether the sample warrants a full check: it contains a faulty row, or the state is
+    /// claimed to solve the system but its estimated residual norm is more than `SUSPICION_FACTOR`
+    /// times the threshold.
     pub fn is_suspicious(&self, claim: &Claim) -> bool {
         let is_faulty = self.faults != RowFaults::default();
         let is_plausible = self.residual_norm_estimated
@@ -210,8 +212,8 @@ impl Coverage {
     /// Returns the smallest number of faulty rows that the sample detects with probability
     /// [`CONFIDENCE`], or `None` if no row was sampled.
     ///
-    /// If no fault was found, fewer rows than this are faulty, at that confidence level. O(log n ·
-    /// min(k, n)).
+    /// If no fault was found, fewer rows than this are faulty, at that confidence level. O(k log n)
+    /// for k sampled rows out of n.
     pub fn min_detectable(self) -> Option<usize> {
         if self.rows == 0 {
             return None;

@@ -12,7 +12,7 @@ use crate::policy::access::{Caller, Permission, Permissions, Tenant};
 use crate::policy::quota::{Limit, Limits, Quota};
 use crate::protocol::duration::parse_duration;
 
-/// Prefix of every API key.
+/// Prefix of every API key that `weir key` generates.
 pub const KEY_PREFIX: &str = "weir_";
 
 /// BLAKE3 hash of an API key. Keys have 256 random bits, so an unsalted hash reveals nothing.
@@ -314,7 +314,7 @@ impl RawLimit {
     }
 }
 
-/// Replaces every API key in `message` with `weir_…`.
+/// Replaces every API key with the prefix `weir_` in `message` by `weir_…`.
 fn redact_keys(message: &str) -> String {
     let mut parts = message.split(KEY_PREFIX);
     let first = parts.next().unwrap_or_default().to_owned();
@@ -420,8 +420,8 @@ fn split_scopes(scope: Option<&serde_json::Value>) -> Vec<&str> {
     texts.flat_map(|text| text.split_whitespace()).collect()
 }
 
-/// Limits the length of a subject or tenant, because the server stores them (OpenID Connect Core
-/// 1.0 §2).
+/// Rejects a subject or tenant longer than 255 bytes, because the server stores them (OpenID
+/// Connect Core 1.0 §2).
 fn check_length(name: &str) -> Result<(), String> {
     const MAX_BYTES: usize = 255;
     match name.len() <= MAX_BYTES {

@@ -43,7 +43,8 @@ impl From<Accuracy> for AccuracyFields {
     }
 }
 
-/// Upper bound on `‖x* − x‖∞`.
+/// Upper bound on `‖x* − x‖∞`, where `x*` is the exact solution. `kind` says whether it is proven
+/// or only estimated.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "ErrorBound")]
 pub struct ErrorBoundDef {
@@ -51,7 +52,8 @@ pub struct ErrorBoundDef {
     /// Upper bound on the absolute error of each entry of `x`. Absent if no bound is known.
     #[serde(default = "unbounded", skip_serializing_if = "is_unbounded")]
     absolute: f64,
-    /// Upper bound on the error relative to `‖x*‖∞`; `null` if that norm may be 0.
+    /// Upper bound on the error relative to the largest magnitude in the exact solution, `‖x*‖∞`;
+    /// `null` if that norm may be 0.
     #[serde(serialize_with = "finite")]
     relative: Option<f64>,
 }

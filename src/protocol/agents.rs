@@ -39,7 +39,8 @@ struct Agent<'a> {
 pub struct JoinResponse<'a> {
     #[serde(flatten)]
     agent: Agent<'a>,
-    /// Whether reports must be signed. True if the server has a fixed list of agents (`--agents`).
+    /// Whether cost reports must be signed. True if the server has a fixed list of agents
+    /// (`--agents`).
     signature_required: bool,
     warnings: &'a [Warning],
 }
@@ -48,7 +49,8 @@ pub struct JoinResponse<'a> {
 #[derive(Serialize, JsonSchema)]
 pub struct AgentList<'a> {
     agents: Vec<Agent<'a>>,
-    /// Whether reports must be signed. True if the server has a fixed list of agents (`--agents`).
+    /// Whether cost reports must be signed. True if the server has a fixed list of agents
+    /// (`--agents`).
     signature_required: bool,
 }
 
@@ -198,7 +200,8 @@ fn read_document<T>(
         .ok_or_else(|| Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors))
 }
 
-/// Reads a public key. Errors never echo the input, which may be a secret key sent by mistake.
+/// Reads a public key. Errors echo at most one invalid character, because the input may be a secret
+/// key sent by mistake.
 fn read_public_key(reader: &mut JsonReader<'_>) -> Result<Option<PublicKey>, SyntaxError> {
     let Some(text) = reader.string(KEY_EXPECTED)? else { return Ok(None) };
     let found = match text.parse::<Hex<32>>().and_then(VerifyingKey::try_from) {

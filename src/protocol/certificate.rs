@@ -174,8 +174,8 @@ impl Statement {
         [self.matrix_digest, self.vector_digest]
     }
 
-    /// Returns `true` if the statement's residual bounds are finite and at least as large as
-    /// `found`.
+    /// Returns `true` if the statement's residual bounds are finite and at least as large as the
+    /// recomputed bounds `found`.
     pub fn covers(&self, found: ResidualBounds) -> bool {
         (found.norm..f64::INFINITY).contains(&self.residual_norm_bound)
             && (found.relative..f64::INFINITY).contains(&self.relative_residual_bound)
@@ -191,8 +191,8 @@ impl Vote {
             && validators.verify(validator, &self.statement.signed_bytes(self.stance), signature)
     }
 
-    /// Returns `true` if the votes name different systems for the same version, or if they concern
-    /// the same claim and exactly one refutes it.
+    /// Returns `true` if the votes name different systems for the same version of a session, or if
+    /// their statements are equal apart from the nonce and exactly one vote refutes it.
     pub fn contradicts(&self, other: &Self) -> bool {
         let version = |vote: &Self| (vote.statement.session_id, vote.statement.system_version);
         let claim = |vote: &Self| Statement { nonce: String::new(), ..vote.statement.clone() };

@@ -24,8 +24,8 @@ pub struct CertificateRequest {
 /// Which certificate satisfies a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Freshness {
-    /// The latest certificate, once it covers this version or a later one. `None` means the current
-    /// version.
+    /// The latest certificate, once it covers this system version or a later one. `None` means the
+    /// current version.
     AtLeast(Option<SystemVersion>),
     /// A new certificate that includes this nonce.
     Fresh(String),
@@ -51,8 +51,8 @@ pub struct Certification {
 pub struct ValidatorReport {
     pub validator: String,
     pub outcome: ValidatorOutcome,
-    /// Whether the whole system had to be sent to the validator because its replica was missing or
-    /// different.
+    /// Whether the whole system had to be sent to the validator because its replica of the system
+    /// was missing or did not match.
     pub replica_fetched: bool,
 }
 
@@ -107,7 +107,7 @@ pub struct Contradiction {
 
 impl Certification {
     /// Returns `true` if the quorum was missed only because validators had already signed a later
-    /// version, or a different system for this version.
+    /// system version, or a different system for the same version.
     pub fn is_superseded(&self) -> bool {
         let superseded =
             self.validators.iter().filter(|it| it.outcome == ValidatorOutcome::Superseded).count();

@@ -29,7 +29,8 @@ use crate::protocol::problem::{Problem, ProblemKind};
 
 /// Maximum length of a line in a stream, in bytes, excluding the newline.
 pub const MAX_LINE_BYTES: usize = 1 << 20;
-/// Maximum number of edits in one update, and in total in an array of updates.
+/// Maximum number of edits in one update, and in total in an array of updates. An edit changes one
+/// entry of `A` or `b`.
 pub const MAX_EDITS: usize = 1 << 20;
 /// Maximum number of updates in an array.
 pub const MAX_UPDATES: usize = 1 << 16;

@@ -31,8 +31,9 @@ use crate::protocol::warning::Warning;
 pub struct Frame {
     /// The session that published the frame.
     pub session_id: SessionId,
-    /// Sequence number of the frame. It increases by one per frame within a session, so a client
-    /// can detect gaps.
+    /// Sequence number of the frame. It increases by one per frame that the session publishes, and
+    /// jumps ahead when the session is restored. A slow subscriber misses the numbers of conflated
+    /// frames, and frames sent to only one subscriber repeat the previous number.
     pub sequence: FrameSequence,
     /// Time at which the frame was created.
     pub timestamp: Timestamp,
@@ -73,11 +74,12 @@ pub enum FrameBody {
     /// Residuals were recomputed to verify the current state.
     VerificationResult(Box<VerificationResult>),
     Solution(Solution),
-    /// The current `x`, sent to a subscriber that joins late. Repeats the `sequence` of the latest
-    /// frame.
+    /// The current `x`, sent to a subscriber that joins late or has missed frames. Repeats the
+    /// `sequence` of the latest frame.
     Snapshot(Solution),
-    /// A reconnecting subscriber missed frames that are no longer buffered. The essential ones are
-    /// sent before this frame, which has the `sequence` of the last missed frame.
+    /// A reconnecting subscriber missed frames that are no longer buffered. Those that the session
+    /// retains, such as setups, method changes and errors, are sent before this frame, which has
+    /// the `sequence` of the last missed frame.
     Gap(Gap),
     /// The session was restored from the store, for example after a restart.
     Restored(Restored),
@@ -132,8 +134,8 @@ impl FrameBody {
 /// The state from which a restored session resumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restored {
-    /// The last version that was persisted, in the numbering of the previous epoch. It continues as
-    /// the frame's `system_version`. Any versions between the two are lost.
+    /// The last system version that was persisted before the restore. The session resumes from that
+    /// state, renumbered as the frame's `system_version`. Updates accepted after it are lost.
     pub durable_version: SystemVersion,
     /// Number of times that the session has been restored, including this one.
     pub epoch: u64,
@@ -160,7 +162,8 @@ pub struct Gap {
 }
 
 impl CostsAccepted {
-    /// Increments `skipped`, in preparation for merging this frame into a later one.
+    /// Increments `skipped` to count this frame itself, in preparation for merging it into a later
+    /// one.
     pub fn into_skipped(self) -> Self {
         Self { skipped: self.skipped + 1, ..self }
     }
@@ -199,7 +202,8 @@ pub struct SessionOpened {
     pub rhs_norm: f64,
     /// Maximum total number of iterations, over all methods used.
     pub max_iterations: u64,
-    /// Time limit for the solve, in milliseconds; `null` if there is none.
+    /// The `time_budget_ms` option: the time limit for the session, in milliseconds; `null` if it
+    /// was not set.
     pub time_budget_ms: Option<u64>,
     /// Memory used by the session, in megabytes (10⁶ bytes).
     pub memory_usage_mb: f64,
@@ -226,7 +230,7 @@ pub struct Prepared {
 /// The current state of the solve. The residual is computed from the `x` that this frame describes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IterationUpdate {
-    /// Number of iterations completed so far.
+    /// Number of iterations completed since the session was opened or last restored.
     pub iteration: u64,
     /// The entries of `x` that have changed most since they were last sent to the subscriber.
     pub x_partial: XPartial,
@@ -236,15 +240,17 @@ pub struct IterationUpdate {
     /// `residual_norm / ‖b‖₂`, or `residual_norm` if `b = 0`.
     #[serde(serialize_with = "finite")]
     pub relative_residual: f64,
-    /// Factor by which the residual norm changed per iteration since the previous update; `null` in
-    /// the first update.
+    /// Factor by which the residual norm changed per iteration since the previous iteration update.
+    /// `null` in the first one, if no iteration ran in between, or if the previous residual was 0.
     #[serde(serialize_with = "finite")]
     pub convergence_rate: Option<f64>,
     /// Number of earlier iteration updates that were conflated into this one because the subscriber
     /// was slow.
     pub skipped: u64,
-    /// Number of entries from conflated updates that have not been sent yet for lack of space. They
-    /// follow in later updates, largest change first. Present only if the subscriber was slow.
+    /// Number of changed entries of `x` from conflated iteration updates that have not been sent
+    /// because of `max_x_partial_entries`. They follow in later frames, largest change first; if
+    /// too many accumulate, the smallest are never sent but remain in this count. Present only if
+    /// the subscriber was slow.
     #[serde(default, skip_serializing_if = "is_default")]
     pub withheld: u64,
     /// Time per iteration, memory usage and operation count.
@@ -265,12 +271,13 @@ pub struct IterationUpdate {
 pub struct LastVerification {
     /// Whether the latest verification passed and the current state also meets the tolerance.
     pub verified: bool,
-    /// The fraction of the checked rows that passed the latest verification.
+    /// The fraction of the rows checked by the latest verification that were fault-free and within
+    /// tolerance.
     #[serde(rename = "verification_score")]
     pub score: f64,
-    /// System version of the state that was checked.
+    /// System version of the state that the latest verification checked.
     pub checked_version: SystemVersion,
-    /// Iteration of the state that was checked.
+    /// Iteration of the state that the latest verification checked.
     pub checked_iteration: u64,
 }
 
@@ -282,7 +289,8 @@ pub struct LiveStatus {
     /// The latest version of the system that `x` is known to solve, if any.
     #[serde(flatten)]
     pub settled: Option<SettledVersion>,
-    /// The strategy that a live session used since the previous iteration update, and its cost.
+    /// The strategy that the live session has used to update `x` since the previous iteration
+    /// update, and its cost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strategy: Option<StrategyStats>,
     /// Bound on the error `x* − x`, where `x*` is the exact solution. Live sessions only.
@@ -303,14 +311,15 @@ pub struct SettledVersion {
     pub residual_norm: f64,
 }
 
-/// The strategy used since the previous iteration update, and its cost.
+/// The strategy that a live session has used to update `x` since the previous iteration update, and
+/// its cost.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StrategyStats {
     /// The strategy that was used.
     pub name: Strategy,
-    /// Predicted duration of the work, in milliseconds.
+    /// Predicted duration of the strategy's work, in milliseconds.
     pub predicted_ms: f64,
-    /// Measured duration of the work, in milliseconds.
+    /// Measured duration of the strategy's work, in milliseconds.
     pub elapsed_ms: f64,
     /// Number of matrix entries read or written.
     pub touched_entries: u64,
@@ -364,11 +373,11 @@ impl XPartial {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Performance {
-    /// Mean time per iteration since the previous update, in milliseconds.
+    /// Mean time per iteration since the previous iteration update, in milliseconds.
     pub iteration_time_ms: f64,
     /// Memory used by the session, in megabytes (10⁶ bytes).
     pub memory_usage_mb: f64,
-    /// Number of floating-point operations since the session opened.
+    /// Number of floating-point operations since the session was opened or last restored.
     pub flops: u64,
 }
 
@@ -408,8 +417,8 @@ pub struct CorrectionApplied {
 pub struct CorrectionCause {
     #[schemars(with = "String", extend("enum" = Cause::ALL.map(Cause::as_str)))]
     pub kind: Cause,
-    /// Relative size of the deviation or, for corrupted rows, their fraction of the rows checked.
-    /// `null` if not finite.
+    /// Relative size of the detected deviation or, for corrupted rows, their fraction of the rows
+    /// checked. `null` if not finite.
     pub severity: Option<f64>,
 }
 
@@ -419,9 +428,10 @@ pub struct CorrectionEffect {
     /// The method in use after the correction.
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
-    /// The damping factor of a stationary method.
+    /// The damping factor after the correction, if the method is `jacobi` or `gauss_seidel`.
     pub damping: Option<f64>,
-    /// The tracked value of `‖b − A x‖₂` before the correction.
+    /// The value of `‖b − A x‖₂` that the solver was maintaining incrementally before the
+    /// correction.
     pub tracked_residual_norm: Option<f64>,
     /// The recomputed value of `‖b − A x‖₂` after the correction.
     #[serde(serialize_with = "finite")]
@@ -440,7 +450,7 @@ pub struct ConvergenceSignal {
     /// Whether the solve has converged.
     pub converged: bool,
     /// In a live session, the system version to which `criteria` and `current_state` refer. Each
-    /// version gets at most one signal, and versions that are superseded before they settle get
+    /// version gets at most one signal, and a version that is superseded before it is solved gets
     /// none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<SystemVersion>,
@@ -467,8 +477,8 @@ pub struct ConvergenceState {
     #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
     pub iterations_below_threshold: u64,
-    /// Fraction of validators that confirmed the last state sent to them, which precedes the
-    /// current state.
+    /// Fraction of validators that confirmed the last solution sent to them, which is older than
+    /// the one that this signal describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swarm_consensus: Option<f64>,
 }
@@ -476,7 +486,7 @@ pub struct ConvergenceState {
 /// The complete solution vector `x`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Solution {
-    /// Number of iterations completed so far.
+    /// Number of iterations completed since the session was opened or last restored.
     pub iteration: u64,
     /// The residual norm of `x`, `‖b − A x‖₂`.
     #[serde(serialize_with = "finite")]
@@ -500,7 +510,7 @@ pub struct Solution {
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Heartbeat {
-    /// Number of iterations completed so far.
+    /// Number of iterations completed since the session was opened or last restored.
     pub iteration: u64,
     /// Milliseconds since the session opened.
     pub uptime_ms: u64,
@@ -529,7 +539,7 @@ pub struct End {
     pub reason: EndReason,
     /// Human-readable explanation of `reason`.
     pub detail: String,
-    /// Total number of iterations completed.
+    /// Number of iterations completed since the session was opened or last restored.
     pub iterations: u64,
     /// Residual norm of the last known state; `null` if there is none.
     #[serde(serialize_with = "finite")]
@@ -539,7 +549,7 @@ pub struct End {
     pub relative_residual: Option<f64>,
     /// Milliseconds since the session opened; 0 if unknown.
     pub elapsed_ms: f64,
-    /// Number of floating-point operations since the session opened.
+    /// Number of floating-point operations since the session was opened or last restored.
     pub flops: u64,
 }
 
@@ -559,8 +569,9 @@ pub enum EndReason {
     Singular,
     PrecisionLimit,
     UnsuitablePreconditioner,
-    /// No node has enough memory for the session. A persisted session remains in the store, in
-    /// which case this frame repeats the previous `sequence`.
+    /// The solve needs more memory than is available. If the session is persisted and no node has
+    /// enough memory for it, it remains in the store, and the `end` frame repeats the previous
+    /// `sequence`.
     MemoryBudget,
     /// The system's data in memory is corrupted.
     Corrupted,
@@ -572,15 +583,15 @@ pub enum EndReason {
     Evicted,
     /// Another node has taken over the session.
     Moved,
-    /// The session was on another node and no longer exists on any node. This frame repeats the
-    /// previous `sequence`.
+    /// The session was on another node and no longer exists on any node. The `end` frame repeats
+    /// the previous `sequence`.
     Lost,
     /// A client deleted the session.
     Deleted,
     /// The last subscriber disconnected.
     SubscriberDisconnected,
-    /// The subscriber is no longer authorized to read the session, which keeps running. This frame
-    /// repeats the previous `sequence`.
+    /// The subscriber is no longer authorized to read the session, which keeps running. The `end`
+    /// frame repeats the previous `sequence`.
     AccessEnded,
     /// The server is shutting down.
     Draining,

@@ -29,14 +29,15 @@ pub struct FrameEncoder {
 #[derive(Debug, Clone, Copy)]
 enum Stage {
     Head,
-    /// Writing the indices of an update, from this position.
+    /// Writing the indices of an iteration update, from this position.
     Indices(usize),
-    /// Writing the values of an update or the entries of `x`, from this position.
+    /// Writing the values of an iteration update or the `x` of a solution, from this position.
     Values(usize),
 }
 
 /// Returns the encoding of a batch of frames, rendered once per format and shared by all
-/// subscribers. Returns `None` if the batch is not shareable.
+/// subscribers. Returns `None` if the batch has a solution, a snapshot or more than
+/// `MAX_SHARED_ENTRIES` entries of `x`, and must be rendered in chunks.
 pub fn shared_text(published: &PublishedFrames, format: StreamFormat) -> Option<&Bytes> {
     published.text(format, |frames| {
         let mut text = Vec::with_capacity(TYPICAL_LINE_BYTES * frames.len());
@@ -169,8 +170,8 @@ fn append_update(
     true
 }
 
-/// Appends at least one item, starting at `from`, until `out` reaches `max_bytes`. Returns the
-/// index of the first item not written.
+/// Appends comma-separated items, starting at `from`, until `out` reaches `max_bytes`. Writes at
+/// least one if any remain. Returns the index of the first item not written.
 fn append_items<T: Copy>(
     out: &mut Vec<u8>,
     items: &[T],

@@ -24,7 +24,8 @@ pub struct VerifyingKey(ed25519_dalek::VerifyingKey);
 #[derive(Debug, Clone)]
 pub struct SigningKey(ed25519_dalek::SigningKey);
 
-/// An error in parsing a key, signature or digest. It does not echo the input, which may be secret.
+/// An error in parsing a key, signature or digest. It echoes at most one invalid character, because
+/// the input may be secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     #[error("expected {expected} hexadecimal digits, found {found}")]

@@ -54,7 +54,7 @@ pub fn write_solution_head(out: &mut Vec<u8>, frame: &Frame, solution: &Solution
     object.key("x").push(b'[');
 }
 
-/// Writes all fields except `x`.
+/// Writes all fields of a solution except `x`.
 fn write_solution_fields(object: &mut JsonObject<'_>, solution: &Solution) {
     object.fields(&Solution { accuracy: None, x: Arc::default(), ..*solution });
     object.remove_last(r#","x":[]"#);

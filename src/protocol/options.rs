@@ -193,7 +193,8 @@ pub fn unused_field_warning(reader: &JsonReader<'_>) -> Warning {
     }
 }
 
-/// Overwrites `slot` only if `value` is present, so that an invalid option keeps its default.
+/// Overwrites `slot` only if `value` is present, so that an invalid option keeps its previous
+/// value.
 fn set_if_some<T>(slot: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *slot = value;

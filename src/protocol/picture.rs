@@ -23,14 +23,14 @@ pub struct PictureResponse {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub indices: Option<Vec<u32>>,
     /// The `[right, down]` coordinates of each node, scaled so that an edge has a length of
-    /// about 1. At most 10,000 nodes; empty for a profile.
+    /// about 1. At most 10,000 nodes; empty if `kind` is `profile`.
     pub positions: Vec<[f64; 2]>,
     /// Pairs of nodes that are coupled in the matrix.
     pub edges: Vec<[u32; 2]>,
-    /// The diagonal entry of each node. Present if all unknowns are shown.
+    /// The diagonal entry of `A` for each node. Present if all unknowns are shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub diagonal: Option<Vec<f64>>,
-    /// The entries `[a_ij, a_ji]` of each edge `[i, j]`. Present if all unknowns are shown.
+    /// The entries `[a_ij, a_ji]` of `A` for each edge `[i, j]`. Present if all unknowns are shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub couplings: Option<Vec<[f64; 2]>>,
 }

@@ -26,7 +26,7 @@ pub struct Problem {
     /// The errors in individual fields.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<ProblemEntry>,
-    /// Number of further errors that are not listed.
+    /// Number of further field errors that are not listed in `errors`.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1))]
     pub errors_omitted: u64,
@@ -74,7 +74,8 @@ pub struct ProblemEntry {
     pub expected: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub found: Option<String>,
-    /// The server's current value, if the error depends on it.
+    /// The current value of the entry of `A` or `b` that a rejected edit targets. Present if
+    /// `old_value` was stale or an addition would overflow.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "finite")]
     pub current: Option<f64>,
 }

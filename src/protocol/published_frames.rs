@@ -10,8 +10,8 @@ use crate::protocol::verification::VerificationResult;
 
 /// Maximum number of frames in a batch, about 15 kB of text.
 const MAX_BATCH_FRAMES: usize = 32;
-/// Maximum number of entries of `x` in a batch, about 50 kB of text. A larger update gets its own
-/// batch, and is rendered in chunks for each subscriber separately.
+/// Maximum number of entries of `x` in a shared batch, about 50 kB of text. A larger iteration
+/// update gets its own batch, and is rendered in chunks for each subscriber separately.
 pub const MAX_SHARED_ENTRIES: usize = 2_048;
 
 /// An ordered batch of frames that are delivered together, with their lazily rendered text in each
@@ -124,8 +124,9 @@ impl PublishedFrames {
         Some(Frame { body, ..Frame::clone(latest) })
     }
 
-    /// Returns the text of the batch, or `None` if the batch is too large to render in one piece.
-    /// `render` runs at most once per format.
+    /// Returns the text of the batch, or `None` if it must be rendered in chunks because it has a
+    /// solution, a snapshot or more than `MAX_SHARED_ENTRIES` entries of `x`. The result of
+    /// `render` is cached per format.
     pub fn text(
         &self,
         format: StreamFormat,

@@ -52,7 +52,7 @@ pub struct Checkpoint {
     /// The current iterate, of length n. It may not have converged.
     pub x: Vec<f64>,
     pub version: SystemVersion,
-    /// Idempotency keys of the updates applied so far.
+    /// Idempotency keys of recently applied updates, used to detect duplicates.
     pub accepted: IdempotencyTable,
     pub reports: Reports,
 }
@@ -89,7 +89,8 @@ pub enum RecordError {
     Malformed(String),
 }
 
-/// Increment this whenever the layout of a record changes. Records of other formats are rejected.
+/// Version of the record format. Increment it whenever the layout of a record changes. Records of
+/// other versions are rejected.
 const FORMAT_VERSION: u8 = 4;
 const KIND_SESSION: u8 = b's';
 const KIND_UPDATES: u8 = b'u';
@@ -136,7 +137,7 @@ struct EncodedOptions<'a> {
 #[derive(Serialize, Deserialize)]
 struct EncodedStreamOptions {
     time_budget: Option<Duration>,
-    /// `None` means all entries.
+    /// Maximum number of entries of `x` per iteration update; `None` means all.
     max_x_partial_entries: Option<u32>,
     update_every: Option<NonZeroU64>,
     include_solution: bool,
@@ -295,7 +296,7 @@ pub fn close_marker_from_bytes(
     }
 }
 
-/// Encodes a tenant's roster, for stores that hold it as a single record. O(agents).
+/// Encodes a tenant's roster of agents, for stores that hold it as a single record. O(agents).
 pub fn roster_to_bytes(roster: &Roster) -> Vec<u8> {
     encode_record(KIND_ROSTER, roster, 64 * roster.0.len())
 }

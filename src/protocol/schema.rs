@@ -148,7 +148,7 @@ fn variants(schema: &Value, derived: &Object) -> Vec<Object> {
     parts.iter().flat_map(|part| variants(part, derived)).map(with_shared).collect()
 }
 
-/// Copies into `schema` the properties and keywords of `other` that it lacks.
+/// Copies into `schema` the properties, array items and keywords of `other` that it lacks.
 fn merge(schema: &mut Object, other: &Object) {
     for (keyword, value) in other {
         match (schema.entry(keyword).or_insert_with(|| value.clone()), value) {

@@ -89,7 +89,8 @@ pub struct RequestEnvelope {
     pub kind: Option<MessageKind>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_id: Option<RequestId>,
-    /// The system version that the target session must contain.
+    /// A system version that an earlier update produced. The request fails if the target session
+    /// has lost that update.
     #[serde(skip)]
     pub at_least: Option<SystemVersion>,
 }

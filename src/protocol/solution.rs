@@ -17,10 +17,11 @@ use crate::protocol::warning::Warning;
 #[derive(Serialize, JsonSchema)]
 pub struct SolutionResponse<'a> {
     pub session_id: SessionId,
-    /// Whether `x` solves the requested version, or the current one if none was requested.
+    /// Whether `x` meets the tolerance for the requested system version or a later one. If no
+    /// version was requested, the current one is meant.
     pub settled: bool,
     pub system_version: SystemVersion,
-    /// The latest version that `x` is known to solve.
+    /// The latest system version for which `x` is known to meet the tolerance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<SystemVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -35,7 +36,7 @@ pub struct SolutionResponse<'a> {
     pub residual: Option<Residual>,
     #[serde(flatten)]
     pub accuracy: Option<AccuracyFields>,
-    /// The requested indices.
+    /// The indices of the entries in `x`, if only some entries were requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub indices: Option<Vec<u32>>,
     /// The solution vector, or its entries at `indices`. Absent during a long setup, and if the
@@ -52,7 +53,7 @@ pub struct Residual {
     pub residual_norm: f64,
     #[serde(serialize_with = "finite")]
     pub relative_residual: f64,
-    /// Whether `x` solves the current system.
+    /// Whether `x` meets the tolerance for the current system.
     pub converged: bool,
 }
 

@@ -199,7 +199,8 @@ impl Fields {
         Ok(())
     }
 
-    /// Reads a field of `flow_nexus`.
+    /// Reads a field of the compatibility object `flow_nexus`. Only `cost_aggregation` has an
+    /// effect.
     fn read_flow_nexus_field(
         &mut self,
         reader: &mut JsonReader<'_>,

@@ -1,7 +1,7 @@
 //! "Did you mean" suggestions for misspelled names.
 
-/// Returns the name in `known` that is closest to `found`, if their edit distance is at most a
-/// third of that name's length.
+/// Returns the name in `known` that is closest to the lowercased `found`, among those whose edit
+/// distance is at most 1 or a third of the name's length.
 pub fn closest(found: &str, known: &[&'static str]) -> Option<&'static str> {
     let found = found.to_ascii_lowercase();
     // No known name is this long, and the edit distance takes quadratic time.

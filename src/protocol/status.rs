@@ -28,9 +28,9 @@ pub struct SessionStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end_reason: Option<EndReason>,
     pub system_version: SystemVersion,
-    /// Whether `x` solves the system at `system_version`.
+    /// Whether `x` meets the tolerance at `system_version`.
     pub settled: bool,
-    /// The latest version that `x` is known to solve.
+    /// The latest system version for which `x` is known to meet the tolerance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<SystemVersion>,
     /// The reason why the current system cannot be solved. It applies until a further update
@@ -98,7 +98,8 @@ impl From<&ResidualHistory> for ResidualHistoryResponse {
 pub struct ResidualTrend {
     /// `falling`, `flat` or `rising`.
     pub direction: TrendDirection,
-    /// Factor by which the residual norm changes from one published state to the next.
+    /// Fitted average factor by which the residual norm changes from one published state to the
+    /// next.
     pub factor: f64,
     /// Number of states from which the trend is computed.
     pub states: usize,
@@ -115,7 +116,8 @@ impl From<Trend> for ResidualTrend {
 #[serde(rename_all = "snake_case")]
 pub enum SessionState {
     Running,
-    /// The initial solve is complete, and the session accepts updates.
+    /// The session is live and has no solver work pending. It accepts updates, and is `running`
+    /// while it solves them.
     Live,
     /// The session exists only in the store, and is restored on the next request.
     Evicted,
@@ -207,8 +209,8 @@ pub struct NodeOverview {
 pub struct SessionLink {
     /// URL of a page that shows the session.
     pub url: String,
-    /// A token that replaces an API key when passed as `?link=` in the session's URLs. Absent if
-    /// the server requires no authentication.
+    /// A token that can be used instead of an API key, by passing it as `?link=` in the session's
+    /// URLs. Absent if the server requires no authentication.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -257,11 +259,11 @@ pub struct SwarmStatus {
 /// Number of connections with other nodes that this node has rejected since it started, by reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct RejectedLinks {
-    /// The peer's key does not appear in any lease.
+    /// Connections rejected because the peer's key does not appear in any node's lease.
     pub unknown_key: u64,
-    /// The peer uses an unsupported protocol version.
+    /// Connections rejected because the peer uses an unsupported protocol version.
     pub version_mismatch: u64,
-    /// A message was too long or could not be decoded.
+    /// Connections rejected because a message was too long or could not be decoded.
     pub malformed_message: u64,
 }
 

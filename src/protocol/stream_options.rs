@@ -15,8 +15,8 @@ use crate::protocol::feeds::FeedCursor;
 /// `..Default::default()`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamOptions {
-    /// Time limit after which the solve ends with reason `time_budget`. If `None`, only
-    /// `max_iterations` applies.
+    /// Time after opening at which the session, including a live one, ends with reason
+    /// `time_budget`. The server's maximum session duration applies in any case.
     pub time_budget: Option<Duration>,
     pub max_x_partial_entries: PartialXLimit,
     pub update_every: UpdateEvery,

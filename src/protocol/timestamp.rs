@@ -1,5 +1,4 @@
-//! Wall-clock timestamps, serialized as RFC 3339 in UTC with millisecond precision. For display
-//! only.
+//! Wall-clock timestamps, serialized in JSON as RFC 3339 in UTC with millisecond precision.
 
 use std::time::Duration;
 

@@ -100,7 +100,8 @@ impl ValidatorSet {
         self.validators.iter().any(|it| it.name == name && it.public_key.verify(message, signature))
     }
 
-    /// Returns the BLAKE3 hash of each validator's public key, name and a newline, in list order.
+    /// Returns one BLAKE3 hash of the whole set, over each validator's public key, name and a
+    /// newline, in list order.
     pub fn digest(&self) -> Hex<32> {
         let mut hasher = blake3::Hasher::new();
         for ValidatorInfo { name, public_key } in &self.validators {

@@ -200,7 +200,7 @@ fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, SyntaxErro
     Ok(is_array.then_some(rows))
 }
 
-/// The result of recomputing rows of the residual.
+/// The result of verifying a session's `x` by recomputing rows of the residual `b − A x`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VerificationResult {
     /// Unique ID of this check.
@@ -209,14 +209,16 @@ pub struct VerificationResult {
     pub checked_version: SystemVersion,
     /// The iteration of the state that was checked.
     pub iteration: u64,
-    /// Whether the state claims to meet its tolerance and no checked row contradicts that claim.
+    /// Whether the solver reported that `x` meets the tolerance, and the checked rows do not
+    /// contradict that.
     pub verified: bool,
-    /// The fraction of the checked rows that passed.
+    /// The fraction of the checked rows that are fault-free and within tolerance.
     #[schemars(range(min = 0, max = 1))]
     pub verification_score: f64,
-    /// Whether the state claims to meet its tolerance.
+    /// Whether the solver reported that `x` meets the tolerance, regardless of the outcome of this
+    /// check.
     pub converged: bool,
-    /// The largest row residual in each probe.
+    /// The largest absolute row residual in each probe (one sample of rows).
     #[serde(serialize_with = "finite")]
     pub residual_components: Vec<f64>,
     /// The largest acceptable residual norm: `tolerance · ‖b‖₂`.
@@ -238,9 +240,10 @@ pub struct VerificationResult {
     pub escalated: bool,
     /// The faults found in the checked rows.
     pub faults: RowFaults,
-    /// The probability that a check of this size detects faulty rows.
+    /// The probability that checking `rows_probed` random rows detects faulty rows.
     pub detection: Detection,
-    /// Whether the tracked residual differs from the true residual.
+    /// Whether the residual that the solver maintains incrementally differs from the recomputed one
+    /// in any checked row.
     pub drift_detected: bool,
     /// Whether the session will apply a correction for the faults found.
     pub correction_applied: bool,
@@ -248,10 +251,10 @@ pub struct VerificationResult {
     pub verification_time_ms: f64,
 }
 
-/// The probability that a check of this size detects faulty rows.
+/// The probability that a random sample of as many rows as were checked contains a faulty row.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Detection {
-    /// The probability of finding a single faulty row.
+    /// The probability of detection if exactly one row of the system is faulty.
     #[schemars(range(min = 0, max = 1))]
     pub one_row: f64,
     /// The probability of finding a faulty row if one row in a hundred is faulty.

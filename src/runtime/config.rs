@@ -9,7 +9,7 @@ use crate::policy::roster::Roster;
 /// The thread counts, resource limits and timeouts of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeConfig {
-    /// Number of worker threads for short quanta.
+    /// Number of worker threads for ordinary time slices of a solve (see `quantum`).
     pub workers: u16,
     /// Number of worker threads for setups and for single steps longer than a quantum.
     pub heavy_workers: u16,
@@ -49,7 +49,8 @@ pub struct NodeConfig {
     /// Time for which a restored session that was opened by its subscriber waits for that
     /// subscriber to reconnect.
     pub linger: Duration,
-    /// A static roster. If set, only these agents may report, and their reports must be signed.
+    /// A fixed list of agents and their public keys. If set, only these agents may send reports,
+    /// and the reports must be signed.
     pub agents: Option<Arc<Roster>>,
     /// When accepted updates are persisted, if a store is configured.
     pub durability: Durability,

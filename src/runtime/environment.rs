@@ -18,7 +18,8 @@ use crate::runtime::recorder::Recorder;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::stopwatch::{Stopwatch, WorkCost};
 
-/// A source of simulated faults inside a node. Each fault is injected once.
+/// A source of simulated faults inside a node. Each memory fault and worker failure is injected
+/// once.
 pub trait FaultInjector: fmt::Debug + Send + Sync {
     /// Returns the corruptions of the session's memory that are due at `now`.
     fn memory_faults(&self, session: SessionId, now: Moment) -> Vec<MemoryFault>;

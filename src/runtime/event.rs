@@ -1,5 +1,5 @@
 //! The events that a node emits. Logs, traces, metrics and invariant checkers all consume this one
-//! stream; there is no other logging path.
+//! stream.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -88,7 +88,8 @@ pub enum Event {
     DriftDetected {
         session: SessionId,
         kind: DriftKind,
-        /// Relative deviation from the expected value.
+        /// Relative deviation of the residual from its expected value or, for corrupted rows, the
+        /// fraction of the sampled rows that is affected.
         severity: f64,
     },
     Corrected {
@@ -175,7 +176,7 @@ pub enum Event {
         session: SessionId,
         version: SystemVersion,
     },
-    /// A validator signed a vote that contradicts its own other vote or the findings of other
+    /// A validator signed a vote that contradicts another of its own votes or the findings of other
     /// validators.
     ValidatorContradicted {
         session: SessionId,
@@ -273,7 +274,8 @@ pub enum LeaveReason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemovalReason {
     Deleted,
-    /// The session had ended, and its retention period elapsed.
+    /// The session's retention period elapsed after it ended, or it reached its maximum duration
+    /// while evicted.
     Expired,
     /// The session had ended, and was removed to free capacity.
     Purged,

@@ -15,7 +15,7 @@ use crate::policy::access::Tenant;
 pub const MAX_FEEDS: usize = 32;
 /// Maximum size of a feed. The oldest entries are dropped beyond it.
 pub const MAX_FEED_BYTES: usize = 16 << 20;
-/// Bytes charged for each entry in addition to its record.
+/// Bytes that each entry counts toward the feed and page size limits, in addition to its record.
 pub const ENTRY_OVERHEAD_BYTES: usize = 192;
 /// Size at which a page of entries is complete. The last entry may exceed it.
 pub const PAGE_BYTES: usize = 256 << 10;
@@ -69,7 +69,7 @@ pub struct AppendResult {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendOutcome {
     Accepted(FeedPosition),
-    /// The entry was already appended at this position.
+    /// An entry with the same key and content was already appended at this position.
     Duplicate(FeedPosition),
     /// The entry at this position has the same key but different content.
     Conflict(FeedPosition),

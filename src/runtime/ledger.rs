@@ -112,8 +112,8 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// Returns whether `statement` may be signed: it is for a later version than the recorded one,
-    /// or for the same version and system.
+    /// Returns whether `statement` may be signed: nothing is recorded for its session, or it is for
+    /// a later version than the recorded one, or for the same version and system.
     pub fn allows(&self, statement: &Statement) -> bool {
         self.entries.get(&statement.session_id).is_none_or(|(_, entry)| {
             entry.version < statement.system_version || entry.matches(statement)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// A point on a node's monotonic clock: nanoseconds since the node started.
+/// A point on a node's monotonic clock: nanoseconds since the node or the simulation started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(u64);
 

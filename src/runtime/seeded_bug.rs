@@ -15,7 +15,8 @@ pub enum SeededBug {
     ResumesOneTooLate,
     /// Frames for a slow subscriber are silently dropped.
     DropsFrames,
-    /// Input that arrives while a worker has the solve is not processed until the next input.
+    /// Input that arrives while a worker is running the session's solve is not processed until the
+    /// next input.
     LosesWakeup,
     /// A session's records stay in the store after it has ended.
     LeaksRecords,
@@ -27,7 +28,8 @@ pub enum SeededBug {
     NondeterministicTiming,
     /// A state is reported with the preceding version.
     ReportsStaleVersion,
-    /// An update that arrives while a worker has the solve is applied but never acknowledged.
+    /// An update that arrives while a worker is running the session's solve is applied but never
+    /// acknowledged.
     DropsReply,
     /// A subscriber that was slow once receives no further frames.
     StarvesSlowSubscribers,

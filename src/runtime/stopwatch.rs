@@ -16,8 +16,8 @@ pub enum WorkCost {
 }
 
 impl WorkCost {
-    /// Multiplies a charged cost by a slowdown factor. A measured cost is unchanged, because it
-    /// already reflects any slowdown.
+    /// Multiplies the simulated cost per nonzero by a slowdown factor. `Measured` is unchanged,
+    /// because real time already reflects any slowdown.
     #[must_use]
     pub fn scaled(self, factor: u32) -> Self {
         match self {

@@ -111,7 +111,8 @@ impl Peer {
     }
 }
 
-/// The address and public key needed to connect to one run of a node.
+/// The address and public key needed to connect to a node. The key changes each time the node
+/// restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Contact {
     pub address: NodeAddress,

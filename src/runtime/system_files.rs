@@ -32,7 +32,8 @@ pub enum RhsSource {
     Sibling(PathBuf),
     /// The matrix file itself.
     Embedded,
-    /// Current injections at this many nodes of a network.
+    /// `b` consists of the currents injected into an electrical network. The value is the number of
+    /// injections.
     Injections(usize),
     Ones,
 }

@@ -54,7 +54,8 @@ pub enum Input {
     },
     /// A background setup completed; `None` if it was cancelled.
     SetupDone(Option<FinishedSetup>),
-    /// The result of all store writes up to and including `ticket`.
+    /// The result of all store writes up to and including `ticket`, the write's sequence number
+    /// within the session.
     PersistDone {
         ticket: u64,
         result: Result<(), StorageError>,
@@ -66,7 +67,8 @@ pub enum Input {
     Certificate(RequestCertificate),
     Coordinator(FromCoordinator),
     Subscribe(Subscribe),
-    /// A late subscriber has been added and may need a snapshot or a `gap` frame.
+    /// A subscriber that joined after the session opened has been added, and may need a snapshot or
+    /// a `gap` frame.
     LateJoin(LateJoiner),
     SubscriberGone(SubscriptionId, LeaveReason),
     Stop {
@@ -75,7 +77,8 @@ pub enum Input {
         reply_to: oneshot::Sender<()>,
     },
     Evict,
-    /// See [`Outdated`](crate::session::messages::Outdated).
+    /// For how many milliseconds another node may have owned the session; `None` once ownership is
+    /// confirmed again. See [`Outdated`](crate::session::messages::Outdated).
     Outdated(Option<u32>),
     /// A timer expired.
     TimerFired(Timer),
@@ -94,8 +97,8 @@ pub enum Effect {
         system_version: SystemVersion,
         bodies: Vec<FrameBody>,
     },
-    /// Adds a subscriber. [`Input::LateJoin`] follows if it is late and a replay cannot bring it up
-    /// to date.
+    /// Adds a subscriber. [`Input::LateJoin`] follows if it joins after the session opened
+    /// (`is_late`) and replaying retained frames cannot bring it up to date.
     Subscribe {
         subscription: SubscriptionId,
         subscribe: Subscribe,
@@ -128,8 +131,8 @@ pub enum Effect {
     IdleChanged {
         is_idle: bool,
     },
-    /// Marks the session as leaving this node on its own initiative. Precedes every effect that
-    /// would reveal the departure.
+    /// Marks the session as leaving this node because it is evicting itself or was taken over, so
+    /// that lookups go to the directory. Precedes every effect that would reveal the departure.
     MarkDeparted,
     Ended(SessionEnded),
     Record(Event),
@@ -160,7 +163,7 @@ pub enum Timer {
     Deadline,
     Heartbeat,
     IdleCheck,
-    /// The linger period has elapsed without a new subscriber.
+    /// The grace period for a subscriber to reconnect has elapsed without one, so the session ends.
     Linger,
     /// The backoff after a store failure has elapsed.
     StoreRetry,
@@ -183,6 +186,7 @@ pub struct ResidualSamples {
     pub growth_means_divergence: bool,
     /// Largest relative gap between the tracked and the measured residual.
     pub residual_gap: f64,
-    /// Whether the method was switched or restarted, which makes earlier samples irrelevant.
+    /// Whether the method was switched or a correction was applied since the previous samples,
+    /// which makes them irrelevant.
     pub is_new_run: bool,
 }

@@ -42,7 +42,7 @@ use crate::stream::frame_channel::FrameSender;
 
 // ---- opening and finding sessions -------------------------------------------------------------
 
-/// The state of a session restored from the store, apart from its system and `x`.
+/// The state of a session restored from the store, except for its system and `x`.
 #[derive(Debug)]
 pub struct RestoredState {
     pub session: SessionId,
@@ -97,8 +97,8 @@ pub struct SessionHandle {
     pub evict: Recipient<Evict>,
     /// The session's progress in its feeds; `None` if it follows no feed.
     pub feeds: Option<watch::Receiver<FeedProgress>>,
-    /// Whether the session is leaving this node on its own initiative. Set before the departure
-    /// becomes visible, so that lookups fall back to the directory.
+    /// Whether the session is leaving this node because it is evicting itself or was taken over.
+    /// Set before the departure becomes visible, so that lookups fall back to the directory.
     pub has_departed: Arc<AtomicBool>,
 }
 
@@ -140,7 +140,8 @@ pub struct Subscribe {
 #[rtype(result = "SessionStatus")]
 pub struct GetSessionStatus;
 
-/// Node → Session: reads the solution. Waits for a short quantum that is in flight.
+/// Node → Session: reads the solution. If a worker holds the solve, the read waits for it to
+/// return. During a long setup, a read without `min_version` returns at once without `x`.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<ReadResult, SolutionError>")]
 pub struct ReadSolution {
@@ -177,7 +178,7 @@ pub struct SolutionState {
     pub residual_norm: f64,
     pub relative_residual: f64,
     pub converged: bool,
-    /// The accuracy of `x`; `None` while the cold solve is still running.
+    /// The accuracy of `x`; `None` while the initial solve from scratch is still running.
     pub accuracy: Option<Accuracy>,
     pub x: Arc<Vec<f64>>,
 }
@@ -192,7 +193,8 @@ pub enum SolutionError {
     NoState,
     #[error("too many requests are waiting for this session's solution ({waiting}); retry later")]
     TooManyReaders { waiting: usize },
-    /// The read can be retried once the session has been restored.
+    /// The session is being evicted to the store, or has moved to another node. The read can be
+    /// retried once it has been restored.
     #[error("the session is being evicted to the store; retry shortly")]
     Evicted,
 }
@@ -283,7 +285,7 @@ pub struct ProbeRows(pub RowSample);
 pub struct QueryMatrix;
 
 /// Node → Verifier: verifies a session's state on random or specified rows, and escalates to all
-/// rows if that sample calls for it.
+/// rows if that sample looks suspicious.
 #[derive(Message)]
 #[rtype(result = "Result<Verification, QueryError>")]
 pub struct Verify {
@@ -318,7 +320,7 @@ pub struct Verification {
 /// The reason why a query or a certificate request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum QueryError {
-    /// An error that also applies to updates.
+    /// An error that is not specific to queries, such as an unknown or ended session.
     #[error(transparent)]
     Session(#[from] SessionError),
     #[error("index out of range: expected an index below {unknowns}, the number of unknowns")]
@@ -349,7 +351,8 @@ pub enum SessionError {
     Ended,
     #[error("the server is shutting down and will restore the session on restart; retry later")]
     Draining,
-    /// The request can be retried once the session has been restored.
+    /// The session is being evicted to the store, or has moved to another node. The request can be
+    /// retried once it has been restored.
     #[error("the session is being evicted to the store; retry shortly")]
     Evicted,
     #[error(transparent)]
@@ -504,7 +507,8 @@ pub enum ToCoordinator {
     Accepted(Vec<Update>),
     /// An `x` that solves the current version.
     Settled(Arc<Vec<f64>>),
-    /// A certificate request. The session counts as having a reader while the token is held.
+    /// A certificate request. While the coordinator holds the `Arc`, the session counts a waiting
+    /// client and does not become idle.
     Request(RequestCertificate, Arc<()>),
     /// The session has ended. Pending requests fail with this error.
     Ended(SessionError),
@@ -516,7 +520,8 @@ pub enum ToCoordinator {
 pub enum FromCoordinator {
     /// Requests [`ToCoordinator::Settled`] as soon as the system is solved.
     WantsState,
-    /// Like `WantsState`, but waits for another quantum if the current state was already sent.
+    /// Requests [`ToCoordinator::Settled`] once the system is solved. Unlike `WantsState`, it waits
+    /// for another quantum if the current state was already sent.
     WantsNextState,
     /// Requests a new epoch, because validators would sign the state only under a later version. A
     /// busy session ignores this until the next ballot.
@@ -537,7 +542,8 @@ pub struct Observe {
     pub growth_means_divergence: bool,
     /// Largest relative gap between the tracked and the measured residual.
     pub residual_gap: f64,
-    /// Whether the method was switched or restarted, which makes earlier samples irrelevant.
+    /// Whether the method was switched or a correction was applied since the previous samples,
+    /// which makes them irrelevant.
     pub is_new_run: bool,
     pub reply_to: Recipient<DriftDetected>,
 }

@@ -36,7 +36,7 @@ pub use report::{LiveReport, QuantumReport, Report, StateReport};
 /// A session's solver, together with a record of what has been published to subscribers.
 pub struct Solve {
     solver: Solver,
-    /// The idempotency keys of the updates in the system.
+    /// The idempotency keys of the updates that have been applied.
     accepted: IdempotencyTable,
     reports: Reports,
     /// Whether every row of the final state is verified before it is published.
@@ -50,7 +50,7 @@ pub struct Solve {
     stage: Stage,
     /// Whether a live session's state has changed since it was last published.
     has_unpublished_state: bool,
-    /// A background setup that the session has yet to dispatch.
+    /// A background setup that the session has yet to send to a worker.
     setup_job: Option<Box<SetupJob>>,
     /// The error with which the solve ended, if it found no solution.
     error: Option<Error>,
@@ -61,7 +61,7 @@ pub struct Solve {
 /// The kind of a solve's next step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// A setup, whose duration is bounded only by the size of the system.
+    /// A setup, such as a factorization, whose duration is bounded only by the size of the system.
     Setup,
     Iterating,
 }
@@ -70,7 +70,7 @@ pub enum Stage {
 #[derive(Debug, Clone, PartialEq)]
 enum StepOutcome {
     Continue,
-    /// A live session has settled, and that state is not published yet.
+    /// A live session's `x` now solves the current system, and that state is not published yet.
     Settled,
     Ended(Outcome),
 }
@@ -102,7 +102,8 @@ impl Solve {
         }
     }
 
-    /// Declares the initial system to be `version`, with these updates and reports already applied.
+    /// Sets the version of a restored system, and the idempotency keys and agent reports that it
+    /// already includes.
     pub fn start_at_version(
         &mut self,
         version: SystemVersion,
@@ -142,7 +143,7 @@ impl Solve {
         self.error.as_ref()
     }
 
-    /// Takes the setup that the solver has detached, to be sent to a worker.
+    /// Takes the setup that the solver wants to run in the background, to be sent to a worker.
     pub fn take_setup_job(&mut self) -> Option<Box<SetupJob>> {
         self.setup_job.take()
     }
@@ -173,7 +174,8 @@ impl Solve {
             + self.changes.memory_bytes()
     }
 
-    /// Copies the current system and `x`. O(nnz).
+    /// Copies the current system, `x`, the idempotency keys and the agents' reports. O(nnz + keys +
+    /// reported values).
     pub fn checkpoint(&mut self) -> Checkpoint {
         let (accepted, reports) = (self.accepted.clone(), self.reports.clone());
         Checkpoint { accepted, reports, ..Checkpoint::from_solver(&mut self.solver) }
@@ -193,7 +195,8 @@ impl Solve {
         self.has_unpublished_state && self.solver.is_live() || self.solver.next().is_some()
     }
 
-    /// Returns the number of floating-point operations since the session opened.
+    /// Returns the number of floating-point operations since the session was opened or last
+    /// restored.
     pub fn flops(&self) -> u64 {
         self.flops
     }
@@ -204,12 +207,12 @@ impl Solve {
     }
 
     /// Runs one quantum: applies the updates, installs a finished setup, applies a correction, runs
-    /// the queries, and then steps the solver.
+    /// the queries, and then steps the solver. A retired solve only runs the queries.
     ///
     /// Stepping stops when `budget` is exhausted, no work remains, the next step belongs in another
     /// lane, `MAX_REPORTS` is reached, a background setup is ready to dispatch, or `cancel` is
-    /// triggered. At least one step is taken, unless there is none or the updates have made it too
-    /// long for this lane.
+    /// triggered. At least one step is taken, unless there is none, it is too long for this lane,
+    /// or the setup or correction has ended the solve.
     pub fn run(
         &mut self,
         input: QuantumInput,
@@ -408,8 +411,9 @@ impl Solve {
         None
     }
 
-    /// Verifies and publishes the result of the cold solve. A live session continues after a
-    /// failure that an update could fix.
+    /// Verifies (if enabled) and publishes the result of the initial solve, and returns its
+    /// outcome. After a failure that an update could fix, a live session continues and this returns
+    /// `None`.
     fn finish(
         &mut self,
         outcome: Outcome,

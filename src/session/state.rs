@@ -63,7 +63,8 @@ use verification::VerificationState;
 /// Maximum freed memory that a session may leave unreported, provided that it is at most a quarter
 /// of the reported usage.
 const MAX_UNREPORTED_FREED_BYTES: u64 = 1 << 20;
-/// Number of consecutive states below the threshold required for convergence.
+/// Number of consecutive states below the residual threshold that convergence signals report as
+/// their criterion.
 const CONSECUTIVE_STATES: u64 = 1;
 
 /// The state machine of one session.
@@ -90,7 +91,8 @@ pub struct State {
     stuck_reason: Option<String>,
     /// Whether the system has been solved since the session was opened or restored.
     has_solved: bool,
-    /// Whether the node is out of memory, so the session must be evicted when its solve returns.
+    /// Whether the node is out of memory, so the session must be evicted when its solve returns
+    /// from the worker.
     must_evict: bool,
     run_costs: RunCostEstimator,
     setup: PendingSetup,
@@ -120,7 +122,8 @@ struct Limits {
     heartbeat_interval: Duration,
     quantum: Duration,
     max_duration: Duration,
-    /// How long the session waits for a subscriber: after the last one leaves, and after a restore.
+    /// How long a session that was opened for a subscriber waits for a new one after the last one
+    /// leaves. After a restore or a broken connection, it waits at least `restart_linger`.
     linger: Duration,
     restart_linger: Duration,
 }
@@ -135,7 +138,8 @@ struct StreamState {
     subscriptions: u64,
     /// Whether a subscriber's connection broke and no subscriber has joined since.
     awaits_reconnect: bool,
-    /// The staleness marker to include in heartbeats.
+    /// For how many milliseconds another node may have owned the session, as reported in
+    /// heartbeats; `None` while ownership is confirmed.
     outdated_ms: Option<u32>,
 }
 
@@ -428,7 +432,7 @@ impl State {
     }
 
     /// Sends the solve to a worker with the pending updates, queries, setup and correction. Does
-    /// nothing unless the solve is local.
+    /// nothing unless the session holds the solve.
     fn request_quantum(&mut self) {
         self.x_cache.invalidate();
         let Some(solve) = self.lifecycle.take_solve() else { return };
@@ -496,7 +500,8 @@ impl State {
         }
     }
 
-    /// Returns the time since the session opened, which stops advancing when it ends.
+    /// Returns the time since the session was first opened, including the time before any restore.
+    /// It stops advancing when the session ends.
     fn uptime(&self) -> Duration {
         self.ended_after.unwrap_or_else(|| self.age + self.now.since(self.opened))
     }
@@ -532,7 +537,7 @@ impl State {
         }
     }
 
-    /// Recomputes and reports memory usage if the solve is local.
+    /// Recomputes and reports memory usage if the session is running and no worker holds the solve.
     fn refresh_memory(&mut self) {
         if let Lifecycle::Local(solve) = &self.lifecycle {
             self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());

@@ -53,7 +53,7 @@ pub struct UpdateLog {
     pending_edits: usize,
     /// A copy of `pending_edits` that the worker holding the solve can read.
     pending_edits_gauge: QueueLength,
-    /// Total numbers of batches received and dispatched.
+    /// Number of batches received since the session was opened or last restored.
     received: u64,
     dispatched: u64,
     /// The update count and reply channel of each batch in flight, in order.
@@ -87,18 +87,18 @@ struct StoreState {
     /// The solver options as the client requested them, without this node's memory limit.
     options: Options,
     wants_checkpoint: bool,
-    /// Ticket of the last checkpoint sent; every later record has been sent too. `None` after a
-    /// store failure.
+    /// Ticket (write sequence number) of the last checkpoint sent; every later record has been sent
+    /// too. `None` before the first checkpoint and after a store failure.
     checkpoint_ticket: Option<u64>,
     /// Whether any checkpoint has been persisted.
     has_checkpoint: bool,
     sent_ticket: u64,
     acked_ticket: u64,
-    /// The last ticket that includes feed cursors, which must be persisted even if no update was
-    /// accepted.
+    /// Ticket (sequence number) of the last write that includes feed cursors, which must be
+    /// persisted even if no update was accepted.
     cursor_ticket: u64,
-    /// Estimated sizes of the last checkpoint, of the updates logged after it, and of the
-    /// checkpoints in flight.
+    /// Estimated size of the last checkpoint. `logged_bytes` estimates the updates logged after it,
+    /// and `bytes_in_flight` the checkpoints not yet acknowledged.
     checkpoint_bytes: u64,
     logged_bytes: u64,
     bytes_in_flight: u64,
@@ -305,7 +305,8 @@ impl UpdateLog {
         self.in_flight_since
     }
 
-    /// Returns the records that the next quantum must produce.
+    /// Returns which records the next quantum must produce for the store: accepted updates, a
+    /// checkpoint, or both.
     pub fn recording(&self) -> RecordOptions {
         let StoreState { checkpoint_ticket, wants_checkpoint, .. } = &self.store;
         RecordOptions { updates: checkpoint_ticket.is_some(), checkpoint: *wants_checkpoint }
@@ -327,8 +328,8 @@ impl UpdateLog {
         checkpoint_ticket.is_some() && acked_ticket == sent_ticket && *failures == 0
     }
 
-    /// Returns whether the session's entire state would survive a restart, or `None` if it is not
-    /// persisted.
+    /// Returns whether the session's state is durable, still being written, or not durable because
+    /// the store is failing. `None` if the session is not persisted.
     pub fn durability(&self) -> Option<SessionDurability> {
         self.store.durability?;
         Some(match self.store.failures {
@@ -345,8 +346,8 @@ impl UpdateLog {
             || self.store.checkpoint_ticket.is_some() && self.store.failures == 0
     }
 
-    /// Returns whether a restart would restore the session with every applied update. This is false
-    /// while the store is failing.
+    /// Returns whether the store has, or is about to have, a checkpoint and is not failing, so that
+    /// a restart would restore the session. Writes may still be in flight.
     pub fn survives_restart(&self) -> bool {
         self.is_stored() && self.store.failures == 0
     }
@@ -361,7 +362,8 @@ impl UpdateLog {
         self.store.durability.map(|_| &self.store.options)
     }
 
-    /// Returns whether the store has failed and has not been sent a checkpoint since.
+    /// Returns whether a persisted session must send a checkpoint before it can append updates: it
+    /// has sent none yet, or none since the store failed.
     pub fn has_gap(&self) -> bool {
         self.store.durability.is_some() && self.store.checkpoint_ticket.is_none()
     }
@@ -420,7 +422,9 @@ impl UpdateLog {
         effects.push(Effect::Persist { ticket, record: StoreWrite::Updates(updates, cursors) });
     }
 
-    /// Writes the close marker with the last sequence number, for a session that will be restored.
+    /// Writes the close marker with the last frame's sequence number, so that subscribers can
+    /// resume without a gap after a restore. Does nothing after a store failure, until the next
+    /// checkpoint.
     pub fn persist_close(&mut self, last: FrameSequence, now: Moment, effects: &mut Vec<Effect>) {
         if self.store.checkpoint_ticket.is_some() {
             let ticket = self.store.next_ticket(0, now);

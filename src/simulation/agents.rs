@@ -160,8 +160,9 @@ impl Agents {
         }
     }
 
-    /// Checks that false reports are masked in the solved state for `version`. Skips the check
-    /// unless that state must include the latest report of every honest agent.
+    /// Checks that each reported entry of `b` lies within the range of the honest reports, in a
+    /// solved state at `version` or later. Skips the check and returns `None` unless that state
+    /// must include the latest report of every honest agent.
     async fn check_masking(
         &self,
         honest: &mut [Option<AppliedReport>],

@@ -13,10 +13,10 @@ use crate::simulation::duration::ScenarioDuration;
 pub struct AgentsPlan {
     /// Number of honest agents.
     pub honest: u8,
-    /// Number of Byzantine agents. They send false reports with full confidence, and collude on one
-    /// direction in each round.
+    /// Number of Byzantine agents. They send false reports with full confidence, and collude: in
+    /// each round they all report nearly the same value.
     pub byzantine: u8,
-    /// The session's `cost_aggregation`.
+    /// How the session combines the agents' reports (its `cost_aggregation`), such as `median`.
     pub aggregation: String,
     /// Number of rounds. Each agent reports once per round.
     pub rounds: u16,

@@ -50,7 +50,7 @@ struct AuditState {
     forged: BTreeMap<VersionKey, ReferenceModel>,
     /// Versions that were proposed only to validators that had already signed in a later epoch.
     stale_epoch_versions: BTreeSet<VersionKey>,
-    /// Time of the owner's last Byzantine fault, by session and epoch.
+    /// Time of the last Byzantine fault committed by a session's owner, keyed by session and epoch.
     last_owner_fault: BTreeMap<(SessionId, u64), Moment>,
 }
 
@@ -242,7 +242,8 @@ impl Auditor {
 }
 
 impl AuditState {
-    /// Verifies a signature, records it if the signer is honest, and returns whether it is valid.
+    /// Verifies a validator's signature confirming `statement`, and returns whether it is valid.
+    /// Records it if it is valid and the signer is honest.
     fn record_confirmation(
         &mut self,
         statement: &Statement,
@@ -284,7 +285,7 @@ impl AuditState {
     }
 
     /// Describes a signature that should not exist for `version`, even if its statement is true:
-    /// one for a stale epoch or for a second system.
+    /// one for a stale epoch, or for a second, different system with the same version.
     fn find_conflict(&self, version: VersionKey, confirmed: &[Confirmation]) -> Option<String> {
         if self.stale_epoch_versions.contains(&version) {
             return Some("an honest validator signed for a stale epoch".to_owned());

@@ -70,7 +70,7 @@ struct Interceptor {
     last_call: CallId,
     /// Versions for which requests have already been injected.
     attempted: BTreeSet<(SessionId, SystemVersion)>,
-    /// The peer's most recent proposal.
+    /// The peer's most recent proposal, as a signed vote that the `replayed_vote` fault can replay.
     last_proposal: Option<Vote>,
 }
 
@@ -291,8 +291,8 @@ impl Interceptor {
         operations
     }
 
-    /// Returns operations that install the replica `I x = 1` under the version of `template`, and
-    /// propose a true statement about it.
+    /// Returns operations that replace a validator's replica with the forged system `I x = 1` at
+    /// the version of `template`, and propose a true statement about that system.
     fn forge(&self, template: &Statement) -> [Operation; 2] {
         let ones = vec![1.0; template.unknowns as usize];
         let matrix = CsrMatrix::eye(ones.len());

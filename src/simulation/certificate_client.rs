@@ -17,8 +17,8 @@ use crate::simulation::trace::Trace;
 
 /// Timeout of one request, and the delay before a retry.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
-/// Longest wait for a routine certificate. Covers a ballot that times out, a pause and the next
-/// ballot.
+/// Longest wait for a certificate that the session produces on its own, without a request for a
+/// fresh one. Covers a ballot that times out, a pause and the next ballot.
 const MAX_ROUTINE_WAIT: Duration = Duration::from_secs(7);
 const MAX_FRESH_WAIT: Duration = Duration::from_millis(400);
 
@@ -35,7 +35,8 @@ pub struct CertificateClient {
 }
 
 impl CertificateClient {
-    /// Requests the latest certificate and a fresh one after every third update, in the background.
+    /// Requests the latest certificate and a fresh one in the background, after every third update
+    /// (`index` 1, 4, 7 and so on).
     pub fn after_update(&self, index: usize) {
         if index % 3 == 1 {
             for freshness in
@@ -47,15 +48,15 @@ impl CertificateClient {
         }
     }
 
-    /// Checks that the idle session gets a routine certificate, and then a fresh one on request.
+    /// Checks that the idle session gets a certificate on its own, and then a fresh one on request.
     pub async fn final_check(&self) {
         self.await_certificate(Freshness::AtLeast(None), MAX_ROUTINE_WAIT).await;
         self.await_certificate(Freshness::Fresh("at rest".to_owned()), MAX_FRESH_WAIT).await;
     }
 
-    /// Polls until the current version is certified. `max_wait` is measured from the last injected
-    /// fault or the owner's last Byzantine fault. Byzantine faults of other validators do not
-    /// extend it.
+    /// Polls until the current version is certified or the session is gone, and records a violation
+    /// after `max_wait`. The wait restarts on recovery from an injected fault and at each Byzantine
+    /// fault of the owner. Byzantine faults of other validators do not extend it.
     async fn await_certificate(&self, freshness: Freshness, max_wait: Duration) {
         let started = self.clock.now();
         while let Some(version) = self.current_version().await {

@@ -18,12 +18,12 @@ use crate::protocol::keys::Hex;
 use crate::session::messages::SolutionState;
 use crate::simulation::findings::CheckFailure;
 
-/// Largest order for which error bounds are checked with a dense solve (n³ / 3 operations). Larger
-/// systems are checked by residual only.
+/// Largest number of unknowns n for which error bounds are checked with a dense solve (n³ / 3
+/// operations). Larger systems are checked by residual only.
 const MAX_DENSE_ORDER: usize = 150;
 
-/// Permitted difference between two computed residuals of one state, relative to the residual
-/// threshold, in addition to rounding error.
+/// Permitted difference between the reported and the recomputed residual norm, in addition to
+/// rounding error. It is relative to the convergence threshold plus the recomputed norm.
 const RELATIVE_SLACK: f64 = 1e-6;
 
 /// The client's own copy of a session's system, used as an oracle.
@@ -129,7 +129,8 @@ impl ReferenceModel {
         self.check_error_bound(state)
     }
 
-    /// Checks that the error of `x` is within its proven bound.
+    /// Checks that the error of `x` is within its proven bound. Skips the check if the bound is not
+    /// proven, or the system is singular or too large for a dense solve.
     fn check_error_bound(&self, state: &SolutionState) -> Option<CheckFailure> {
         let bound = proven_bound(state)?;
         let solution = (self.rhs.len() <= MAX_DENSE_ORDER).then(|| self.solve_dense())??;
@@ -254,8 +255,8 @@ impl SequenceChecker {
         None
     }
 
-    /// Checks, at the end of a stream, that conflation or a reported gap accounts for every missing
-    /// frame.
+    /// Checks, at the end of a stream, that the number of missing frames equals the number reported
+    /// as conflated. Always passes after a snapshot, gap or restored frame.
     pub fn check_complete(&self) -> Option<CheckFailure> {
         let Self { missing, conflated, gap_reported, .. } = self;
         (missing != conflated && !gap_reported).then(|| {

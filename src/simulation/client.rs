@@ -48,9 +48,9 @@ pub struct Client {
     pub trace: Trace,
     pub machines: MachinePool,
     pub findings: SharedFindings,
-    /// Present if the nodes are validators.
+    /// The certificate checker, present if the nodes are validators.
     pub auditor: Option<Auditor>,
-    /// Time of the open request, until the first frame has been read.
+    /// Time at which the open request was sent. Cleared when the first frame is read.
     pub requested_at: Option<Moment>,
     /// Whether the client was notified of corruption or a correction, or may have missed the
     /// notification.
@@ -72,8 +72,9 @@ enum ClientOutcome {
 }
 
 impl Client {
-    /// Opens the session and reads its stream until it ends or the client is due to disconnect.
-    /// Returns whether the client finished as planned.
+    /// Opens the session and reads its stream until it ends or the client is due to disconnect. A
+    /// reconnecting client starts over if the session is lost. Returns whether the client finished
+    /// as planned.
     pub async fn run(mut self) -> bool {
         self.clock.sleep(self.plan.client.opens_at.0).await;
         loop {
@@ -500,7 +501,7 @@ impl Client {
 /// The outcome of reading from one connection.
 enum ReadOutcome {
     Done,
-    /// The sender is done, but the stream is still open.
+    /// The client has finished sending updates or reports, but the stream is still open.
     Finished,
     Disconnected,
     /// The node is shutting down gracefully.

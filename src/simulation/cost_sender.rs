@@ -29,7 +29,7 @@ use crate::simulation::session_plan::{CostsPlan, SessionPlan};
 use crate::simulation::trace::Trace;
 use crate::simulation::unkeyed::UnkeyedUpdates;
 
-/// The sending half of a client.
+/// The part of a simulated client that sends updates to a live session.
 pub struct CostSender {
     pub label: String,
     /// The session's name in the scenario.
@@ -45,14 +45,15 @@ pub struct CostSender {
     pub reconnects_after: Option<Duration>,
     /// The system as it was when the session was opened.
     pub initial: ReferenceModel,
-    /// The initial system with all sent updates applied.
+    /// The initial system with all keyed updates sent so far applied. The final check adds the
+    /// unkeyed ones.
     pub model: ReferenceModel,
     pub sent: Vec<SentUpdate>,
     pub unkeyed: UnkeyedUpdates,
     /// The latest epoch observed. No update may be acknowledged as durable in an earlier one.
     pub latest_epoch: u64,
     pub findings: SharedFindings,
-    /// Present if the nodes are validators.
+    /// The client that requests certificates, present if the nodes are validators.
     pub certificates: Option<CertificateClient>,
 }
 
@@ -126,8 +127,8 @@ impl CostSender {
         }
     }
 
-    /// Sends one update whose expected previous value is wrong. The states that follow show whether
-    /// it was rejected.
+    /// Sends one update whose expected previous value is wrong, so the session must reject it. The
+    /// response is only traced: if the update is applied, later states differ from the model.
     async fn send_stale_update(&mut self) {
         let mut update = Update::default();
         update.edit_rhs(self.rng.random_range(0..self.order), Change::Add(1.0), Some(f64::MAX));

@@ -24,7 +24,8 @@ pub struct NodeFault {
     /// nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<u16>,
-    /// Duration of the fault. Ignored by instantaneous faults.
+    /// Duration of the fault, or the downtime after a `crash`, `restart` or `power_loss`. Ignored
+    /// by instantaneous faults.
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
     pub duration: ScenarioDuration,
 }
@@ -48,7 +49,7 @@ pub enum FaultKind {
     Freeze,
     /// Solver work takes 20 times as long.
     SlowNode,
-    /// The next worker to run a solved session panics.
+    /// The next worker that runs a session whose system is already solved panics.
     WorkerPanic,
     /// Every session's update queue is reported as full, so senders have to retry.
     QueueFull,
@@ -79,13 +80,14 @@ pub enum FaultKind {
     /// The machine loses power. Unlike after a crash, other nodes get no connection reset or
     /// refusal until it is back.
     PowerLoss,
-    /// The network between the node and its peer is partitioned in both directions. Data in flight
-    /// arrives when the partition heals.
+    /// The network between the node and `peer` (by default, all other nodes) is partitioned in both
+    /// directions. Data in flight arrives when the partition heals.
     Cut,
-    /// The network is partitioned from the node to its peer only.
+    /// Traffic from the node to `peer` (by default, all other nodes) is blocked. The opposite
+    /// direction still works.
     OneWayCut,
-    /// The peer's requests take effect, but the node's replies are lost; then the connections
-    /// between them break.
+    /// Requests from `peer` (by default, all other nodes) take effect, but everything that the node
+    /// sends on their existing connections is lost. The connections break after `duration`.
     LostReplies,
     /// The node reads from other nodes at only 6 kB/s.
     SlowPeer,
@@ -93,8 +95,8 @@ pub enum FaultKind {
     FalseVerdict,
     /// Byzantine validator: votes with an invalid signature.
     InvalidSignature,
-    /// Byzantine validator: replays the vote of another Byzantine node, or else the owner's, as its
-    /// own.
+    /// Byzantine validator: replays the vote of another Byzantine node, or else the session owner's
+    /// signed proposal, as its own vote.
     ReplayedVote,
     /// Byzantine validator: votes on a different system than the one proposed.
     MismatchedVote,
@@ -170,7 +172,7 @@ impl FaultKind {
         local.contains(&self) || self.needs_shared_store()
     }
 
-    /// Returns whether the fault affects a store that several nodes share.
+    /// Returns whether the fault requires a store that several nodes share.
     fn needs_shared_store(self) -> bool {
         matches!(self, Self::StoreLosesLatest | Self::StoreLosesAll)
     }
@@ -235,7 +237,7 @@ pub const SLOW_COMMIT_DELAY: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RandomFaults {
-    /// Maximum number of faults of all kinds together; at least 1.
+    /// Maximum number of faults to generate, of all kinds together; 1 to 1,000.
     pub max_count: u32,
     /// Latest start time of a fault.
     pub within: ScenarioDuration,

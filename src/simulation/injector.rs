@@ -51,7 +51,7 @@ impl PlannedInjector {
         self.pending().corrupted_at.get(&session).copied()
     }
 
-    /// Makes the next worker that runs a solved session panic.
+    /// Makes the next worker that runs a session whose system is already solved panic.
     pub fn fail_worker(&self) {
         self.pending().worker_failures += 1;
     }

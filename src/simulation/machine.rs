@@ -102,7 +102,7 @@ pub struct Process {
     pub machine_index: usize,
     is_alive: Arc<AtomicBool>,
     is_draining: Rc<Cell<bool>>,
-    /// Present only in a cluster.
+    /// The attachment to the network between nodes, present only in a cluster.
     port: Option<Port>,
     tasks: Weak<RefCell<LocalSet>>,
 }
@@ -281,7 +281,7 @@ impl Machine {
         self.0.link.delay()
     }
 
-    /// Returns the number of stored sessions that could be restored.
+    /// Returns the number of restorable sessions in the store, including those of other nodes.
     pub fn stored_session_count(&self) -> usize {
         self.0.store.as_ref().map_or(0, Store::stored_session_count)
     }
@@ -306,12 +306,12 @@ impl Machine {
         self.0.config.heartbeat_interval
     }
 
-    /// Returns whether durable updates of a session may have been lost; see `Store::may_have_lost`.
+    /// Returns whether injected faults may have destroyed durable updates of a session.
     pub fn may_have_lost(&self, session: SessionId) -> bool {
         self.0.store.as_ref().is_some_and(|store| store.may_have_lost(session))
     }
 
-    /// See `Store::stored_epoch`.
+    /// Returns a session's epoch as recorded in the store, if the session is stored.
     pub fn stored_epoch(&self, session: SessionId) -> Option<u64> {
         self.0.store.as_ref()?.stored_epoch(session)
     }

@@ -120,8 +120,8 @@ struct Minimizer {
 }
 
 impl Minimizer {
-    /// Applies `change` if the same invariant is still violated afterward, and returns whether it
-    /// did.
+    /// Applies `change` to the scenario if the same invariant is still violated afterward, and
+    /// returns whether it did. Applies nothing after `MAX_RUNS` runs.
     fn attempt(&mut self, change: impl FnOnce(&mut Scenario)) -> Result<bool, RunError> {
         let mut candidate = self.scenario.clone();
         change(&mut candidate);

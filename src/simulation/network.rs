@@ -26,7 +26,7 @@ use crate::simulation::store::node_at;
 #[derive(Debug, Clone)]
 pub struct Network {
     clock: Clock,
-    /// Never contended, because a run is single-threaded.
+    /// The lock is never contended, because a run is single-threaded.
     state: Arc<Mutex<State>>,
 }
 
@@ -92,15 +92,16 @@ impl Network {
         }
     }
 
-    /// Blocks traffic in both directions; see [`cut_one_way`](Self::cut_one_way).
+    /// Blocks traffic in both directions between `node` and `peer` for `duration`, or between
+    /// `node` and all others if `peer` is `None`.
     pub fn cut(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
         self.cut_one_way(node, peer, duration);
         let peers = self.state().peers(node, peer);
         peers.into_iter().for_each(|peer| self.cut_one_way(peer, Some(node), duration));
     }
 
-    /// Drops everything that `node` sends on its current connections to `peer`, and resets them
-    /// after `duration`.
+    /// Drops everything that `node` sends on its current connections to `peer` (or to all nodes if
+    /// `peer` is `None`), and resets them after `duration`.
     pub fn drop_replies(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
         let (mut state, reset_at) = (self.state(), self.clock.now().after(duration));
         for peer in state.peers(node, peer) {
@@ -165,8 +166,8 @@ impl Port {
         self.network.state().live_keys.get(&self.node) == Some(&self.key)
     }
 
-    /// Connects to `peer` in two round trips, like TCP with TLS. The machine responds to the first
-    /// and the process to the second.
+    /// Connects to `peer` in two round trips, like TCP with TLS. The peer's machine responds to the
+    /// first and its process to the second.
     async fn dial(self, peer: NodeId, key: PublicKey) -> io::Result<Socket> {
         let Self { network, node, .. } = self.clone();
         network.transmit(node, peer).await;

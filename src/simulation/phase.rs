@@ -11,13 +11,14 @@ use crate::runtime::event::Event;
 pub enum Phase {
     /// The node has no sessions.
     Empty,
-    /// The session has not completed its first quantum.
+    /// The session has not completed its first quantum (time slice on a worker).
     Opening,
     /// A worker is running the session's solve.
     Working,
-    /// A background setup is running for the session.
+    /// A background setup is running for the session, but no worker is running its solve.
     SettingUp,
-    /// The session is waiting for updates.
+    /// No worker or background setup is running for the session, usually because it is waiting for
+    /// updates.
     Idle,
 }
 

@@ -121,17 +121,17 @@ impl MachinePool {
         self.machines.iter().find_map(|machine| machine.corrupted_for(session))
     }
 
-    /// See [`Machine::may_have_lost`].
+    /// Returns whether injected faults may have destroyed durable updates of a session.
     pub fn may_have_lost(&self, session: SessionId) -> bool {
         self.machines[0].may_have_lost(session)
     }
 
-    /// See [`Machine::stored_epoch`].
+    /// Returns a session's epoch as recorded in the store, if the session is stored.
     pub fn stored_epoch(&self, session: SessionId) -> Option<u64> {
         self.machines[0].stored_epoch(session)
     }
 
-    /// See [`Machine::memory_check_interval`].
+    /// Returns the interval at which an idle live session verifies its memory.
     pub fn memory_check_interval(&self) -> Duration {
         self.machines[0].memory_check_interval()
     }

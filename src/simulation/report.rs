@@ -17,11 +17,12 @@ use crate::runtime::recording::{RecordedEvent, RecordedLine};
 /// A client-visible operation that has a latency objective.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
-    /// From the open request to the first frame.
+    /// Opening a session, measured from the open request to the first frame.
     Connect,
-    /// From the creation of a frame to its arrival at the client.
+    /// Delivering a frame of any type, measured from its creation to its arrival at the client.
     Update,
-    /// From sending an update to receiving a solved state that includes it.
+    /// Propagating an update, measured from sending it to receiving a solved state that includes
+    /// it.
     Propagation,
 }
 
@@ -319,8 +320,8 @@ impl ReportBuilder {
         }
     }
 
-    /// Builds the report data for the interval from `from` to `now`, labeling sessions with
-    /// `names`. Open spans end at `now`.
+    /// Builds the report data, labeling sessions with `names`. Open spans end at `now`. The
+    /// interval from `from` to `now` determines which gaps between spans are too small to show.
     pub fn build(
         mut self,
         from: Moment,

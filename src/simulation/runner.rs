@@ -58,9 +58,10 @@ pub struct RunOutcome {
     /// Every event and everything that the clients saw. It is byte-identical for the same scenario
     /// and seed.
     pub trace: TraceLog,
-    /// Simulated time until the last client finished.
+    /// Simulated time until all clients had finished and all expectation deadlines had passed, or
+    /// until the time limit.
     pub elapsed: Duration,
-    /// Number of clients that received their end frame or disconnected as planned.
+    /// Number of clients that finished as planned, without giving up or reaching the time limit.
     pub clients_done: usize,
     pub clients: usize,
     /// Invariant check counts and violations.

@@ -27,7 +27,8 @@ pub struct Scenario {
     pub name: String,
     /// Simulated time at which the run stops even if clients have not finished.
     pub time_limit: ScenarioDuration,
-    /// Number of nodes. They are named `node-0`, `node-1` and so on, and share one store.
+    /// Number of nodes. They are named `node-0`, `node-1` and so on, and share the store if
+    /// `node.store` is set.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub nodes: u16,
     /// If set, the seed selects a node count between `nodes` and this value.
@@ -55,7 +56,8 @@ pub struct Scenario {
     /// nodes, which is fewer than a third.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub random_byzantine_faults: Option<RandomFaults>,
-    /// Events that must or must not occur. The run lasts at least until the latest `by`.
+    /// Events that must or must not occur. The run lasts at least until the latest `by`, unless
+    /// `time_limit` is earlier.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Vec<Expectation>,
 }
@@ -90,7 +92,7 @@ fn is_one(count: &u16) -> bool {
 pub struct NodePlan {
     pub workers: u16,
     pub heavy_workers: u16,
-    /// Simulated CPU time per stored entry processed, in picoseconds.
+    /// Simulated CPU time per stored matrix entry that the solver processes, in picoseconds.
     pub picoseconds_per_nonzero: u64,
     pub stall_timeout: ScenarioDuration,
     pub heartbeat_interval: ScenarioDuration,
@@ -109,7 +111,7 @@ pub struct NodePlan {
 #[serde(deny_unknown_fields, default)]
 pub struct StorePlan {
     pub durability: DurabilityPlan,
-    /// Latency of a commit.
+    /// Time that a write to the store takes to commit.
     pub latency: ScenarioDuration,
     /// Lease duration in a cluster. A node that does not renew its lease within this time is
     /// considered dead.
@@ -128,9 +130,9 @@ impl Default for StorePlan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DurabilityPlan {
-    /// Before it is acknowledged.
+    /// An update is durable before it is acknowledged.
     Sync,
-    /// Within 50 ms.
+    /// An update is acknowledged first, and written to the store within 50 ms.
     Interval,
 }
 

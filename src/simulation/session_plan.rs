@@ -37,8 +37,9 @@ pub struct SessionPlan {
     pub update_tolerance: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_iterations: Option<u64>,
-    /// Publish every k-th iteration. By default, iterations are published when measuring the
-    /// residual is cheap.
+    /// Publish every k-th iteration, where k is this value. By default, iterations are published as
+    /// often as possible while computing their residuals costs at most a quarter of the solver's
+    /// work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update_every: Option<NonZeroU64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,8 +58,8 @@ pub struct SessionPlan {
     /// Corruptions to inject into the session's memory.
     #[serde(default, skip_serializing_if = "is_default")]
     pub memory_faults: Vec<MemoryFaultPlan>,
-    /// Makes the session live. The client sends updates, and disconnects when the last one is
-    /// solved.
+    /// Makes the session live, with a client that sends these updates and finishes when the last
+    /// one is solved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub costs: Option<CostsPlan>,
     /// Makes the session live, with agents that send cost reports. Cannot be combined with `costs`.
@@ -78,13 +79,13 @@ pub struct MemoryFaultPlan {
     pub delta: f64,
 }
 
-/// The value of the row to corrupt.
+/// Which value in the given `row` a memory fault corrupts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultTargetPlan {
     /// The row's entry of `x`.
     Solution,
-    /// The row's first entry of `A`.
+    /// The row's first stored entry of `A`.
     Matrix,
     /// The row's entry of `b`, as if an accepted update had been lost.
     Cost,
@@ -106,7 +107,7 @@ impl From<MemoryFaultPlan> for MemoryFault {
 #[serde(deny_unknown_fields)]
 pub struct CostsPlan {
     pub starts_at: ScenarioDuration,
-    /// Delay between a response and the next update.
+    /// Delay between a response and the next update, except within a `burst`.
     pub every: ScenarioDuration,
     pub updates: u64,
     /// Number of changes to `b` per update, each by up to `magnitude` in either direction.
@@ -118,8 +119,8 @@ pub struct CostsPlan {
     pub entries: u32,
     #[serde(default = "default_magnitude")]
     pub magnitude: f64,
-    /// Number of powers of ten over which the magnitudes are spread, log-uniformly and centered on
-    /// `magnitude`.
+    /// Number of powers of ten over which the maximum size of a change varies, log-uniformly and
+    /// centered on `magnitude`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub decades: f64,
     /// Number of consecutive updates sent without a delay.
@@ -177,7 +178,7 @@ fn default_method() -> String {
 #[serde(deny_unknown_fields, default)]
 pub struct ClientPlan {
     pub opens_at: ScenarioDuration,
-    /// Delay between reads.
+    /// Delay after each batch of frames that the client reads from its stream.
     pub pause: ScenarioDuration,
     /// Time at which the client closes the connection, even if the stream has not ended.
     pub disconnects_at: Option<ScenarioDuration>,
@@ -191,7 +192,7 @@ pub struct ClientPlan {
     /// subscribes.
     pub sender_node: Option<u16>,
     /// Whether each request after the open request goes to a random node, as behind a load
-    /// balancer.
+    /// balancer. For updates, `sender_node` takes precedence.
     pub load_balanced: bool,
 }
 

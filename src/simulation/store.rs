@@ -56,7 +56,7 @@ struct Contents {
     last_reply_at: BTreeMap<Writer, Moment>,
 }
 
-/// A session's data loss, and the owner that could repair it.
+/// A session's data loss, and the owner that could repair it by rewriting the session from memory.
 #[derive(Debug, Clone, Copy)]
 struct Loss {
     epoch: u64,
@@ -106,7 +106,7 @@ struct SessionEntry {
     /// The fencing token.
     epoch: u64,
     owner: Writer,
-    /// Number of writes in this epoch.
+    /// Number of writes to the session in its current epoch.
     writes: u64,
     snapshot: Arc<Vec<u8>>,
     updates: BTreeMap<u64, Arc<Vec<u8>>>,
@@ -275,7 +275,8 @@ impl Store {
         contents.loss_count += 1;
     }
 
-    /// Corrupts a random record of a random session. Returns whether there was a record to corrupt.
+    /// Corrupts a random record of a random session that has not ended. Returns whether it
+    /// corrupted one.
     pub fn damage(&self, damage: Damage) -> bool {
         let mut contents = self.contents();
         let Contents { rng, sessions, .. } = &mut *contents;

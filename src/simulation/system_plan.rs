@@ -39,7 +39,8 @@ pub enum SystemPlan {
     Cycle {
         unknowns: usize,
     },
-    /// `A` from a Matrix Market file, and `b` from `NAME_b.mtx` in the same directory.
+    /// `A` from a Matrix Market file `NAME.mtx`, and `b` from `NAME_b.mtx` in the same directory.
+    /// Without that file, `b` is the right-hand side embedded in the matrix file, or else all ones.
     File {
         /// Path relative to the scenario file.
         path: PathBuf,

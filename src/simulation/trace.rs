@@ -30,7 +30,7 @@ pub struct Trace {
 #[derive(Debug, Default)]
 struct Inner {
     log: TraceLog,
-    /// Present if a report was requested.
+    /// The report builder, present if a report was requested.
     report: Option<Box<ReportBuilder>>,
 }
 
@@ -186,7 +186,7 @@ impl TraceLog {
         &self.entries
     }
 
-    /// Returns the scenario name of the session that `entry` concerns. Notes have no session.
+    /// Returns the scenario's name for the session that `entry` concerns. Notes have no session.
     pub fn session(&self, entry: &TraceEntry) -> Option<&str> {
         let session = match entry {
             TraceEntry::Event(record) => record.event.session()?,

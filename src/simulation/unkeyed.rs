@@ -1,8 +1,9 @@
-//! Tracks unkeyed updates. They cannot be retried safely, so the sender may never learn whether
-//! they were applied.
+//! Tracks updates sent without an idempotency key. They cannot be retried safely, so the sender may
+//! never learn whether they were applied.
 //!
 //! Each one adds 1 to the next row of `b`, in round-robin order. Once all keyed updates are
-//! applied, `A x − b` shows how many were applied in each row.
+//! applied, `A x − b`, for a `b` without the unkeyed updates, shows how many were applied in each
+//! row.
 
 use weir_solver::{Change, Update};
 

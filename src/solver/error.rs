@@ -124,7 +124,8 @@ pub enum Diagnosis {
     /// The solve cannot start with the given method, options or initial guess.
     #[error(transparent)]
     Rejected(MethodError),
-    /// The system can be solved once, but not updated.
+    /// The system can be solved once, but its magnitude or size rules out a live solver that
+    /// accepts updates.
     #[error(transparent)]
     NotLive(LiveStartError),
     /// The errors for the edits that cannot be applied. Never empty.

@@ -7,7 +7,8 @@ use crate::live::report::StrategyError;
 use crate::types::options::MethodName;
 use crate::types::outcome::{MethodError, StopReason};
 
-/// Returns the hint for a method that cannot start.
+/// Returns the hint for a method that cannot start, or `None` if the error is in an option or the
+/// initial guess.
 pub(crate) fn for_method_error(error: &MethodError) -> Option<String> {
     match error {
         MethodError::ZeroDiagonal { alternative, .. }
@@ -63,11 +64,11 @@ pub(crate) fn message_with_hint(diagnosis: Diagnosis) -> String {
     }
 }
 
-/// Returns the hint for a solve that stopped without converging.
+/// Returns the hint for a solve that stopped without converging, if there is one.
 ///
-/// There is no hint if the solve reached a limit that the caller chose. Another method is
-/// recommended only if a trial run showed that it solves the system; otherwise the hint says that
-/// it was not tried.
+/// At the iteration limit, there is a hint only if another method is known to succeed. Another
+/// method is recommended only if a trial run showed that it solves the system; otherwise the hint
+/// says that it was not tried.
 pub(crate) fn for_stop_reason(
     reason: &StopReason,
     alternative: AlternativeMethod,

@@ -1,11 +1,11 @@
 //! The two phases of a solver, cold and live, and the transition between them.
 //!
-//! A solver starts with a cold solve. The first update, or an explicit call, converts it into a
-//! live solve.
+//! A solver starts with a cold solve, which solves the initial system from scratch. The first
+//! update, or `go_live`, converts it into a live solve, which maintains the solution under updates.
 //!
-//! A long setup is detached as a background job, so that updates are accepted while it runs. If no
-//! update arrives, the cold solve continues exactly as if it had run the setup itself. Otherwise
-//! the live solve takes over the result.
+//! A long setup (a factorization or preconditioner) is detached as a background job, so that
+//! updates are accepted while it runs. If no update arrives, the cold solve continues exactly as if
+//! it had run the setup itself. Otherwise the live solve takes over the result.
 
 use std::time::Duration;
 
@@ -30,8 +30,8 @@ pub enum Mode {
     /// A system that will be updated. The initial solve aims for extra accuracy, so that its error
     /// does not outweigh small updates such as time steps.
     Live,
-    /// A live system that resumes from a stored `x`. Its values are accepted regardless of their
-    /// magnitude.
+    /// A live system that resumes from a stored `x`. Unlike `Live`, it is not rejected if `A` or
+    /// `b` has an extreme magnitude, and the initial solve does not aim for extra accuracy.
     Restored,
 }
 

@@ -267,8 +267,8 @@ impl Solver {
     }
 
     /// Returns `x[index]` and a bound on its error, or `None` if `index ≥ n`. The first read after
-    /// an update may take O(nnz) to compute the bound. Further reads of a settled system with a
-    /// proven bound take O(1).
+    /// an update may take O(nnz) to compute the bound. Further reads take O(1) if the system [is
+    /// settled](Self::is_settled) and the bound is proven.
     pub fn entry(&mut self, index: usize) -> Option<(f64, ErrorBound)> {
         match self.phases.get_mut() {
             Phase::Cold(cold) => {

@@ -29,7 +29,8 @@ pub struct ClientSocket(Arc<SocketState>);
 
 #[derive(Debug, Default)]
 struct SocketState {
-    /// Incremented on every write to the socket.
+    /// Progress counter, incremented for every chunk that the socket accepts and every batch that
+    /// it takes.
     writes: AtomicU64,
     abort: Notify,
     is_aborted: AtomicBool,
@@ -120,7 +121,8 @@ struct State {
     is_lossless: bool,
     /// Whether the subscriber is still waiting for its snapshot of `x` or its `gap` frame.
     is_catching_up: bool,
-    /// Whether the stream must not be resumed after its `end` frame.
+    /// Whether the `end` frame is final, so that the stream does not resume even if the session
+    /// moved or was evicted.
     is_final: bool,
     /// Wakes a sender that is waiting for the queue to drain.
     sender_waker: Option<Waker>,
@@ -217,7 +219,8 @@ impl FrameSender {
         self.modify(node, |state| state.queue.replay(missed));
     }
 
-    /// Queues frames for the subscriber without blocking. Costs the same as `OutboundQueue::push`.
+    /// Queues frames for the subscriber without blocking, conflating them if the queue is full. For
+    /// the cost, see `OutboundQueue::push`.
     pub fn send(&self, published: &Arc<PublishedFrames>, node: NodeId) {
         self.modify(node, |state| {
             if !state.is_receiver_dropped {
@@ -248,7 +251,7 @@ impl Drop for FrameSender {
 }
 
 impl SubscriberMonitor {
-    /// Returns the number of writes to the socket so far.
+    /// Returns a counter that increases whenever the socket takes a batch or accepts a chunk.
     pub fn write_count(&self) -> u64 {
         self.socket.0.writes.load(Ordering::Relaxed)
     }
@@ -312,9 +315,11 @@ impl FrameReceiver {
         self
     }
 
-    /// Returns the first frames as one batch, including any snapshot and `gap` frame.
+    /// Waits for the catch-up to finish, then returns all queued frames as one batch, including any
+    /// snapshot and `gap` frame.
     ///
-    /// A stream that was resumed partway through these frames would silently miss both.
+    /// They must be delivered together: a stream that was resumed partway through them would
+    /// silently miss both.
     pub async fn initial_batch(&mut self) -> Option<FrameBatch> {
         poll_fn(|context| {
             let mut state = self.channel.state();

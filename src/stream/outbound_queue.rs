@@ -68,11 +68,11 @@ pub struct OutboundQueue {
     queue: VecDeque<Arc<PublishedFrames>>,
     /// Frames that follow `queue` and are not part of a shared group.
     private: Vec<Arc<Frame>>,
-    /// The newest iteration update, without its entries. These are selected when it is dequeued or
-    /// another frame follows it.
+    /// The newest iteration update, which a later one may still replace. Its entries of `x` are
+    /// selected from `pending` when it is dequeued or another frame follows it.
     tail: Option<Frame>,
-    /// The summed `costs_accepted` frame and the newest convergence signal. Both follow all queued
-    /// frames.
+    /// `accepted` is the summed `costs_accepted` frame, and `signal` the newest convergence signal.
+    /// Both are sent after all queued frames.
     accepted: Option<Frame>,
     signal: Option<Frame>,
     pending: PendingEntries,
@@ -161,7 +161,8 @@ impl OutboundQueue {
         self.replace_tail(frame, update) > 0
     }
 
-    /// Makes `update` the tail and returns the number of frames that it replaced (0 or 1).
+    /// Makes `update` the tail (the newest, still replaceable iteration update) and returns the
+    /// number of frames that it replaced (0 or 1).
     fn replace_tail(&mut self, frame: &Frame, update: &IterationUpdate) -> u64 {
         let replaced = self.tail.take().and_then(|tail| skipped(&tail)).map(|skipped| skipped + 1);
         self.set_tail(frame, update, replaced.unwrap_or(0));
@@ -236,7 +237,8 @@ impl OutboundQueue {
         self.private.clear();
     }
 
-    /// Makes `update` the tail and adds `replaced` to its `skipped` count.
+    /// Makes `update` the tail (the newest, still replaceable iteration update), moves its entries
+    /// of `x` to `pending`, and adds `replaced` to its `skipped` count.
     fn set_tail(&mut self, frame: &Frame, update: &IterationUpdate, replaced: u64) {
         self.pending.merge(&update.x_partial);
         let skipped = update.skipped + replaced;
@@ -248,8 +250,8 @@ impl OutboundQueue {
         self.tail.is_some() || self.accepted.is_some() || self.signal.is_some()
     }
 
-    /// Queues the frames held for conflation, in sequence order. The tail can no longer be
-    /// replaced, so it receives its entries.
+    /// Queues the frames held for conflation, in sequence order. The held iteration update can no
+    /// longer be replaced, so it receives its entries of `x` from `pending`.
     fn flush_conflated(&mut self) {
         if !self.has_conflated() {
             return;

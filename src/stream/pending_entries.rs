@@ -10,14 +10,15 @@ use weir_solver::advanced::PartialXLimit;
 
 use crate::protocol::frame::XPartial;
 
-/// Maximum number of pending entries per subscriber (about 6 MB). Beyond it, the smallest changes
-/// are dropped.
+/// Maximum number of pending entries per subscriber (about 6 MB) if iteration updates are limited
+/// in size, or twice that size limit if it is larger. Beyond it, the smallest changes are dropped.
 const MAX_PENDING_ENTRIES: usize = 1 << 16;
 
 /// The entries of `x` that differ from the values last sent to a subscriber.
 #[derive(Debug)]
 pub enum PendingEntries {
-    /// Pending entries of a lossless stream, all of which go into the next iteration update.
+    /// Pending entries of a lossless stream (one with no limit on entries per frame), all of which
+    /// go into the next iteration update.
     All(XPartial),
     Limited(LimitedEntries),
 }
@@ -59,8 +60,8 @@ impl PendingEntries {
 
     /// Merges in the entries of a newer iteration update.
     ///
-    /// O(k log m) for k new and m pending entries. A lossless stream takes O(k + m), but there k is
-    /// close to m.
+    /// O(k log m) for k new and m pending entries. Without a limit on entries per frame it takes
+    /// O(k + m), but there k is close to m.
     pub fn merge(&mut self, newer: &XPartial) {
         match self {
             Self::All(entries) => *entries = merge_sorted(entries, newer),

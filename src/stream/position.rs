@@ -1,4 +1,5 @@
-//! A subscriber's position in its stream, from which the stream can resume at another owner.
+//! A subscriber's position in its stream, from which the stream can resume after the session moves
+//! to another node or is evicted.
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::protocol::frame::{End, EndReason, Frame, FrameBody};

@@ -30,8 +30,8 @@ pub struct Publisher {
     sequence: FrameSequence,
     retained: Vec<Arc<Frame>>,
     history: FrameHistory,
-    /// The last sequence number of the previous epoch and the first of the current one. The numbers
-    /// in between were never used.
+    /// The last sequence number before the session was restored and the first after it, if the
+    /// session had been closed cleanly. The numbers in between were never used.
     sequence_jump: Option<(FrameSequence, FrameSequence)>,
     last_update: Option<Arc<Frame>>,
     last_signal: Option<Arc<Frame>>,
@@ -49,8 +49,8 @@ struct Subscriber {
 /// How a new subscriber was brought up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CatchUp {
-    /// The subscriber received the retained frames and the last iteration update, or every frame of
-    /// the current epoch.
+    /// The subscriber received the retained frames and the last iteration update, or every frame
+    /// since the session was restored. It may still need a snapshot of `x`.
     Fresh,
     /// The subscriber received every frame that it missed, or the remaining frames of an ended
     /// session.
@@ -79,7 +79,8 @@ impl Publisher {
 
     /// Continues numbering after `sequence`, for a restored session.
     ///
-    /// `final_sequence` is the last frame of the previous epoch, if that epoch ended cleanly.
+    /// `final_sequence` is the last frame published before the restore, if the session was closed
+    /// cleanly.
     pub fn resume_after(&mut self, sequence: FrameSequence, final_sequence: Option<FrameSequence>) {
         self.sequence = sequence;
         self.sequence_jump = final_sequence.map(|last| (last, sequence.next()));

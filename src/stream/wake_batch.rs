@@ -29,7 +29,8 @@ impl Drop for WakeGuard {
     }
 }
 
-/// Wakes a task once the current thread is idle or has polled a few dozen tasks.
+/// Wakes a task once the current thread is idle or has polled a few dozen tasks, in one batch with
+/// the other wakeups of `node`.
 pub fn wake_soon(node: NodeId, waker: Waker) {
     let is_first = PENDING_WAKERS.with_borrow_mut(|wakers| {
         let wakers = wakers.entry(node).or_default();

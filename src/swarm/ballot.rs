@@ -115,8 +115,8 @@ impl Ballot {
         }
     }
 
-    /// Returns the current tally. Once a quorum is reached, it includes the certificate and its
-    /// `x`.
+    /// Returns the current tally. Once a quorum is reached, it includes the certificate and the
+    /// certified solution `x`.
     pub fn outcome(&self) -> Certification {
         let certificate = self.is_certified().then(|| Certificate {
             statement: self.proposal.statement.clone(),

@@ -30,11 +30,12 @@ use crate::swarm::chunk::{
 };
 use crate::swarm::message::{Message, VERSION};
 
-/// Maximum number of short messages in the send queue (at most 16 MiB).
+/// Maximum number of short (single-chunk) messages in the send queue, which take at most 16 MiB.
 const MAX_QUEUED_MESSAGES: usize = 256;
 /// Maximum number of concurrent calls per connection.
 pub const MAX_OPEN_CALLS: usize = 1 << 16;
-/// Number of keepalive pings per lease period.
+/// Number of keepalive pings per idle timeout, which is the longer of the two nodes' lease
+/// durations.
 pub const PINGS_PER_LEASE: u32 = 3;
 
 /// The reason why a connection closed or a message could not be sent.

@@ -41,14 +41,15 @@ use crate::swarm::evidence::Evidence;
 use crate::swarm::validator_link::{CallValidator, Round, ValidatorLink, ValidatorReplied};
 use crate::swarm::validator_message::{Proposal, UpdateBatch};
 
-/// Delay between the end of a routine ballot and the start of the next.
+/// Delay between the end of a routine ballot (one that no client has requested) and the start of
+/// the next.
 const BALLOT_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time for which updates are batched. A batch is sent earlier if it reaches
 /// `MAX_BATCH_EDITS`.
 const BATCH_WINDOW: Duration = Duration::from_millis(50);
 const MAX_BATCH_EDITS: usize = 1 << 13;
-/// Maximum number of clients waiting for a routine certificate. The limit for clients with a nonce
-/// is lower, because each of their ballots may retain a version of the system.
+/// Maximum number of waiting clients that sent no nonce. The limit for clients with a nonce is
+/// lower, because each of their ballots may retain a version of the system.
 const MAX_WAITING_READERS: usize = 256;
 const MAX_WAITING_CHALLENGERS: usize = 16;
 /// Factor by which the proposed residual bounds are inflated, to allow for different rounding at a
@@ -85,8 +86,8 @@ pub struct ConsensusCoordinator {
     last_id: u64,
     ballots: BTreeMap<u64, OpenBallot>,
     clients: BTreeMap<u64, Client>,
-    /// The latest ballot that reached a quorum. `decided` is the latest one that finished, with or
-    /// without a quorum.
+    /// The ID and outcome of the latest ballot that reached a quorum. `decided` is the latest one
+    /// that finished, with or without a quorum.
     certified: Option<(u64, Certification)>,
     decided: Option<(u64, Certification)>,
 }
@@ -101,7 +102,8 @@ enum RoutineState {
 
 struct OpenBallot {
     ballot: Ballot,
-    /// Keeps the round alive. Validator links skip a round that has been dropped.
+    /// Keeps the proposal and its replica alive. Validator links skip a proposal that has been
+    /// dropped.
     _round: Arc<Round>,
 }
 
@@ -117,7 +119,8 @@ struct Client {
 }
 
 impl Client {
-    /// Returns whether any certificate for `version` satisfies the request.
+    /// Returns whether a certificate for `version` is recent enough for the request. Always `false`
+    /// for a request with a nonce.
     fn is_satisfied_by(&self, version: Option<SystemVersion>) -> bool {
         matches!(self.request.freshness, Freshness::AtLeast(required) if required <= version)
     }
@@ -205,8 +208,8 @@ impl ConsensusCoordinator {
         }
     }
 
-    /// Proposes the solution `x`: opens the routine ballot if one is due, and one ballot for each
-    /// client with a nonce.
+    /// Proposes the solution `x` to the validators. Opens the periodic ballot if one is due and `x`
+    /// is not yet certified, and one ballot for each client with a nonce that has none.
     fn propose(&mut self, x: Arc<Vec<f64>>, ctx: &mut Context<Self>) {
         let is_current = |it: &Certificate| {
             it.statement.system_version == self.version && it.x.as_ref() == Some(&x)
@@ -405,7 +408,7 @@ impl ConsensusCoordinator {
     }
 
     /// Stops certification and fails all waiting clients. The latest certificate is retained only
-    /// if the session has ended for good.
+    /// if `reason` is `SessionError::Ended`.
     fn end(&mut self, reason: SessionError, ctx: &mut Context<Self>) {
         (self.session, self.replica, self.decided) = (Err(reason), None, None);
         self.certified.take_if(|_| reason != SessionError::Ended);

@@ -32,7 +32,7 @@ use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 pub const VERSION: u32 = 2;
 /// Nesting limit for decoding, above the depth of any valid message.
 const MAX_DEPTH: usize = 32;
-/// Maximum number of edits or indices in a query of the short traffic class.
+/// Maximum number of edits or indices in a query that is sent as [`TrafficClass::Short`].
 const MAX_SHORT_ITEMS: usize = 512;
 
 /// Identifies a request and its follow-up messages within one connection.
@@ -63,7 +63,7 @@ pub struct Request {
     pub caller: Arc<Caller>,
     /// Number of times the request has been relayed, including this hop.
     pub hops: u8,
-    /// The version that the session must contain.
+    /// The system version that the session must not have lost, for read-your-writes consistency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<SystemVersion>,
     pub operation: Operation,
@@ -104,7 +104,7 @@ pub struct Subscription {
     pub from: Option<FrameSequence>,
 }
 
-/// A client request to a session that has exactly one response.
+/// A client's request to a session. Unlike a subscription, it has exactly one response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Query {
     Status,
@@ -196,7 +196,8 @@ impl Query {
         }
     }
 
-    /// Returns whether the query reads the current version instead of waiting for a given one.
+    /// Returns whether the query is a read that never waits for a given system version, so that a
+    /// required version must be checked before it runs.
     pub fn is_immediate_read(&self) -> bool {
         match self {
             Self::Status

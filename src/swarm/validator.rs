@@ -96,8 +96,8 @@ impl Validator {
         }
     }
 
-    /// Executes a request. `cached` is the session's replica, which the caller has temporarily
-    /// removed from `replicas`.
+    /// Executes a request and returns the vote, if it asked for one. `cached` is the session's
+    /// replica, which the caller has temporarily removed from `replicas`.
     fn execute(
         &mut self,
         session: SessionId,

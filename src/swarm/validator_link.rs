@@ -24,7 +24,7 @@ use crate::swarm::validator_message::{
 /// Maximum number of edits queued for one validator, unless a single batch is larger. Batches are
 /// shared among validators.
 const MAX_QUEUED_EDITS: usize = 1 << 17;
-/// Replica transfer rate assumed when computing a round's timeout.
+/// Replica transfer rate assumed when computing the timeout for a validator's vote.
 const MIN_TRANSFER_BYTES_PER_SECOND: u64 = 5 << 20;
 
 /// A callback that sends a request to the validator at the given list index. It resolves to `None`
@@ -70,7 +70,8 @@ struct LinkTask {
     validator: usize,
     session: SessionId,
     timeout: Duration,
-    /// Whether the validator has received every update since its last vote.
+    /// Whether the validator voted on the last proposal and has applied every batch sent since.
+    /// While this is `false`, updates are not sent.
     is_in_sync: bool,
     /// Version of the last full replica sent to the validator.
     installed_version: Option<SystemVersion>,

@@ -40,7 +40,8 @@ pub struct StreamSummary {
     pub frames: u64,
     /// `sequence` of the last frame.
     last_sequence: u64,
-    /// Whether every sequence number was received or reported as skipped by conflation.
+    /// Whether the stream has no gaps: every sequence number was either received or counted in a
+    /// frame's `skipped` field.
     pub complete: bool,
     pub x: Vec<f64>,
     pub end: Value,

@@ -47,8 +47,9 @@ impl ResidualPlot {
         lines
     }
 
-    /// Returns the top and bottom of the axis as integer powers of ten that cover all points and
-    /// the tolerance.
+    /// Returns the base-10 exponents of the top and bottom of the residual axis: integers that
+    /// cover all points and the tolerance, except that the lowest value may lie slightly below the
+    /// bottom.
     fn decades(&self) -> (f64, f64) {
         let logs = self.points.iter().map(|point| point.1.log10()).filter(|log| log.is_finite());
         let highest = logs.clone().fold(0.0, f64::max);
@@ -58,8 +59,8 @@ impl ResidualPlot {
         (highest.ceil(), bottom.min(highest.ceil() - 1.0))
     }
 
-    /// Connects the points with at least one dot per column, and with a vertical stroke where two
-    /// points share a column.
+    /// Draws the curve on an axis from `10^top` down to `10^bottom`. Connects the points with at
+    /// least one dot per column, and with a vertical stroke where two points share a column.
     fn draw(&self, dots: &mut BrailleCanvas, top: f64, bottom: f64) {
         let Some(&(last, _)) = self.points.last() else { return };
         let to_column = |iteration: u64| {

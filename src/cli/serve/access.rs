@@ -34,10 +34,15 @@ pub struct AccessArguments {
 const MIN_KEY_BYTES: usize = 20;
 
 impl AccessArguments {
-    /// Builds the authenticator, or returns `None` if authentication is off.
+    /// Builds the authenticator for a server that listens on `bound`, or returns `None` if
+    /// authentication is off.
     ///
-    /// The secret that signs session links is read from `storage`, so that nodes that share a store
-    /// accept each other's links.
+    /// The secret that signs session URLs is read from `storage`, or created there, so that nodes
+    /// that share a store accept each other's URLs.
+    ///
+    /// # Errors
+    /// Prints the error and returns exit code 2 if `WEIR_KEY` is too short, the access file or the
+    /// secret cannot be loaded, or a non-loopback address has neither keys nor `--no-auth`.
     pub fn authenticator(
         &self,
         bound: SocketAddr,

@@ -64,8 +64,8 @@ impl PersistenceArguments {
     /// Returns `None` if persistence is off.
     ///
     /// In Redis, sessions expire shortly after `max_duration`. Other nodes learn this node's
-    /// address (`bound`, unless `--advertise` is set), whether it uses HTTPS (`is_encrypted`), and
-    /// the public `key` of its links.
+    /// address (derived from `bound`, unless `--advertise` is set), whether it uses HTTPS
+    /// (`is_encrypted`), and the public `key` of its node-to-node TLS connections.
     ///
     /// # Errors
     /// Prints the error and returns exit code 2 if `--store` is invalid or cannot be opened.
@@ -140,8 +140,9 @@ fn default_storage(port: u16) -> Option<Box<dyn Storage>> {
     }
 }
 
-/// Returns the default store directory, or `None` for port 0, because a restarted server could not
-/// find the directory again.
+/// Returns the default store directory, `weir/PORT` in `$XDG_STATE_HOME` or `~/.local/state`.
+/// Returns `None` if neither that variable nor `HOME` is set, or for port 0, because a restarted
+/// server could not find the directory again.
 fn default_path(port: u16) -> Option<PathBuf> {
     let env_var = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     let state = env_var("XDG_STATE_HOME").map(PathBuf::from);

@@ -26,7 +26,8 @@ pub struct ValidatorArguments {
     /// in use [default: the key's path with the suffix .ledger]
     #[arg(long, value_name = "FILE", env = "WEIR_LEDGER", requires = "validator_key")]
     ledger: Option<PathBuf>,
-    /// Memory limit for this validator's replicas, in addition to --max-memory
+    /// Memory limit for this validator's replicas of the systems it certifies, in addition to
+    /// --max-memory
     #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_bytes, env = "WEIR_MAX_REPLICA_MEMORY")]
     pub max_replica_memory: u64,
 }

@@ -96,7 +96,8 @@ pub fn drive(
     outcome
 }
 
-/// Returns `end_reason`, unless the last step happened to converge.
+/// Returns [`EndReason::Converged`] if the residual norm already meets the solver's threshold, and
+/// `end_reason` otherwise.
 fn resolve_early_stop(solver: &mut Solver, end_reason: EndReason) -> EndReason {
     match solver.residual_norm() <= solver.residual_threshold() {
         true => EndReason::Converged,

@@ -45,7 +45,7 @@ fn parse_number(text: &str, expected: &str, is_valid: impl Fn(f64) -> bool) -> R
 }
 
 /// Runs `weir solve --entries`. Exits with code 0 if every entry reaches the requested accuracy, 1
-/// if not, and 2 for invalid input.
+/// if one does not or the computation fails, and 2 for invalid input.
 pub fn run(arguments: &SolveArguments) -> ExitCode {
     match query_entries(arguments) {
         Ok(response) => {

@@ -50,7 +50,7 @@ pub struct Network {
     unknowns: Vec<Option<u32>>,
 }
 
-/// Limit on iterative refinement steps. Each step gains at least five digits.
+/// Maximum number of iterative refinement steps. A step is expected to gain at least five digits.
 const MAX_REFINEMENTS: usize = 4;
 
 impl SolveArguments {
@@ -100,8 +100,9 @@ impl Network {
         nodes.find(|(other, _)| **other == Some(unknown)).map_or("", |(_, node)| node)
     }
 
-    /// Applies iterative refinement to `x` if the resistances are badly scaled. Returns the max
-    /// norm of the last correction, if any.
+    /// Applies iterative refinement to the potentials `x` if the resistances are badly scaled.
+    /// Returns the max norm of the last correction, or `None` if no refinement was needed or a
+    /// correction could not be computed.
     ///
     /// Summing conductances of very different magnitudes loses digits in the matrix, so the
     /// residual is computed from the edge currents instead.

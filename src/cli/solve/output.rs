@@ -9,7 +9,8 @@ use crate::cli::solve::InputError;
 use crate::cli::solve::input::is_csv;
 use crate::cli::solve::report::Report;
 
-/// Checks the output path up front, so that a bad path does not waste a solve.
+/// Checks before the solve that `path` is not a directory or an `.npz` file, and that its parent
+/// directory exists. Does not check permissions.
 pub fn check_writable(path: &Path) -> Result<(), InputError> {
     let output_error = |source: io::Error| InputError::Output { path: path.to_owned(), source };
     if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("npz")) {

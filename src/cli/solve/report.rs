@@ -67,12 +67,12 @@ const MAX_PRINTED_NODES: usize = 40;
 /// Maximum number of undetermined components in the text report.
 const MAX_PRINTED_COMPONENTS: usize = 5;
 
-/// A bound on `‖x* − x‖∞`, in the same form as in the HTTP API.
+/// A bound on `‖x* − x‖∞`, where `x*` is the exact solution, in the same form as in the HTTP API.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct BoundReport {
     kind: &'static str,
     absolute: Option<f64>,
-    /// The bound relative to `‖x*‖∞`.
+    /// The bound relative to the max norm of the exact solution.
     relative: Option<f64>,
 }
 
@@ -113,18 +113,18 @@ pub struct Report {
     /// `‖b − A x‖₂`, recomputed from the final `x`.
     residual_norm: Option<f64>,
     relative_residual: Option<f64>,
-    /// Bound on `‖x* − x‖∞`.
+    /// Bound on `‖x* − x‖∞`, where `x*` is the exact solution.
     error_bound: Option<BoundReport>,
-    /// Set if fewer than three digits of `x` are certain.
+    /// A warning, present if fewer than three significant digits of `x` can be guaranteed.
     accuracy_warning: Option<String>,
     /// Whether rounding errors keep the residual above the tolerance.
     rounding_limited: bool,
-    /// The components of `x` that a singular matrix does not determine.
+    /// The groups of unknowns that a singular matrix does not determine.
     undetermined: Vec<Undetermined>,
     /// A description and a hint for each item of `undetermined`.
     #[serde(skip)]
     undetermined_descriptions: Vec<(String, String)>,
-    /// Number of further components not listed in `undetermined`.
+    /// Number of undetermined groups omitted from `undetermined`.
     undetermined_omitted: usize,
     memory_bytes: Option<u64>,
     seconds: Option<Seconds>,

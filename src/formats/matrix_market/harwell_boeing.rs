@@ -21,11 +21,12 @@ struct Header {
     has_rhs: bool,
 }
 
-/// Reads a matrix and its right-hand side, if any, in time linear in the input.
+/// Reads a Harwell-Boeing matrix and its right-hand side, if any, in time linear in the input.
 ///
 /// # Errors
-/// Returns the first error in the input, with its line number. Input that is not Harwell-Boeing
-/// either is reported as missing the `%%MatrixMarket` header.
+/// Returns the first error in the input, with its line number. This reader is the fallback for
+/// files without a `%%MatrixMarket` header, so input that is not Harwell-Boeing is reported as
+/// missing that header.
 pub(super) fn read<R: BufRead>(
     lines: &mut LineReader<R>,
     limits: ReadLimits,
@@ -124,7 +125,8 @@ fn read_header<R: BufRead>(
     Ok(Some(Header { field, symmetry, rows, cols, entries, formats, has_rhs }))
 }
 
-/// Parses the three-letter matrix type: value type, symmetry, and assembled or elemental.
+/// Parses the three-letter matrix type: value type, symmetry, and assembled or elemental. Returns
+/// `None` if the next token is not such a code, and an error if the type is unsupported.
 fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Symmetry)>, MatrixMarketError> {
     let &[values, symmetry_code, storage] = line.next_token() else { return Ok(None) };
     let letters = [values, symmetry_code, storage].map(|letter| letter.to_ascii_uppercase());

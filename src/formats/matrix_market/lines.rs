@@ -352,7 +352,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Builds an error for an unexpected last token.
+    /// Builds a syntax error that reports the token just read, and `expected` in its place.
     pub fn syntax_error(&self, expected: String) -> MatrixMarketError {
         let found = self.describe_token();
         MatrixMarketError::Syntax {
@@ -363,7 +363,8 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Builds an error for a last token that contradicts the header.
+    /// Builds an error that reports the token just read as contradicting what the header
+    /// `declared`.
     pub fn header_mismatch(&self, declared: &'static str, hint: &'static str) -> MatrixMarketError {
         let (line, found) = (self.line_number, self.describe_token());
         MatrixMarketError::HeaderMismatch { line, declared, found, hint }

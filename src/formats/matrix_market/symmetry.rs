@@ -7,7 +7,7 @@ use super::lines::Line;
 use super::{MatrixMarketError, Symmetry, Triplets};
 
 impl Symmetry {
-    /// Returns the value of the transposed entry.
+    /// Returns the value of entry `(j, i)`, given the `value` of entry `(i, j)`.
     fn reflect(self, value: f64) -> f64 {
         match self {
             Self::General | Self::Symmetric => value,
@@ -17,7 +17,8 @@ impl Symmetry {
 }
 
 impl Triplets {
-    /// Adds the entry parsed from `line` and, unless the matrix is general, its transposed entry.
+    /// Adds the entry parsed from `line`. In a symmetric or skew-symmetric matrix, an entry below
+    /// the diagonal is also mirrored, and one above it is set aside for `merge_triangles`.
     ///
     /// # Errors
     /// Fails on a nonzero diagonal entry in a skew-symmetric matrix.

@@ -82,7 +82,8 @@ impl<'f> Archive<'f> {
         Array::read(name, file).map(Some)
     }
 
-    /// Returns the declared number of elements in the array `name`, or 0 if it does not exist.
+    /// Returns the number of elements that the declared size of the array `name` implies, or 0 if
+    /// it does not exist. Decompresses only the start of the array.
     pub fn array_len(&self, name: &str) -> Result<u64, NumpyError> {
         let Some(&member) = self.members.get(name) else { return Ok(0) };
         let mut prefix = vec![];

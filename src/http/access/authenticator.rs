@@ -378,8 +378,9 @@ impl Authenticator {
     /// Authenticates a request and charges it to the applicable quotas. Returns the identity and
     /// the state of those quotas.
     ///
-    /// An uncached token is verified only if the client address has quota left. Unauthenticated
-    /// requests are charged even if `is_rate_limited` is false.
+    /// If `is_rate_limited` is false, a valid API key, link or cached token is not charged. A
+    /// missing or invalid credential, or an uncached token, is always charged to the client
+    /// address, and the token is verified only if that address has quota left.
     ///
     /// # Errors
     /// 401 if the credential is missing or invalid, 429 if a quota is exhausted, 503 if the issuer

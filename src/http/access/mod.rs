@@ -124,7 +124,8 @@ impl Access {
         self.rule.permission.map_or(Ok(()), |permission| self.node.require(permission))
     }
 
-    /// Makes reads and updates fail unless their session contains `version`.
+    /// Makes reads and updates fail if system version `version` of their session has been lost (in
+    /// a restart or failover) or has not been reached.
     #[must_use]
     pub fn at_least(self, version: Option<SystemVersion>) -> Self {
         Self { node: self.node.at_least(version), ..self }
@@ -210,11 +211,13 @@ impl Access {
         Ok(Self { node, state: self.state.clone(), rule: self.rule, auth })
     }
 
-    /// Checks that the credential is still valid. Call this after a step that can take long, such
-    /// as reading a body or waiting for a solution.
+    /// Checks that the credential is still valid, unless the request was authenticated less than
+    /// `REVALIDATION_INTERVAL` ago. Call this after a step that can take long, such as reading a
+    /// body or waiting for a solution.
     ///
     /// # Errors
-    /// 401 if the credential has expired, was revoked or has different permissions now.
+    /// 401 if the credential has expired, was revoked or has different permissions now, 503 if its
+    /// issuer is unavailable.
     pub async fn revalidate(&self) -> Result<(), Problem> {
         let Some(auth) = &self.auth else { return Ok(()) };
         if self.clock.now().since(auth.authenticated_at) < REVALIDATION_INTERVAL {
@@ -245,8 +248,9 @@ impl Access {
         auth.authenticator.acquire_stream_permit(&auth.identity, auth.address.as_ref()).map(Some)
     }
 
-    /// Resolves when the caller loses access: its token has expired or was revoked, its API key was
-    /// removed, or its permissions have changed.
+    /// Resolves when the caller loses access: its token or link has expired or was revoked, its API
+    /// key was removed, its permissions have changed, or its issuer has been unavailable for too
+    /// long. Checks every `REVALIDATION_INTERVAL`. Never resolves if authentication is disabled.
     pub async fn revoked(self) -> Problem {
         let Some(auth) = &self.auth else { return pending().await };
         let AuthContext { authenticator, credential, identity, .. } = &**auth;

@@ -32,7 +32,8 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Time after which an issuer's key set is fetched again, so that a revoked key soon stops being
 /// trusted.
 const JWKS_CACHE_TTL: Duration = Duration::from_secs(300);
-/// Rate limit on key set fetches, because every token with an unknown key ID triggers one.
+/// Rate limit on fetches of an issuer's key set. Without it, every token with an unknown key ID
+/// would trigger a fetch.
 const JWKS_FETCH_QUOTA: Quota = Quota { requests: 5, window: Duration::from_secs(60) };
 /// How far an issuer's clock may be ahead of the local clock, in seconds.
 const MAX_CLOCK_SKEW_S: u64 = 10;

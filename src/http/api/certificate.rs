@@ -68,11 +68,12 @@ async fn certificate(
     Ok(json_with_x(response, &certificate, x))
 }
 
-/// Waits for a certification of `session` that satisfies `request`.
+/// Waits for a certification of `session` that satisfies `request`. The result has no certificate
+/// if too few validators signed.
 ///
 /// # Errors
-/// Fails if the node rejects the request, the system is unsolvable, or the caller loses access
-/// while waiting.
+/// Fails if the node rejects the request, the wait times out, the system is unsolvable, or the
+/// caller loses access while waiting.
 pub async fn certify(
     access: &Access,
     session: SessionId,

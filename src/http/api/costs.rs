@@ -43,8 +43,8 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{self, CostRequest};
 use crate::protocol::warning::Warning;
 
-/// Memory per JSON array item: at most one edit (40 to 48 bytes), plus its share of the parsed
-/// arrays (12 bytes).
+/// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
+/// of `A` or `b` (40 to 48 bytes), plus its share of the parsed arrays (12 bytes).
 const BYTES_PER_ITEM: u64 = 64;
 
 /// How long each batch of an update array waits for capacity in its session's queue.
@@ -259,8 +259,8 @@ fn strip_line_numbers(
     completed.into_iter().map(|(_, receipt, outcome)| (receipt, outcome))
 }
 
-/// If `wait_ms` is set, waits until the accepted updates are solved and sets `settled` in their
-/// receipts.
+/// If `wait_ms` is set, waits at most that long for the accepted updates to be solved, and records
+/// in each receipt's `settled` whether its update was. Feed updates get a warning instead.
 async fn wait_until_settled(
     access: &Access,
     params: &CostParams,

@@ -25,7 +25,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::status::{NodeOverview, ResidualHistoryResponse, SessionLink, SessionStatus};
 use crate::protocol::timestamp::Timestamp;
 
-/// The default and maximum lifetime of a signed link, in seconds.
+/// Default lifetime of a signed link, in seconds.
 const DEFAULT_LINK_TTL_S: u64 = 3_600;
 const MAX_LINK_TTL_S: u64 = 30 * 86_400;
 

@@ -41,9 +41,10 @@ struct SolutionParams {
     indices: Option<Vec<u32>>,
     /// Maximum time to wait for a settled solution.
     wait: Option<Duration>,
-    /// The version that the session must contain, and the one to wait for unless `settled` is set.
+    /// A system version that the session must have reached and not lost. Unless `settled` is set,
+    /// the request waits until this version is solved.
     at_least: Option<SystemVersion>,
-    /// Wait for the version that is current when the request arrives.
+    /// Whether to wait until the system version that is current when the request arrives is solved.
     settled: bool,
 }
 
@@ -124,8 +125,8 @@ async fn solution(
     Ok(json_with_x(response, &document(&result, is_settled, indices), x))
 }
 
-/// Waits for a solution that includes every update acknowledged so far, including feed updates.
-/// Returns the result and whether it is such a solution.
+/// Waits at most `wait` for a solution that includes every update acknowledged so far, including
+/// feed updates. Returns the result and whether it is such a solution.
 async fn read_current(
     access: &Access,
     session: SessionId,
@@ -222,7 +223,7 @@ fn binary_response(mut response: HttpResponseBuilder, x: Option<Arc<Vec<f64>>>) 
     response.content_type("application/octet-stream").body(SizedStream::new(size, chunks))
 }
 
-/// Returns the document without its `x`.
+/// Builds the JSON response document without `x`, which `json_with_x` appends.
 fn document(result: &ReadResult, settled: bool, indices: Option<Vec<u32>>) -> SolutionResponse<'_> {
     let ReadResult { status, state } = result;
     SolutionResponse {

@@ -98,7 +98,7 @@ impl SolveSummary {
         }
     }
 
-    /// Returns the document without its `x`.
+    /// Builds the JSON response document without `x`, which `json_with_x` appends.
     fn to_document<'a>(&'a self, session_id: SessionId, end: &'a End) -> SolveResponse<'a> {
         let (method, preconditioner) = self.method.unzip();
         let accuracy = self.solution.as_ref().and_then(|solution| solution.accuracy.clone());

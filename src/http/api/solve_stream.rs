@@ -46,7 +46,7 @@ pub const SOLVE: Endpoint = Endpoint {
     },
 };
 
-/// Adds the body, options and problems of a request that creates a session.
+/// Adds the body, options and problems of a request that creates a session to an OpenAPI operation.
 pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
     let file = json!({ "type": "string", "description": "A square matrix; `b` is all ones." });

@@ -36,7 +36,8 @@ struct FrameChunks {
     frames: FrameReceiver,
     format: StreamFormat,
     queue: VecDeque<Arc<PublishedFrames>>,
-    /// Frames that are too large for a shared encoding and are encoded incrementally.
+    /// Frames that are too large to be encoded once for all subscribers, and are encoded
+    /// incrementally instead.
     large_frames: VecDeque<Arc<Frame>>,
     frame_encoder: Option<FrameEncoder>,
     buffer: Vec<u8>,

@@ -67,8 +67,8 @@ pub fn describe_frames(operation: Operation<'_>) -> Operation<'_> {
         .header(200, "weir-session-id", "The session ID.", json!({ "type": "string" }))
 }
 
-/// Responds with 204 if no frame was missed and none will follow, which stops a browser's
-/// `EventSource`.
+/// Streams a session's frames. If a resuming client has missed no frame and none will follow,
+/// responds with 204, which stops a browser's `EventSource`.
 async fn subscribe(
     request: HttpRequest,
     path: Path<String>,
@@ -96,8 +96,8 @@ async fn subscribe(
     }
 }
 
-/// Returns an empty event stream, which makes a browser reconnect. It would give up after any
-/// status other than 200.
+/// Returns an empty event stream, which makes a browser's `EventSource` reconnect. Any status other
+/// than 200 would make it give up.
 fn empty_event_stream() -> HttpResponse {
     HttpResponse::Ok()
         .content_type("text/event-stream")
@@ -143,7 +143,8 @@ struct SubscribeOptions {
     flush_interval: Option<Duration>,
 }
 
-/// Parses the subscriber's own options. All others were set when the session was opened.
+/// Parses `from_sequence` and the options in `SUBSCRIBER_OPTIONS`. Other options are rejected,
+/// because they were set when the session was opened.
 fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem> {
     let mut pairs = query_pairs(request);
     let mut errors = FieldErrors::default();

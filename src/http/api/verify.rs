@@ -23,7 +23,8 @@ use crate::protocol::verification::{
 };
 use crate::session::messages::{Challenge, QueryError};
 
-/// Memory per JSON array item, which is at most one row index. Excludes the body itself.
+/// Upper bound on the decoded size of one JSON array item (a row index), in bytes. Excludes the
+/// body itself.
 const BYTES_PER_ITEM: u64 = 8;
 
 pub const VERIFY: Endpoint = Endpoint {

@@ -19,7 +19,7 @@ use actix_web::{Error, ResponseError};
 use crate::http::error::HttpProblem;
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// The origins that may use this server, in addition to loopback origins.
+/// The origins that may use this server, in addition to its own origin and loopback origins.
 #[derive(Debug, Clone, Default)]
 pub struct AllowedOrigins {
     /// Origins as browsers send them, such as `https://example.org`. `*` allows all.

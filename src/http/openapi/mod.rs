@@ -40,7 +40,8 @@ pub fn document(paths: Value, components: Components) -> Value {
     })
 }
 
-/// Adapts the document to a server without authentication.
+/// Removes `security` from every operation of the OpenAPI document, for a server without
+/// authentication.
 pub fn without_security(mut document: Value) -> Value {
     let paths = document["paths"].as_object_mut().into_iter().flat_map(Map::values_mut);
     let operations = paths.filter_map(Value::as_object_mut).flat_map(Map::values_mut);

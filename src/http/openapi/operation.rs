@@ -165,7 +165,8 @@ impl<'c> Operation<'c> {
         ])
     }
 
-    /// Adds `at_least` for a read that does not wait.
+    /// Adds the query parameter `at_least` for a read that fails instead of waiting if the session
+    /// does not contain that system version.
     pub fn reads_your_writes(self) -> Self {
         self.at_least("Read the session only if it contains this version.")
     }

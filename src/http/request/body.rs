@@ -26,8 +26,8 @@ pub const UNMETERED_BYTES: usize = 32 << 10;
 const INITIAL_CAPACITY: usize = 8 << 10;
 const PREALLOCATION_THRESHOLD: usize = 1 << 20;
 
-/// Minimum data rate of a body. It is measured over windows of one idle timeout, so a fast start
-/// does not excuse a later trickle.
+/// Minimum data rate of a request body. It is measured over consecutive windows as long as the idle
+/// timeout, so a fast start does not make up for a slow continuation.
 const MIN_BYTES_PER_SECOND: f64 = 10_240.0;
 
 /// Number of gzip members allowed per KiB of body, in addition to `BASE_GZIP_MEMBERS`. Without a

@@ -20,8 +20,8 @@ use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::session::prepared::PreparedSession;
 
-/// Maximum size of a body that is decoded on the HTTP thread, where that is faster than a round
-/// trip to the blocking pool.
+/// Maximum size of an uncompressed body or message that may be decoded on the HTTP thread. Up to
+/// this size, that is faster than a round trip to the blocking pool.
 pub const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
 
 /// Reads and decodes request bodies with bounded concurrency and memory.
@@ -73,8 +73,8 @@ impl RequestDecoder {
             decode_slots: Arc::new(Semaphore::new(max_concurrent)),
             queue_slots: Arc::new(Semaphore::new(max_concurrent + max_queued)),
             entries_queue_slots: Arc::new(Semaphore::new(entries::MAX_PENDING_REQUESTS)),
-            // Half of the slots, rounded up. The rest of the threads stay available for creating
-            // sessions.
+            // Entry computations get half as many slots as decoding, rounded up, so that they leave
+            // CPU time for creating sessions.
             entries_compute_slots: Arc::new(Semaphore::new(max_concurrent.div_ceil(2))),
         }
     }

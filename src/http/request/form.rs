@@ -13,8 +13,8 @@ use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
 use crate::runtime::system_files::GZIP_MAGIC;
 
-/// Maximum number of parts to read. One more than the valid names, so that an error can name the
-/// duplicate.
+/// Maximum number of form parts to read. One more than the number of valid part names, so that an
+/// error can name the extra part.
 const MAX_PARTS: usize = 4;
 
 /// The parts of a form, as received.
@@ -106,10 +106,11 @@ impl Form {
         Ok(RawRequest::Files { matrix, vector, options })
     }
 
-    /// Decompresses the parts that are gzip files.
+    /// Decompresses the `matrix` and `vector` parts if they are gzip files, each to at most
+    /// `max_bytes` bytes.
     ///
     /// # Errors
-    /// As for [`into_raw_request`](Self::into_raw_request), except that the options are not parsed.
+    /// Fails if `matrix` is missing, or if a file is invalid gzip or too large.
     pub fn inflate(self, max_bytes: usize) -> Result<InflatedForm, Problem> {
         let matrix = self.matrix.ok_or_else(|| {
             invalid_part("matrix", "a Matrix Market, Harwell-Boeing or NumPy file", "nothing")

@@ -26,7 +26,8 @@ pub fn parse_wait(value: &str, errors: &mut FieldErrors) -> Option<Duration> {
     wait
 }
 
-/// Reads the parameter `at_least`, the version that the session must contain.
+/// Reads the query parameter `at_least`, a system version that the session must have reached and
+/// not lost.
 ///
 /// # Errors
 /// 400 if it is not a version.

@@ -40,13 +40,15 @@ pub struct AbortableBody<P> {
 
 /// How chunks reach the socket.
 enum WriteMode {
-    /// Through the dispatcher, which polls for a chunk only when the client has consumed the
+    /// Through actix's dispatcher, which polls for a chunk only when the client has consumed the
     /// previous ones (HTTP/2).
     Dispatcher(ClientSocket),
-    /// Through the dispatcher, which would otherwise buffer chunks ahead: each chunk is withheld
-    /// until the kernel has accepted the previous one, as with direct writes.
+    /// Through actix's dispatcher, one chunk at a time (HTTP/1.1 over TLS, and HTTP/1.0). Each
+    /// chunk is withheld until the kernel has accepted the previous one, because the dispatcher
+    /// would otherwise buffer chunks ahead.
     Lockstep(Connection, ClientSocket, Option<oneshot::Receiver<()>>),
-    /// Directly from a separate task, which starts when the dispatcher first polls the body.
+    /// Directly to the socket, from a task that has not started yet. Becomes `Direct` when actix's
+    /// dispatcher first polls the body.
     DirectPending(Connection, ClientSocket, Framing),
     Direct(AbortOnDrop<io::Result<()>>),
 }

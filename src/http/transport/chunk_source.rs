@@ -13,8 +13,8 @@ pub const MIN_SHARED_CHUNK_BYTES: usize = 256;
 /// Number of bytes after which a stream yields to the thread's other connections. Small, because a
 /// short request needs several polls and waits for every other connection before each.
 pub const YIELD_AFTER_BYTES: usize = CHUNK_BYTES;
-/// Divisor for shared chunks when they are counted toward `YIELD_AFTER_BYTES`, because they need no
-/// encoding.
+/// Divisor for the size of a chunk that is shared between subscribers when it is counted toward
+/// `YIELD_AFTER_BYTES`. Such a chunk is cheaper to send, because it is already encoded.
 pub const SHARED_CHUNK_DISCOUNT: usize = 4;
 
 /// A producer of response body chunks.

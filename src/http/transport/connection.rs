@@ -35,7 +35,7 @@ struct ConnectionInner {
     flushed: Cell<Option<oneshot::Sender<()>>>,
 }
 
-/// The dispatcher's I/O handle to a connection.
+/// The handle through which actix's HTTP dispatcher reads from and writes to a connection.
 pub struct ConnectionIo(Rc<ConnectionInner>);
 
 /// Counts a request as open until it is dropped.

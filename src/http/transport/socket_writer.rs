@@ -51,8 +51,8 @@ impl<P: ChunkSource> SocketWriter<P> {
         Self { source, connection, client, framing, unsent: VecDeque::new(), has_ended: false }
     }
 
-    /// Collects the chunks that are ready. The flag is true if the source returned `Pending` and
-    /// will wake this task.
+    /// Collects the chunks that are ready, up to about `MAX_WRITE_BYTES`. The returned flag is true
+    /// if the source returned `Pending` and will wake this task.
     fn collect_chunks(&mut self, context: &mut Context<'_>) -> io::Result<(Vec<Bytes>, bool)> {
         let (mut chunks, mut bytes) = (vec![], 0);
         while bytes < MAX_WRITE_BYTES {
@@ -69,7 +69,8 @@ impl<P: ChunkSource> SocketWriter<P> {
         Ok((chunks, false))
     }
 
-    /// Writes `chunks` as one HTTP chunk, and queues whatever is not written immediately.
+    /// Writes `chunks` together, as one HTTP chunk if the framing is chunked, and queues whatever
+    /// is not written immediately.
     fn write(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
         let bytes: usize = chunks.iter().map(Bytes::len).sum();
         // An empty chunk would terminate the body.

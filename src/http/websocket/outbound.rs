@@ -28,8 +28,9 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::socket::{Reply, RequestEnvelope};
 use crate::protocol::stream_format::StreamFormat;
 
-/// Number of batches per subscription that are still sent before a socket closes. Enough for a full
-/// queue plus the replay of a typical history to a resuming subscriber.
+/// Number of frame batches per subscription that a closing socket still sends, as a total shared by
+/// all its subscriptions. Enough for a full queue plus the replay of a typical history to a
+/// resuming subscriber.
 const MAX_BATCHES_ON_CLOSE: usize = 8;
 
 /// Maximum length of the reason in a close frame (RFC 6455 §5.5).

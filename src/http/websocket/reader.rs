@@ -54,11 +54,11 @@ use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 const MAX_CONCURRENT_TASKS: usize = 8;
 /// Approximate number of bytes to read before the buffered messages are handled.
 const READ_BATCH_BYTES: usize = 32 << 10;
-/// Time after which a client that reads no replies is disconnected.
+/// Maximum time to wait for the client to read replies before it is disconnected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long updates wait for capacity in their session's queue.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a new subscription waits for its first frames.
+/// Maximum time to wait for a new subscription's first frames before it is confirmed.
 const FIRST_FRAMES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time between the messages of a JSON text that is split over several messages.
 const PARTIAL_JSON_TIMEOUT: Duration = Duration::from_secs(1);
@@ -580,8 +580,8 @@ impl SocketContext {
         }
     }
 
-    /// Starts forwarding a session's frames. Waits for the first frames, so that they precede the
-    /// replies to later requests.
+    /// Confirms a subscription and starts forwarding its frames. Waits up to `FIRST_FRAMES_TIMEOUT`
+    /// for the first frames, so that they precede the replies to later requests.
     async fn start_subscription(
         &self,
         envelope: &RequestEnvelope,

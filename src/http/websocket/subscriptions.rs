@@ -104,7 +104,8 @@ pub struct BatchStream {
 pub struct Batch {
     pub session: SessionId,
     pub published: VecDeque<Arc<PublishedFrames>>,
-    /// Frames that are too large for a shared encoding and are encoded incrementally.
+    /// Frames that are too large to be encoded once for all subscribers, and are encoded
+    /// incrementally instead.
     pub large_frames: VecDeque<Arc<Frame>>,
     pub receiver: Rc<RefCell<Option<FrameReceiver>>>,
 }

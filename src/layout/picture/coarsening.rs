@@ -9,7 +9,7 @@ pub(super) struct CoarseGraph {
     pub graph: Graph,
     /// The coarse node that contains each fine node.
     pub fine_to_coarse: Vec<u32>,
-    /// Number of original nodes that each coarse node represents.
+    /// Number of nodes of the original, uncoarsened graph that each coarse node represents.
     pub sizes: Vec<u32>,
 }
 

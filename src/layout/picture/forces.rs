@@ -13,7 +13,8 @@ pub(super) type Point = [f64; 2];
 
 /// Repulsive force between two nodes at distance 1. An edge of length 1 attracts with force 1.
 const REPULSION: f64 = 0.2;
-/// A cell is treated as a single body if the ratio of its side to its distance is below this value.
+/// A quadtree cell repels a node as a single body if the ratio of the cell's side to its distance
+/// from that node is below this value.
 const BARNES_HUT_THETA: f64 = 1.0;
 /// Maximum number of nodes in a quadtree leaf.
 const MAX_CELL_NODES: usize = 8;

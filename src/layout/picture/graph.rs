@@ -10,7 +10,8 @@ pub(super) struct Graph {
     /// Offsets: node `i` is adjacent to `neighbors[starts[i]..starts[i + 1]]`.
     starts: Vec<u32>,
     neighbors: Vec<u32>,
-    /// Number of original edges that each edge represents.
+    /// Number of edges of the original, uncoarsened graph that each entry of `neighbors`
+    /// represents.
     weights: Vec<u32>,
 }
 

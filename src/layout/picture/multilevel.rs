@@ -11,14 +11,14 @@ use super::coarsening::CoarseGraph;
 use super::forces::{Point, apply_forces, displacement, length};
 use super::graph::Graph;
 
-/// Iteration counts, as (maximum nodes, iterations). Small graphs determine the overall shape and
-/// get the most; large ones only refine details.
+/// Number of force-directed iterations per level, as (maximum nodes, iterations). Small graphs
+/// determine the overall shape and get the most; large ones only refine details.
 const ROUNDS: [(usize, usize); 3] = [(500, 300), (5_000, 80), (usize::MAX, 40)];
 
 /// Gap between connected components, in edge lengths.
 const MARGIN: f64 = 1.5;
 
-/// Target ratio of width to height, chosen to suit a screen.
+/// Target ratio of width to height when packing connected components, chosen to suit a screen.
 const ASPECT_RATIO: f64 = 1.6;
 
 /// The positions of the nodes of a graph.

@@ -68,8 +68,8 @@ impl Follower {
         }
     }
 
-    /// Sends the next steps of one feed to the session and waits for its verdicts. Returns `true`
-    /// if there were no new steps.
+    /// Sends the next entries of the feed with index `cursor` to the session and waits until it has
+    /// processed them. Returns `true` if there were no new entries.
     async fn advance(
         &self,
         cursor: usize,

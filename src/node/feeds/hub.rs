@@ -54,7 +54,7 @@ struct FollowedFeed {
     appended: Notify,
 }
 
-/// The cached end of a feed: every step after `start` that has been read so far.
+/// The cached end of a feed: every entry after position `start` that has been read so far.
 #[derive(Default)]
 pub struct Tail {
     start: FeedPosition,
@@ -118,8 +118,8 @@ impl FeedHub {
         Ok(head)
     }
 
-    /// Reads the next steps after position `after` from the log. The result is empty at the head of
-    /// the feed.
+    /// Reads one page of the entries after position `after` from the log, bypassing the cache. The
+    /// result is empty at the head of the feed.
     pub async fn read(
         &self,
         feed: &FeedId,
@@ -246,8 +246,8 @@ impl Log {
 }
 
 impl Tail {
-    /// Returns copies of the steps after `position`, or `None` if the tail does not reach back that
-    /// far.
+    /// Returns copies of the cached entries after `position`, or `None` if the cache does not reach
+    /// back that far.
     pub fn after(&self, position: FeedPosition) -> Option<Vec<FeedStep>> {
         let first = self.steps.partition_point(|step| step.position <= position);
         (self.start <= position).then(|| self.steps.range(first..).cloned().collect())

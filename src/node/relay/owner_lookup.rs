@@ -42,8 +42,8 @@ pub(super) struct OwnerLookup<'a> {
     relay: &'a Relay,
     session: SessionId,
     failing_since: Option<Moment>,
-    /// Owners that the request has reached. Each new owner resets the retry deadline and the
-    /// backoff.
+    /// Keys of the presumed owners that the request has been sent to. Each new one resets the retry
+    /// deadline and the backoff.
     reached: BTreeSet<PublicKey>,
     backoff: Duration,
     /// Whether the presumed owner has already replied `UnknownSession`, which is retried only once.
@@ -163,7 +163,7 @@ impl<'a> OwnerLookup<'a> {
     }
 
     /// Asks all peers for the session. Returns the first one that has it, or `None` if all deny
-    /// having it.
+    /// having it. Fails if none has it and at least one was unreachable.
     async fn broadcast_find(&self) -> Result<Option<Owner>, RelayError> {
         let Self { node, relay, session, .. } = *self;
         let find = async |peer| {

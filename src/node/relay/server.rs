@@ -147,7 +147,7 @@ impl Node {
     }
 }
 
-/// Streams frames to the requester, one batch per credit.
+/// Streams frames to the requesting node. After each batch, waits until that node asks for more.
 async fn send_frames(frames: &mut FrameReceiver, responder: &Responder) {
     let mut next = frames.initial_batch().await;
     while let Some(batch) = next {

@@ -133,7 +133,8 @@ impl Node {
     }
 
     /// Hands an acquired session that does not fit here to a peer with capacity. Returns
-    /// `OwnedElsewhere` with the new owner, or `NoCapacity` if there is no such peer.
+    /// `OwnedElsewhere` with the presumed new owner, or `NoCapacity` if the session could not be
+    /// handed off.
     pub(in crate::node) async fn hand_off(
         &self,
         session: SessionId,

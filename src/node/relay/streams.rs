@@ -32,7 +32,8 @@ use crate::swarm::message::{Operation, Response, Subscription};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::peers::Call;
 
-/// The source of one stream segment.
+/// The source of a stream's frames until the session moves or the link fails: a local session or a
+/// call to its owner.
 pub(super) enum FrameSource {
     Local(Arc<SessionHandle>),
     Peer(Call),
@@ -100,7 +101,8 @@ impl Node {
         }
     }
 
-    /// Starts a stream segment by connecting `subscriber` to `source`.
+    /// Connects `subscriber` to `source`, which then sends it frames until the session ends or
+    /// moves, or the link fails.
     pub(super) async fn attach(
         &self,
         source: FrameSource,
@@ -123,8 +125,8 @@ impl Node {
         Ok(())
     }
 
-    /// Starts the next segment as soon as the session has an owner, or ends the stream if it cannot
-    /// be resumed.
+    /// Resumes an interrupted stream at `position` as soon as the session has an owner, or ends the
+    /// stream if it cannot be resumed.
     async fn resume(
         &self,
         relay: &Relay,
@@ -160,8 +162,8 @@ impl Node {
 }
 
 impl Relay {
-    /// Forwards one segment and disconnects the subscriber if it stalls. The owner cannot detect a
-    /// stall because it does not see the socket.
+    /// Forwards the frames of one call to the owner, and disconnects the subscriber if it stalls.
+    /// The owner cannot detect a stall because it does not see the socket.
     async fn serve_segment(&self, session: SessionId, mut call: Call, subscriber: FrameSender) {
         let (environment, watch) = (&self.link_context.environment, subscriber.monitor());
         let forwarding = async {

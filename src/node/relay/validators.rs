@@ -32,8 +32,8 @@ use crate::swarm::validator::{Validator, ValidatorCall};
 use crate::swarm::validator_link::CallValidator;
 use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 
-/// A node's validator list, the verified identities of its peers, and its evidence of
-/// contradictions.
+/// A node's validator list, the verified identities of its peers, and its evidence of contradictory
+/// votes.
 pub(super) struct ValidatorRegistry {
     keys: Arc<Keyring>,
     evidence: Evidence,
@@ -219,8 +219,8 @@ impl Node {
         registry.keys.validators.all().iter().map(describe).collect()
     }
 
-    /// Returns the contradictions that this node has detected. The votes are included only if the
-    /// caller can read all tenants' sessions.
+    /// Returns the validators that this node has seen sign contradictory votes. The votes are
+    /// included only if the caller can read all tenants' sessions.
     pub fn contradictions(&self) -> Vec<Contradiction> {
         let mut cases =
             self.validator_registry().map_or_else(Vec::new, |(_, it)| it.evidence.contradictions());

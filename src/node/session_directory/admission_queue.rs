@@ -26,7 +26,7 @@ const MAX_QUEUED: usize = 16;
 /// Maximum time in the queue. An eviction takes one write of the session, limited by the speed of
 /// the storage.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Number of length-n vectors that a session may hold besides the system, `x` and `r`: the
+/// Number of length-n vectors that a session may hold besides the system, `x` and the residual: the
 /// subscribers' view, the published state, the best state and a pending change in `x`.
 const SESSION_VECTORS: u64 = 4;
 

@@ -64,7 +64,7 @@ impl SessionDirectory {
         }
     }
 
-    /// Records that a session has been evicted, and wakes its waiters.
+    /// Records that a session has been evicted, and wakes the requests waiting for the eviction.
     pub(super) fn on_evicted(&mut self, session: SessionId, evicted: EvictedSession) {
         let Some(entry) = self.sessions.get_mut(&session) else { return };
         let waiters = entry.eviction_waiters.take().unwrap_or_default();

@@ -4,12 +4,13 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::time::Duration;
 
-/// Default number of iterations between checks. In a live session, each state counts as one
-/// iteration.
+/// Default number of iterations between automatic checks. In a live session, each published state
+/// also counts as one iteration.
 pub const DEFAULT_INTERVAL: NonZeroU64 = NonZeroU64::new(100).unwrap();
 
-/// Factor applied to the interval after a successful check. The next three constants are the factor
-/// after a failed check and the bounds on the cumulative multiplier.
+/// Factor by which the check interval grows after a successful check. It shrinks by
+/// `UNVERIFIED_FACTOR` after a failed one, and stays between `MIN_MULTIPLIER` and `MAX_MULTIPLIER`
+/// times its initial length.
 const VERIFIED_FACTOR: f64 = 1.1;
 const UNVERIFIED_FACTOR: f64 = 0.8;
 const MAX_MULTIPLIER: f64 = 2.0;
@@ -44,8 +45,8 @@ pub struct CheckBudget {
     last_check_time: Duration,
 }
 
-/// Time per stored entry of a full check, which reads each entry for the product and for the
-/// digest.
+/// Estimated time per nonzero of a check of all rows, which reads each entry twice: for the product
+/// `A x` and for the row's digest.
 const TIME_PER_ENTRY: Duration = Duration::from_nanos(4);
 
 /// Checks may use at most one part in this many of an idle session's time. The share is small

@@ -14,7 +14,7 @@ pub const ENTRY_FIELDS: [&str; 4] = ["row", "col", "old_value", "new_value"];
 
 /// Maximum number of warnings per update.
 pub const MAX_WARNINGS: usize = 16;
-/// Row and column indices are 32-bit.
+/// Largest valid row or column index. Indices are 32-bit.
 const MAX_INDEX: u64 = u32::MAX as u64;
 
 const NUMBER_EXPECTED: &str = "a number";

@@ -20,7 +20,8 @@ pub struct Receipt {
     pub feed: Option<FeedName>,
     pub key: Option<UpdateKey>,
     pub warnings: Vec<Warning>,
-    /// Whether the system settled after this update. `None` unless the client asked to wait.
+    /// Whether the system, including this update, was solved when the wait ended. `None` unless the
+    /// client asked to wait.
     pub settled: Option<bool>,
     /// JSON pointer to the update within the body.
     pub pointer: String,
@@ -73,8 +74,9 @@ impl Receipt {
         self.key_problem(ProblemKind::IdempotencyConflict, expected).with_hint(NEW_KEY_HINT)
     }
 
-    /// Returns the problem for an update at or below `watermark`, where duplicates can no longer be
-    /// detected.
+    /// Returns the problem for an update whose `sequence` or `timestamp` is at or below its
+    /// sender's `watermark`, where duplicates can no longer be detected. `Watermark::MAX` means
+    /// that the session cannot track another sender.
     pub fn too_old(&self, watermark: Watermark) -> Problem {
         let expected = match (&self.key, watermark.sequence) {
             _ if watermark == Watermark::MAX => {
@@ -92,7 +94,7 @@ impl Receipt {
         )
     }
 
-    /// Returns the problem for an update whose `update_id` exceeds the capacity for tracked IDs.
+    /// Returns the problem for an update with a new `update_id` when no more IDs can be tracked.
     pub fn too_many_ids(&self) -> Problem {
         let expected =
             format!("at most {MIN_IDS} new update IDs in {} s", MIN_ID_RETENTION.as_secs());

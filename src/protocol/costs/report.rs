@@ -48,7 +48,7 @@ pub fn signed_bytes(session: SessionId, report: &CostReport) -> Vec<u8> {
     [b"weir cost report 1", &session.bits().to_be_bytes()[..], &report.signed_bytes()].concat()
 }
 
-/// Reads the next object as a report; see [`CostUpdate::read`].
+/// Reads the next object as a `cost_report`. Arguments and errors are as in [`CostUpdate::read`].
 pub(super) fn read(
     reader: &mut JsonReader<'_>,
     url_session: Option<SessionId>,
@@ -180,8 +180,8 @@ fn read_timestamp(reader: &mut JsonReader<'_>) -> Result<Option<i64>, SyntaxErro
 }
 
 impl Receipt {
-    /// Returns the problem for a rejected report, or for an update that edits entries which agents
-    /// report.
+    /// Returns the problem for a rejected cost report, or for an update that edits entries of `b`
+    /// that are controlled by agents' reports.
     pub fn report_problem(&self, error: ReportError) -> Problem {
         let field_problem = |kind, field: &str, expected: &str, found: String| {
             self.problem(kind, [(format!("/{field}"), expected.to_owned(), found)])

@@ -13,13 +13,15 @@ use crate::protocol::warning::Warning;
 /// The outcome of an update.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CostOutcome {
-    /// Applied as this version.
+    /// The update was applied to the session and produced this system version.
     Accepted(SystemVersion, Option<Persistence>),
-    /// A duplicate of the update that was applied as this version.
+    /// The update is a duplicate of the one that produced this system version, and was not applied
+    /// again.
     Duplicate(SystemVersion, Option<Persistence>),
-    /// Appended to the feed at this position.
+    /// The update was appended to a feed at this position.
     Published(FeedPosition, Option<Persistence>),
-    /// A duplicate of the update at this position in the feed.
+    /// The update is a duplicate of the one at this position in the feed, and was not appended
+    /// again.
     AlreadyPublished(FeedPosition, Option<Persistence>),
     /// Rejected; none of the edits were applied.
     Rejected(Box<Problem>),
@@ -131,8 +133,8 @@ impl<'a> CostAcknowledgement<'a> {
         }
     }
 
-    /// Appends the same JSON as the derived serializer. Written by hand for speed, because it runs
-    /// for every update.
+    /// Appends the acknowledgement as JSON, identical to the output of the derived serializer.
+    /// Written by hand for speed, because it runs for every update.
     fn write(&self, out: &mut Vec<u8>) {
         let Self {
             r#type,

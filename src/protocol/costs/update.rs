@@ -36,7 +36,8 @@ const TYPE_EXPECTED: &str = "the string \"cost_update\" or \"cost_report\"";
 #[derive(Debug, Clone, PartialEq)]
 pub struct CostUpdate {
     pub target: Target,
-    /// The edits: additions to `b`, then assignments to `b`, and assignments to entries of `A`.
+    /// The edits, in order: additions to `b`, assignments to `b`, and assignments to entries of
+    /// `A`.
     pub delta: Update,
     /// The report, if the message is a `cost_report`. In that case `delta` is empty and `source` is
     /// `None`.

@@ -41,8 +41,8 @@ pub const FIELDS: [&str; 11] = [
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct EntriesOptions {
     pub solver: EntryOptions,
-    /// Time limit, checked between steps and every few thousand matrix entries. A factorization is
-    /// not interrupted.
+    /// Time limit for computing all entries, checked between solver steps and every few thousand
+    /// matrix entries. A factorization is not interrupted.
     pub time_budget: Duration,
 }
 
@@ -406,7 +406,8 @@ fn read_valid_number(
     Ok(value)
 }
 
-/// Overwrites `slot` only if `value` is present, so that an invalid option keeps its default.
+/// Overwrites `slot` only if `value` is present, so that an invalid option keeps its previous
+/// value.
 fn set_if_some<T>(slot: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *slot = value;

@@ -26,7 +26,7 @@ pub struct EntriesResponse<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     setup: Option<EntriesSetup<'a>>,
     entries: Vec<SolutionEntry<'a>>,
-    /// Number of matrix entries read or written.
+    /// Total number of matrix entries read or written for the request.
     touched_entries: u64,
     elapsed_ms: f64,
     warnings: &'a [Warning],
@@ -53,7 +53,7 @@ enum EntryAccuracy {
 #[derive(Serialize, JsonSchema)]
 struct EntriesSetup<'a> {
     summary: &'a str,
-    /// Number of matrix entries read or written.
+    /// Number of matrix entries read or written during the setup.
     touched_entries: u64,
     elapsed_ms: f64,
 }
@@ -69,7 +69,7 @@ struct SolutionEntry<'a> {
     end: EntryOutcome,
     method: EntryMethod,
     reasons: &'a [String],
-    /// Number of matrix entries read or written.
+    /// Number of matrix entries read or written to compute this entry of the solution.
     touched_entries: u64,
     pushes: u64,
     walks: u64,
@@ -92,7 +92,7 @@ enum EntryBound {
         relative: Option<f64>,
         confidence: f64,
     },
-    /// A first-order estimate.
+    /// A first-order estimate of the error, which is not guaranteed to hold.
     Estimated {
         absolute: Option<f64>,
         relative: Option<f64>,
@@ -154,8 +154,9 @@ fn to_solution_entry(result: &EntryResult, elapsed: Duration) -> SolutionEntry<'
     }
 }
 
-/// Returns the error bound relative to `|x*_i|`, using `|x*_i| ≥ |value| − bound`. Returns `None`
-/// if that lower bound is not positive, unless `bound` is 0.
+/// Converts the absolute error `bound` of `value` into a bound relative to the exact entry, whose
+/// magnitude is at least `|value| − bound`. Returns `None` if that is not positive, unless `bound`
+/// is 0.
 fn relative_bound(value: f64, bound: f64) -> Option<f64> {
     let lower_bound = value.abs() - bound;
     let relative_bound = if bound == 0.0 { 0.0 } else { (bound / lower_bound).next_up() };

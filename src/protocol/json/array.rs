@@ -15,8 +15,9 @@ impl<'a> JsonReader<'a> {
         Ok(count.map(|_| list))
     }
 
-    /// Reads an array like [`numbers`](Self::numbers), but passes each nonzero and its position to
-    /// `emit`. Returns the length of the array, including zeros.
+    /// Reads an array of finite numbers and passes the position and value of each nonzero to
+    /// `emit`. Returns the length of the array, including zeros, or `None` if the value is not an
+    /// array. Invalid items are recorded as field errors.
     pub fn nonzeros(
         &mut self,
         mut emit: impl FnMut(usize, f64),
@@ -28,7 +29,8 @@ impl<'a> JsonReader<'a> {
         })
     }
 
-    /// Reads an array of 32-bit indices. Errors are handled as in [`numbers`](Self::numbers).
+    /// Reads an array of 32-bit indices. Each invalid item is recorded as a field error and read
+    /// as 0. Returns `None` if the value is not an array.
     pub fn indices(&mut self) -> Result<Option<Vec<u32>>, SyntaxError> {
         let mut list = Vec::with_capacity(self.estimate_array_len());
         let expected = "an integer from 0 to 4294967295";

@@ -2,7 +2,8 @@
 
 use serde::{Serialize, Serializer};
 
-/// For `skip_serializing_if`: omits a field that is 0 or `false`.
+/// For `skip_serializing_if`: returns `true` if `value` is its type's default, such as 0 or
+/// `false`.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

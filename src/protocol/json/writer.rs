@@ -94,7 +94,7 @@ impl<'a> JsonObject<'a> {
         self
     }
 
-    /// Writes `null` for `None`.
+    /// Writes a field whose value is a number, or `null` for `None`.
     pub fn optional_number(&mut self, name: &str, value: Option<f64>) -> &mut Self {
         match value {
             Some(value) => self.number(name, value),

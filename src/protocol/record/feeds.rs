@@ -31,8 +31,8 @@ pub fn feed_update_from_bytes(bytes: &[u8]) -> Result<(Update, Option<UpdateSour
     Ok((update.delta, update.source))
 }
 
-/// Wraps a record of updates together with the feed cursors after them, so that both are persisted
-/// atomically. O(bytes).
+/// Wraps a record of updates together with the session's feed cursors as of the last of those
+/// updates, so that both are persisted atomically. O(bytes).
 pub fn with_cursors(updates: &[u8], cursors: &[FeedCursor]) -> Vec<u8> {
     encode_record(KIND_WITH_CURSORS, &(Bytes::new(updates), cursors), updates.len() + 128)
 }

@@ -39,10 +39,10 @@ pub struct CostUpdate {
     /// Sends the update to all sessions that follow this feed, instead of to one session.
     pub feed: Option<FeedName>,
     /// The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix
-    /// epoch. With `update_id`, it prevents a duplicate from being applied no matter how late it
-    /// arrives.
+    /// epoch. With `update_id`, it lets the server reject a duplicate that arrives after the ID has
+    /// been forgotten.
     pub timestamp: Option<Time>,
-    /// Values to add to entries of `b`. They are applied first.
+    /// Values to add to entries of `b`. They are applied before `rhs_updates` and `matrix_updates`.
     pub delta_costs: Option<SparseVector>,
     /// New values for entries of `b`.
     #[schemars(length(max = MAX_EDITS))]
@@ -55,7 +55,8 @@ pub struct CostUpdate {
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub source_node: Option<String>,
     pub sequence: Option<u64>,
-    /// A unique ID for the update, as an alternative to `sequence`.
+    /// An ID for the update that is unique within `source_node`, for use as an idempotency key
+    /// instead of `sequence`.
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub update_id: Option<String>,
     pub propagation_depth: Option<u32>,
@@ -64,7 +65,7 @@ pub struct CostUpdate {
 }
 
 impl CostUpdate {
-    /// Returns an update of both `b` and `A`.
+    /// Returns an example update of both `b` and `A`.
     pub fn example() -> Value {
         json!({
             "delta_costs": { "indices": [0, 2], "values": [0.01, -0.003] },
@@ -118,18 +119,18 @@ pub struct CostReport {
     pub session_id: Option<SessionId>,
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub node_id: String,
-    /// Milliseconds since 1970, or RFC 3339. A report that is older than the agent's latest is
-    /// rejected.
+    /// The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix
+    /// epoch. A report that is older than the agent's latest is rejected.
     #[schemars(extend("minimum" = 0, "maximum" = MAX_TIMESTAMP_MS))]
     pub timestamp: Option<Time>,
     /// Distinct entries of `b`, and the agent's values for them.
     pub local_costs: Option<SparseVector>,
-    /// Withdraws all earlier values of the agent.
+    /// Whether to withdraw all values that the agent has reported earlier.
     pub withdraw: Option<bool>,
     /// The weight of the report when values are merged; 1 by default.
     #[schemars(range(min = 0, max = 1))]
     pub computation_confidence: Option<f64>,
-    /// Accepted, but not used.
+    /// The agent's network latency. Accepted for compatibility, but has no effect.
     pub network_latency: Option<f64>,
     /// Ed25519 signature of the report, in hexadecimal. Required if the server has a fixed list of
     /// agents.
@@ -144,15 +145,15 @@ pub struct JoinRequest {
     pub node_id: String,
     /// Ed25519 public key, in hexadecimal.
     pub public_key: Hex<32>,
-    /// Validated, but not used.
+    /// The agent's roles. Accepted for compatibility, but has no effect.
     pub roles: Option<Vec<String>>,
-    /// Validated, but not used.
+    /// The agent's capacity. Accepted for compatibility, but has no effect.
     #[schemars(range(min = 0))]
     pub capacity: Option<f64>,
 }
 
 impl JoinRequest {
-    /// Returns a request with a valid key.
+    /// Returns an example request with a valid public key.
     pub fn example() -> Value {
         let key = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a";
         json!({ "node_id": "meter-7", "public_key": key })

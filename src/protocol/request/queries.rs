@@ -28,7 +28,7 @@ pub struct EntriesRequest {
 }
 
 impl EntriesRequest {
-    /// Returns a request for the middle entry of a small system.
+    /// Returns an example request for the middle entry of a small system.
     pub fn example() -> Value {
         let matrix = json!([[4, -1, 0], [-1, 4, -1], [0, -1, 4]]);
         json!({ "matrix": matrix, "vector": [1, 2, 3], "entries": [1], "accuracy": 1e-6 })
@@ -51,8 +51,8 @@ pub struct EntriesOptions {
     /// Zero-based indices of the entries to compute.
     #[schemars(transform = non_null, length(min = 1, max = MAX_ENTRIES))]
     pub entries: Option<Vec<u32>>,
-    /// The largest acceptable error bound, either relative to the entry or absolute. A plain number
-    /// is relative.
+    /// The target error bound for each entry, either relative to the entry or absolute. A plain
+    /// number is relative.
     #[schemars(extend("default" = 1e-3))]
     pub accuracy: Option<Accuracy>,
     /// The probability with which each error bound must hold. If omitted, bounds are proven where
@@ -62,7 +62,8 @@ pub struct EntriesOptions {
     /// Seed for the random walks, which are used only if `confidence` is set.
     #[schemars(extend("default" = defaults().solver.seed))]
     pub seed: Option<u64>,
-    /// Limit on the number of matrix entries read.
+    /// Limit on the number of matrix and factor entries read or written. A full solve checks it
+    /// only between steps.
     #[schemars(range(min = 1), extend("default" = defaults().solver.max_entries))]
     pub max_touched_entries: Option<u64>,
     /// Time limit, in milliseconds. When it expires, the best estimates so far are returned.
@@ -95,12 +96,13 @@ pub enum Accuracy {
 #[schemars(inline, extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 1))]
 pub struct Fraction(pub f64);
 
-/// The rows of a session's residual to recompute: a random sample, `rows`, or all of them.
+/// A request to verify a session's `x` by recomputing rows of the residual `b − A x`: a random
+/// sample (the default), the given `rows`, or all rows (`exhaustive`).
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
 pub struct VerifyRequest {
     pub session_id: SessionId,
-    /// Number of random probes, each of up to 100 rows.
+    /// Number of probes. Each probe checks a random sample of up to 100 rows.
     #[schemars(range(min = 1, max = MAX_PROBES), extend("default" = DEFAULT_PROBES))]
     pub probe_count: Option<u32>,
     #[schemars(length(min = 1, max = MAX_ROWS))]
@@ -114,7 +116,8 @@ pub struct VerifyRequest {
     /// certificate is fresh.
     #[schemars(length(max = MAX_NONCE_CHARS))]
     pub nonce: Option<String>,
-    /// Maximum time to wait for a solved state and for all validators, in milliseconds.
+    /// With `certificate`: the maximum time to wait for a solved state and for the validators'
+    /// votes, in milliseconds.
     #[schemars(range(min = 1, max = MAX_TIMEOUT.as_millis() as u64))]
     #[schemars(extend("default" = DEFAULT_TIMEOUT.as_millis() as u64))]
     pub wait_ms: Option<u64>,
@@ -124,7 +127,7 @@ pub struct VerifyRequest {
 }
 
 impl VerifyRequest {
-    /// Returns a request for a random sample.
+    /// Returns an example request that checks a random sample of rows.
     pub fn example() -> Value {
         json!({ "session_id": "6f9f1c9e-5b0a-4c7e-8f57-0c9d7a1b2c3d", "probe_count": 20 })
     }

@@ -16,8 +16,9 @@ pub struct SocketRequest {
     pub message: SocketMessage,
     /// A client-chosen ID that is echoed in the response.
     pub request_id: Option<RequestId>,
-    /// For `subscribe`, `verify`, `cost_update` and `cost_report`: the request fails with
-    /// `update-lost` if the update that produced this version was lost.
+    /// A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request
+    /// fails with `update-lost` if the update that produced this version was lost in a crash or
+    /// failover.
     pub at_least: Option<u64>,
 }
 

@@ -26,7 +26,7 @@ pub struct SolveRequest {
 }
 
 impl SolveRequest {
-    /// Returns a request whose solution is `[2.5, 4, 3.5]`.
+    /// Returns an example request whose solution is `[2.5, 4, 3.5]`.
     pub fn example() -> Value {
         let options = json!({ "tolerance": 1e-8 });
         json!({ "matrix": Matrix::example(), "vector": [1, 2, 3], "method": "hybrid", "options": options })
@@ -78,8 +78,8 @@ impl Matrix {
     }
 }
 
-/// The arrays of a sparse matrix. Their names determine the format; `format` and `nnz` are checked
-/// against them.
+/// A matrix given by its dimensions and the arrays in `data`. The names of the arrays determine the
+/// storage format; `format` and `nnz` are only checked against them.
 #[derive(JsonSchema)]
 pub struct MatrixObject {
     #[schemars(transform = non_null)]
@@ -87,7 +87,8 @@ pub struct MatrixObject {
     #[schemars(transform = non_null)]
     pub cols: Option<u32>,
     pub nnz: Option<u64>,
-    /// `csr`, `csc`, `coo` or `dense`.
+    /// The storage format: `csr`, `csc`, `coo` or `dense`. If it does not match the arrays, it is
+    /// ignored with a warning.
     pub format: Option<String>,
     pub data: MatrixData,
 }
@@ -132,19 +133,21 @@ pub enum MatrixValues {
 #[derive(JsonSchema)]
 pub struct Options {
     pub method: Option<MethodName>,
-    /// Chosen automatically by default. `ilu` is ILU(0), or IC(0) with `cg`. `amg` is algebraic
-    /// multigrid, for heat, network and diffusion problems.
+    /// The preconditioner, chosen automatically by default. `ilu` is ILU(0), or IC(0) with `cg`.
+    /// `amg` is algebraic multigrid, for heat, network and diffusion problems.
     pub preconditioner: Option<PreconditionerName>,
     pub sweep: Option<Sweep>,
     /// Relative residual tolerance. The solve has converged when `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`
-    /// and each row's residual is also small relative to that row's own scale, or when the residual
-    /// is at the rounding floor.
+    /// and each row's residual is also small relative to that row's own scale, or when rounding
+    /// errors prevent a smaller residual.
     #[schemars(extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 1))]
     #[schemars(extend("default" = defaults().solve.tolerance))]
     pub tolerance: Option<f64>,
-    /// Live sessions only. After an update, each row's residual must be at most this fraction of
-    /// the update's mean absolute change, or at the rounding floor. 0 disables this criterion:
-    /// updates are then cheaper, but those below `tolerance` do not change `x`.
+    /// A second tolerance for live sessions, so that small updates are not lost below `tolerance`.
+    /// After an update, each row's residual must be at most this fraction of the mean absolute
+    /// change that the update made to the residuals of the rows it touched, or as small as rounding
+    /// errors allow. 0 disables this criterion: updates are then cheaper, but those below
+    /// `tolerance` do not change `x`.
     #[schemars(range(min = 0), extend("exclusiveMaximum" = 1))]
     #[schemars(extend("default" = defaults().solve.update_tolerance))]
     pub update_tolerance: Option<f64>,
@@ -166,7 +169,8 @@ pub struct Options {
     /// more is rejected.
     #[schemars(range(min = 1), extend("default" = defaults().solve.max_memory_bytes))]
     pub max_memory_bytes: Option<u64>,
-    /// Time limit for the solve, in milliseconds. It is checked between steps.
+    /// Time limit for the whole session, including a live one, in milliseconds. It is checked
+    /// between solver steps.
     #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
     /// Maximum number of entries of `x` per `iteration_update` frame; 16 by default. With `all`, a
@@ -226,7 +230,7 @@ fn defaults() -> RequestOptions {
     RequestOptions::default()
 }
 
-/// Returns the names of the aggregations, and `null`.
+/// Returns the valid values of `cost_aggregation`, including `null`.
 fn aggregations() -> Vec<Option<&'static str>> {
     CostAggregation::ALL.into_iter().map(|it| Some(it.as_str())).chain([None]).collect()
 }

@@ -65,7 +65,7 @@ struct FileContents {
     end: u64,
     /// Whether an incomplete record follows `end`.
     is_truncated: bool,
-    /// Whether the data after `end` is corrupt, or synced data is missing.
+    /// Whether the data after the last complete record is corrupt, or synced data is missing.
     is_corrupt: bool,
 }
 

@@ -48,8 +48,8 @@ const PART_BYTES: usize = 16 << 20;
 const NODES_KEY: &str = "weir:nodes";
 const SECRET_KEY: &str = "weir:secret";
 
-/// Entry number of a session's end marker. It is the largest in its epoch, so no write can follow
-/// it.
+/// Entry number of a session's end marker. It is the largest possible, so no write in the same
+/// epoch can follow it.
 const END_NUMBER: u64 = u64::MAX;
 
 /// Timeout for probing whether another server is running at this node's address.

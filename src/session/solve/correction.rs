@@ -33,8 +33,8 @@ impl Solve {
         None
     }
 
-    /// Verifies every row of a converged state, if verification is enabled. Revokes the outcome if
-    /// the system was corrupted during the solve.
+    /// Verifies every row of a converged state, if verification is enabled. Returns `outcome`, or a
+    /// stop with `StopReason::Corrupted` if rows of the system were corrupted during the solve.
     pub(super) fn verify_outcome(
         &mut self,
         outcome: Outcome,

@@ -36,7 +36,8 @@ impl Solve {
         self.since_publish.work += work;
     }
 
-    /// Returns the last state that a quantum published.
+    /// Returns the version and residual norm of the last state in a quantum's `report`, or `None`
+    /// if it published no state.
     pub fn last_state(&self, report: &QuantumReport) -> Option<PublishedState> {
         let state = report.reports.iter().rev().find_map(|report| match report {
             Report::State(state) => Some(state),

@@ -18,8 +18,10 @@ use crate::runtime::storage::NodeAddress;
 use crate::session::query::Query;
 use crate::session::solve::Solve;
 
-/// A request to run a solve for about `budget`, or for one step if that takes longer. It carries
-/// the solve itself.
+/// A request to run a solve on a worker for one time slice. It carries the solve itself.
+///
+/// The slice lasts about `budget`. It may be longer if no other work is waiting, or if a single
+/// step takes longer.
 pub struct Quantum {
     pub session: SessionId,
     pub solve: Box<Solve>,
@@ -93,8 +95,8 @@ pub enum UpdateVerdict {
     Rejected(Vec<UpdateError>),
     /// Not applied: a different update with the same idempotency key produced this version.
     KeyConflict { system_version: SystemVersion },
-    /// Not applied: the update is at or before this watermark, where the session can no longer
-    /// detect duplicates.
+    /// Not applied: the update's sequence number or timestamp is at or below this watermark, up to
+    /// which the sender's keys have expired and duplicates can no longer be detected.
     TooOld(Watermark),
     /// Not applied: the idempotency table is full, so a retry could be applied twice.
     TooManyIds,

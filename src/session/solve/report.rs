@@ -55,7 +55,7 @@ pub struct StateReport {
     pub changes: ChangedEntries,
     /// Mean time per iteration since the last published state.
     pub iteration_time: Duration,
-    /// Floating-point operations since the session opened.
+    /// Floating-point operations since the session was opened or last restored.
     pub flops: u64,
     /// Additional fields for a live session.
     pub live: Option<LiveReport>,

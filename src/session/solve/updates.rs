@@ -45,8 +45,8 @@ impl Solve {
         (verdicts, accepted)
     }
 
-    /// Applies one update, unless it is a duplicate or invalid. In that case the error is its
-    /// verdict.
+    /// Applies one update or agent report and returns its record for the log. If it is a duplicate
+    /// or is rejected, the error is its verdict.
     fn apply_update(
         &mut self,
         sourced: SourcedUpdate,
@@ -71,7 +71,8 @@ impl Solve {
         Ok(UpdateRecord { delta: update, report, source, version })
     }
 
-    /// Checks that an update is new and edits no entry that agents report.
+    /// Checks that an update has not been applied before and edits no entry of `b` that agents
+    /// report. Also reserves capacity for its idempotency key.
     fn admit(
         &mut self,
         update: &Update,

@@ -23,9 +23,10 @@ pub struct CertificationState {
     /// Whether the coordinator has been sent the current state.
     coordinator_has_state: bool,
     consensus: SwarmConsensus,
-    /// The consensus reported in the last iteration update.
+    /// The consensus reported in the last `iteration_update` frame.
     published: SwarmConsensus,
-    /// A token of which the coordinator holds one clone per waiting client.
+    /// Counts the clients that are waiting for a certificate: the coordinator holds one clone of
+    /// this `Arc` for each.
     waiters: Arc<()>,
 }
 
@@ -39,7 +40,8 @@ impl CertificationState {
         quorum_size(self.validators) as f64 / self.validators as f64
     }
 
-    /// Returns the fraction of validators that confirmed the state in the last ballot.
+    /// Returns the fraction of validators that confirmed the state in the last ballot (round of
+    /// voting).
     pub fn agreement(&self) -> f64 {
         self.consensus.agreement_level
     }

@@ -22,7 +22,8 @@ pub struct Corrections {
     pending: Option<Drift>,
     /// The drift that the quantum in flight is correcting.
     in_flight: Option<Drift>,
-    /// Whether the method was switched or restarted, which makes earlier samples irrelevant.
+    /// Whether the method was switched or a correction was applied since residuals were last sent
+    /// to the drift detector, which makes the earlier ones irrelevant.
     is_new_run: bool,
 }
 
@@ -36,8 +37,8 @@ impl Corrections {
         self.corrector.reset_escalation();
     }
 
-    /// Starts a new run after a method switch or restart, and discards drift inferred from the old
-    /// residuals.
+    /// Starts a new series of residual samples after a method switch or a correction, and discards
+    /// pending drift inferred from the old residuals.
     fn begin_run(&mut self) {
         self.is_new_run = true;
         self.pending.take_if(|pending| matches!(pending.kind, DriftKind::Trend | DriftKind::Gap));
@@ -89,8 +90,8 @@ impl State {
         }));
     }
 
-    /// Records the faulty rows that a probe found as drift. Returns whether a correction is now
-    /// pending.
+    /// Records the faulty rows that a probe found as drift. Returns whether drift was recorded,
+    /// which requires faulty rows and a running session.
     pub(super) fn record_faults(&mut self, probe: &ProbeResult) -> bool {
         let ProbeResult { claim, verdict, .. } = probe;
         let faults = verdict.faults;

@@ -31,7 +31,7 @@ enum EvictionStage {
     Idle,
     /// Eviction has started, and the checkpoint is being written.
     Checkpointing,
-    /// The close marker is being written.
+    /// The close marker, which records the sequence number of the last frame, is being written.
     Closing,
 }
 
@@ -45,8 +45,8 @@ impl EvictionState {
         }
     }
 
-    /// Returns whether the close marker has been sent. The session must then publish nothing but
-    /// its `end` frame.
+    /// Returns whether the close marker, which records the sequence number of the last frame, has
+    /// been sent to the store. The session must then publish nothing but its `end` frame.
     pub fn is_closing(&self) -> bool {
         self.stage == EvictionStage::Closing
     }
@@ -110,8 +110,9 @@ impl State {
         self.schedule_idle_check();
     }
 
-    /// Returns whether the session is idle, has no subscribers and is fully persisted. An attached
-    /// session is never evictable, because it waits for its subscriber.
+    /// Returns whether the session has no work, subscribers or readers and is fully persisted. A
+    /// session that was opened for a subscriber is never evictable, because it waits for that
+    /// subscriber.
     fn is_evictable(&self) -> bool {
         self.is_quiescent()
             && self.published.subscribers == 0

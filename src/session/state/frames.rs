@@ -44,8 +44,8 @@ impl State {
         ]);
     }
 
-    /// Returns the signal that a live session's state solves the current or an earlier version.
-    /// Each version is signaled at most once, in increasing order.
+    /// Returns a convergence signal if `report` is a live session's state that solves the current
+    /// or an earlier version. Each version is signaled at most once, in increasing order.
     pub(super) fn convergence_signal(&mut self, report: &Report) -> Option<FrameBody> {
         let Report::State(StateReport { live: Some(live), .. }) = report else {
             return None;
@@ -156,8 +156,8 @@ impl State {
         IterationUpdate { verification, swarm_consensus, ..update }
     }
 
-    /// Publishes the `restored` frame. An attached session then ends unless a subscriber reconnects
-    /// in time.
+    /// Publishes the `restored` frame. A session that was opened for a subscriber then ends unless
+    /// one reconnects in time.
     pub(super) fn publish_restored(&mut self, restored: &session::messages::RestoredState) {
         let (durable_version, epoch) = (restored.durable_version, restored.epoch);
         self.record(Event::SessionRestored { session: self.id, durable_version, epoch });

@@ -154,7 +154,8 @@ impl State {
         );
     }
 
-    /// Serves a read now if possible, and otherwise queues it.
+    /// Serves a read now if possible, and otherwise queues it. Rejects it if the session was
+    /// evicted or too many readers are waiting.
     pub(super) fn on_read(
         &mut self,
         min_version: Option<SystemVersion>,

@@ -26,7 +26,8 @@ impl State {
         self.effects.push(Effect::Subscribe { subscription, subscribe, is_late });
     }
 
-    /// Queues a late subscriber for the part of its catch-up that needs the solve.
+    /// Queues a subscriber that joined after the session opened. Its catch-up is completed as soon
+    /// as no worker holds the solve.
     pub(super) fn on_late_join(&mut self, joiner: LateJoiner) {
         self.late_joiners.push(joiner);
         self.serve_late_joiners();
@@ -37,16 +38,19 @@ impl State {
         self.effects.push(Effect::SetTimer(Timer::Linger, linger));
     }
 
-    /// If the solve is local, sends late subscribers the snapshot on which subsequent iteration
-    /// updates build.
+    /// Completes the catch-up of queued late subscribers, with a snapshot of `x` where one is
+    /// needed. Does nothing unless the session holds the solve.
     pub(super) fn serve_late_joiners(&mut self) {
         if self.lifecycle.solve().is_some() {
             self.catch_up_late_joiners(true);
         }
     }
 
-    /// Completes the catch-up of late subscribers. If `with_state` is set, lossless subscribers and
-    /// those with a gap also receive a snapshot.
+    /// Completes the catch-up of subscribers that joined after the session opened, with a `gap`
+    /// frame for those that missed frames.
+    ///
+    /// If `with_state` is set, a subscriber first receives a snapshot of `x` if the stream carries
+    /// every changed entry, or if it missed frames and requested the solution.
     pub(super) fn catch_up_late_joiners(&mut self, with_state: bool) {
         let is_lossless = self.stream.max_x_partial_entries == PartialXLimit::All;
         for joiner in std::mem::take(&mut self.late_joiners) {
@@ -78,7 +82,8 @@ impl State {
         self.effects.push(Effect::SetTimer(Timer::Heartbeat, next));
     }
 
-    /// Reports to subscribers at once that their state may be stale, or that it is current again.
+    /// Sends subscribers an immediate heartbeat to report that another node may have owned the
+    /// session for `outdated_ms`, or, with `None`, that ownership is confirmed again.
     pub(super) fn mark_outdated(&mut self, outdated_ms: Option<u32>) {
         self.published.outdated_ms = outdated_ms;
         if self.published.subscribers > 0 && !self.has_ended() {

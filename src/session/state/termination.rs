@@ -24,8 +24,8 @@ use crate::session::state::summary::{milliseconds, to_solution};
 use crate::session::state::{CONSECUTIVE_STATES, State};
 
 impl State {
-    /// Ends the session now if the solve is local or in a long setup, and otherwise when the solve
-    /// returns.
+    /// Ends the session. If a worker is iterating, the end is deferred until the solve returns; a
+    /// long setup is not waited for.
     pub(super) fn request_end(&mut self, reason: EndReason) {
         match &self.lifecycle {
             Lifecycle::Ended { .. } => {}
@@ -70,8 +70,9 @@ impl State {
 
     /// Handles a worker panic, in which the solve is lost.
     ///
-    /// A persisted session is evicted, to be restored on demand. If it has not been solved since it
-    /// was opened or last restored, it ends instead, to avoid a crash loop.
+    /// A persisted session is evicted, to be restored on demand. It ends instead if it was already
+    /// ending (`pending_reason`) or, to avoid a crash loop, if it has not been solved since it was
+    /// opened or last restored. A session that is not persisted always ends.
     pub(super) fn end_with_failure(
         &mut self,
         failure: &WorkerFailure,
@@ -95,8 +96,8 @@ impl State {
         }
     }
 
-    /// Evicts the session immediately. A local solve is checkpointed first, because the store may
-    /// have lost data without that being detected yet.
+    /// Evicts the session immediately. If the session holds the solve, it writes a checkpoint
+    /// first, because the store may have lost data without that being detected yet.
     pub(super) fn evict_now(&mut self) {
         self.effects.insert(0, Effect::MarkDeparted);
         self.cancel_eviction();
@@ -241,10 +242,10 @@ impl State {
         solve + solution.as_ref().map_or(0, |state| 8 * state.x.len() as u64)
     }
 
-    /// Returns the state to retain after the end, if the solve is local.
+    /// Returns the solution to retain after the session ends.
     ///
-    /// Returns `None` if the state could no longer be read on this node, or if the system was
-    /// corrupted, so that `x` solves the wrong problem.
+    /// Returns `None` if the session does not hold the solve, if the solution could no longer be
+    /// read on this node, or if the system was corrupted, so that `x` solves the wrong problem.
     fn final_state(&mut self, reason: EndReason) -> Option<SolutionState> {
         match reason {
             EndReason::Draining

@@ -49,8 +49,8 @@ impl VerificationState {
         }
     }
 
-    /// Returns the last verification result, with `verified` cleared unless the current state is
-    /// settled.
+    /// Returns the last verification result, with `verified` cleared unless the current state meets
+    /// its tolerance (`is_settled`).
     pub fn last(&self, is_settled: bool) -> Option<LastVerification> {
         self.last.map(|last| LastVerification { verified: last.verified && is_settled, ..last })
     }

@@ -53,7 +53,8 @@ impl Client {
         }
     }
 
-    /// Checks, when the client is done, that any injected memory fault was detected.
+    /// Checks, when the client is done, that an injected memory fault was reported to it. A live
+    /// session with `costs` is allowed two memory check intervals to detect the fault.
     pub(super) fn check_corruption_detected(&self, last: &FrameBatch) {
         let session = last.frames().next().map(|frame| frame.session_id);
         let corrupted_for = session.and_then(|session| self.corrupted_for(session));

@@ -17,7 +17,8 @@ const RESTART_DELAY: Duration = Duration::from_millis(100);
 const RECOVERY_MARGIN: Duration = Duration::from_millis(500);
 
 impl Machine {
-    /// Injects each of `faults` at its scheduled time.
+    /// Injects `faults` in order, each at its scheduled time. A crash, restart or power loss delays
+    /// later faults until the node is running again.
     pub async fn run_faults(&self, faults: Vec<NodeFault>) {
         for fault in faults {
             let now = self.clock().now().since(Default::default());

@@ -115,8 +115,8 @@ impl ChangeTracker {
     }
 }
 
-/// Retains the `count` largest changes and returns the smallest of them. Ties are broken by index,
-/// so the result is deterministic.
+/// Retains the `count` largest changes and returns the magnitude of the smallest one retained. Ties
+/// are broken by index, so the result is deterministic.
 fn retain_largest(changes: &mut Vec<Candidate>, count: usize) -> f64 {
     changes.select_nth_unstable_by(count - 1, |a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
     changes.truncate(count);

@@ -48,10 +48,11 @@ macro_rules! either {
 
 /// Fine-grained control of a [`Solver`].
 ///
-/// A solver begins with a cold solve and becomes *live* with its first update or with
-/// [`go_live`](Self::go_live). [`Solver::step`] is a loop over [`next`](Self::next),
+/// A solver begins with a *cold solve* (a solve from scratch) and becomes *live* with its first
+/// update or with [`go_live`](Self::go_live). [`Solver::step`] is a loop over [`next`](Self::next),
 /// [`advance`](Self::advance) and [`install_setup`](Self::install_setup). A server runs that loop
-/// itself, to report progress and to run setups on other threads.
+/// itself, to report progress and to run *setups* (building a factorization or preconditioner) on
+/// other threads.
 pub trait SolverExt: Sized {
     /// Creates a solver for a system that the caller has already analyzed.
     ///
@@ -68,7 +69,8 @@ pub trait SolverExt: Sized {
     /// Returns the mode that the solver was created with.
     fn mode(&self) -> Mode;
 
-    /// Counts versions from `version` instead of 0. Call it before the first step or update.
+    /// Numbers the versions of the system from `version` instead of 0. Call it before the first
+    /// step or update.
     fn set_initial_version(&mut self, version: u64);
 
     /// Lowers the memory limit for factorizations to `max_bytes`. Call it before the first step.
@@ -85,8 +87,8 @@ pub trait SolverExt: Sized {
     /// update or the next [`install_setup`](Self::install_setup).
     fn next(&self) -> Option<NextStep>;
 
-    /// Refreshes [`next`](Self::next). Call it after a batch of updates or after measuring the
-    /// residual.
+    /// Recomputes the prediction that [`next`](Self::next) returns. Call it after a batch of
+    /// updates or after measuring the residual. Does nothing before the solver is live.
     fn replan(&mut self);
 
     /// Performs one unit of work and reports it to `timer`. The caller must check the cancel token
@@ -105,21 +107,24 @@ pub trait SolverExt: Sized {
         timer: &mut dyn Timer,
     ) -> StepReport;
 
-    /// Returns whether a cold solve is about to detach a setup or is waiting for one.
+    /// Returns whether a cold solve is about to hand a setup to the caller as a background job
+    /// ([`StepReport::Detached`]), or is waiting for the result of one.
     fn is_detaching(&self) -> bool;
 
-    /// Converts the cold solve, finished or not, into a live solve. The first call takes O(nnz).
+    /// Converts the cold solve, finished or not, into a live solve, which accepts updates. The
+    /// first call takes O(nnz).
     ///
     /// # Errors
-    /// Fails only in [`Mode::Once`], for a system that had to be scaled.
+    /// Fails only in [`Mode::Once`], for a system that had to be scaled or has too many nonzeros
+    /// for a live solve.
     fn go_live(&mut self) -> Result<(), Error>;
 
     /// Returns whether the solver is live.
     fn is_live(&self) -> bool;
 
-    /// Returns whether the given number of pending edits should wait until the current run has
-    /// settled the system. Otherwise a steady stream of updates could prevent every run from
-    /// finishing.
+    /// Returns whether the caller should hold back a batch of `edits` pending edits while the
+    /// current version is being solved. Otherwise a steady stream of updates could prevent every
+    /// solve from finishing. Only large batches are deferred, and only for a limited time.
     fn should_defer(&self, edits: usize) -> bool;
 
     /// Frees the memory that is needed only for further solving. The solver can still be read, but
@@ -149,7 +154,8 @@ pub trait SolverExt: Sized {
     /// Returns the work statistics that a live solver has accumulated since the last call.
     fn take_work_stats(&mut self) -> WorkStats;
 
-    /// Returns the entries of `x` that changed most since `tracker` last saw it. O(n).
+    /// Returns the entries of `x` that differ most from the values that `tracker` last published,
+    /// up to its limit, and marks them as published. O(n).
     fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries;
 
     /// Returns the predicted work of calling [`Solver::residual_norm`] and [`Solver::error_bound`].
@@ -173,8 +179,8 @@ pub trait SolverExt: Sized {
     /// Returns the largest residual norm at which the system is considered solved.
     fn residual_threshold(&self) -> f64;
 
-    /// Returns the value of `‖x‖∞` that scales the per-row convergence test. O(n) before the solver
-    /// is live, then O(1).
+    /// Returns the value of `‖x‖∞` that scales the per-row convergence test. Before the solver is
+    /// live, it is exact and takes O(n); afterward it is a lower bound and takes O(1).
     fn x_max(&mut self) -> f64;
 
     /// Returns the solver's memory usage in bytes.
@@ -183,8 +189,8 @@ pub trait SolverExt: Sized {
     /// Returns the additional memory, in bytes, that the next unit of work is predicted to need.
     fn next_step_bytes(&self) -> u64;
 
-    /// Returns a solver that computes single entries more accurately than the current `x`. Makes
-    /// this solver live.
+    /// Returns a solver that computes single entries of `x` to the accuracy that `options`
+    /// requests, starting from the current `x`. Makes this solver live.
     ///
     /// # Errors
     /// Same as [`go_live`](Self::go_live).
@@ -201,8 +207,9 @@ pub trait SolverExt: Sized {
     /// independently of any cached value. The function panics for a row that is out of range.
     fn probe(&mut self) -> Box<dyn Fn(usize) -> RowProbe + '_>;
 
-    /// Returns the largest relative gap between the tracked and the measured residual since the
-    /// last call.
+    /// Returns the largest gap, since the last call, between the incrementally tracked residual and
+    /// the residual recomputed from `b − A x`, net of rounding errors. The gap is relative to the
+    /// tracked norm in a cold solve, and to the residual threshold in a live solve.
     fn take_gap(&mut self) -> f64;
 
     /// Returns whether a growing residual norm means that the current method diverges.
@@ -218,7 +225,7 @@ pub trait SolverExt: Sized {
     fn correct(&mut self, correction: Correction) -> Result<Option<CorrectionReport>, StopReason>;
 
     /// Marks a cold solve that failed verification as stopped with `reason`, and returns the new
-    /// outcome.
+    /// outcome. A live solver is left unchanged, and the result is `Outcome::Stopped(reason)`.
     fn revoke(&mut self, reason: StopReason) -> Outcome;
 
     /// Injects a memory fault, for simulation.

@@ -36,18 +36,20 @@ pub struct Dominance {
     /// satisfies `‖x* − x‖∞ ≤ max |r_i| / g_i ≤ ‖r‖∞ / min_gap` up to rounding (Ahlberg and Nilson;
     /// Varah).
     pub min_gap: f64,
-    /// Index of the row or column with the smallest gap.
+    /// Index of the row or column with the smallest dominance gap `|a_ii| − Σ_{j≠i} |a_ij|`.
     pub min_gap_line: usize,
-    /// Smallest relative gap `g_i / max(|a_ii|, Σ_{j≠i} |a_ij|)`, between −1 and 1. If it is
-    /// positive for rows, each Jacobi iteration multiplies the error by at most
-    /// `1 − min_relative_gap`.
+    /// Smallest ratio of the gap `|a_ii| − Σ_{j≠i} |a_ij|` to `max(|a_ii|, Σ_{j≠i} |a_ij|)`,
+    /// between −1 and 1. If it is positive for rows, each Jacobi iteration multiplies the error by
+    /// at most `1 − min_relative_gap`.
     pub min_relative_gap: f64,
-    /// Number of strictly dominant lines (`g_i > 0`).
+    /// Number of strictly dominant rows or columns: `|a_ii| > Σ_{j≠i} |a_ij|` by more than rounding
+    /// error.
     pub strict_lines: usize,
-    /// Number of lines that are not dominant (`g_i < 0`).
+    /// Number of rows or columns that are not dominant: `|a_ii| < Σ_{j≠i} |a_ij|` by more than
+    /// rounding error.
     pub violated_lines: usize,
-    /// Number of lines whose gap is nonzero but within rounding error, and is therefore treated as
-    /// 0.
+    /// Number of rows or columns whose gap `|a_ii| − Σ_{j≠i} |a_ij|` is nonzero but within rounding
+    /// error, and is therefore treated as 0.
     pub rounding_lines: usize,
     pub first_violation: Option<Violation>,
 }
@@ -66,7 +68,7 @@ pub struct Violation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LineDominance {
     Strict,
-    /// The gap is 0 up to rounding.
+    /// `|a_ii|` equals `Σ_{j≠i} |a_ij|` up to rounding.
     Equal,
     Violated,
 }
@@ -77,8 +79,8 @@ pub(crate) enum LineDominance {
 pub(crate) struct LineSum {
     pub diagonal: f64,
     pub off_diagonal: f64,
-    /// Largest gap that rounding can explain, including rounding in the code that produced the
-    /// matrix.
+    /// Largest difference between `|diagonal|` and `off_diagonal` that rounding can explain,
+    /// including rounding in the code that produced the matrix.
     pub rounding: f64,
 }
 
@@ -130,7 +132,8 @@ pub(crate) fn add_off_diagonal(sum: &mut f64, is_diagonal: bool, value: f64) {
     *sum += f64::from_bits(value.abs().to_bits() & mask);
 }
 
-/// Dominance statistics for a block of lines. Blocks must be merged in order.
+/// Dominance statistics for a block of consecutive rows or columns. Blocks must be merged in index
+/// order.
 #[derive(Debug, Clone)]
 pub(crate) struct DominanceCounts {
     min_gap: f64,

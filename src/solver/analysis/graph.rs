@@ -80,8 +80,8 @@ impl ColumnPattern {
     }
 }
 
-/// Determines whether every line has a path to a strictly dominant line, and whether the graph is
-/// strongly connected. `reverse` is `forward` with its edges reversed. O(nnz).
+/// Determines whether every node (a row or column) has a path to a strictly dominant one, and
+/// whether the graph is strongly connected. `reverse` is `forward` with its edges reversed. O(nnz).
 pub(crate) fn connectivity(
     forward: Digraph<'_>,
     reverse: Digraph<'_>,

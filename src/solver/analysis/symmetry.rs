@@ -31,7 +31,7 @@ struct SymmetryScan<'a> {
     symmetry: Symmetry,
 }
 
-/// Returns the symmetry of `A` and the connected components of the graph of `A + Aᵀ`.
+/// Returns the symmetry of `A` and the connected components of the graph of `|A| + |Aᵀ|`.
 ///
 /// Visits each entry once, with one 8-byte and one 4-byte random access per entry above the
 /// diagonal. Takes almost O(nnz) time and 8 n bytes.

@@ -6,8 +6,8 @@ use crate::bounds::rounding::{add_up, div_up, sum_slack};
 use crate::bounds::scaling_vector::ScalingVector;
 use crate::sparse::system::Rows;
 
-/// The error bound `|x* − x|_i ≤ v_i q`, where `q = max_k |r_k| / w_k` (Ostrowski 1937; see
-/// [`ScalingVector`]).
+/// The error bound `|x* − x|_i ≤ v_i q`, where `q = max_k |r_k| / w_k` (Ostrowski 1937). `x*` is
+/// the exact solution, `r = b − A x`, and `v` and `w` are those of a [`ScalingVector`].
 #[derive(Debug, Clone, Copy)]
 pub struct ComponentwiseBound<'a> {
     #[cfg_attr(not(test), expect(dead_code, reason = "only tests read it"))]
@@ -39,7 +39,8 @@ impl<'a> ComponentwiseBound<'a> {
         Self { scaling, quotient_max: (0..n).map(row_quotient).fold(0.0, f64::max) }
     }
 
-    /// Returns `q`, which is infinite if any `w_k` is not positive.
+    /// Returns `max_k |r_k| / w_k`: the largest residual entry relative to [`ScalingVector::w`],
+    /// rounded up. It is infinite if any `w_k` is not positive.
     pub fn quotient_max(&self) -> f64 {
         self.quotient_max
     }

@@ -1,5 +1,7 @@
-//! Local repair of a scaling vector after updates of `A`. Relaxes (pushes on) `⟨A⟩ v = target`,
-//! starting at the rows that fell below their target. Requires column access to `A`.
+//! Local repair of a scaling vector `v` after updates of `A`. Relaxes `⟨A⟩ v = target` one row (one
+//! "push") at a time, starting at the rows that fell below their target. `⟨A⟩` is the comparison
+//! matrix, and the target is the value of `⟨A⟩ v` when `v` was verified. Requires column access to
+//! `A`.
 
 use std::collections::VecDeque;
 
@@ -32,15 +34,17 @@ pub enum RepairError {
 }
 
 impl ScalingVector {
-    /// Returns the rows in which `w` has fallen below half of its target. O(n).
+    /// Returns the rows in which `w = ⟨A⟩ v` has fallen below half of its value at verification.
+    /// O(n).
     pub fn rows_to_repair(&self) -> Vec<u32> {
         let rows = 0..self.order() as u32;
         rows.filter(|&row| self.needs_repair(row as usize)).collect()
     }
 
-    /// Increases `v` until `w` is at least half of its target in every affected row. Each push adds
-    /// `(target_i − w_i) / |a_ii|` to `v_i`, which lowers `w_k` by `|a_ki|` times that amount in
-    /// the other rows `k` of column `i`.
+    /// Increases the scaling vector `v` until `w = ⟨A⟩ v` is at least half of its target (its value
+    /// at verification) in every affected row. Each step, or push, adds `(target_i − w_i) / |a_ii|`
+    /// to `v_i`, which lowers `w_k` by `|a_ki|` times that amount in the other rows `k` of column
+    /// `i`.
     ///
     /// `columns` is the current `Aᵀ` in CSR form. `start_rows` are the rows to repair; rows that
     /// fall short as a result are repaired too. If `A` is still an H-matrix, the pushes terminate

@@ -11,7 +11,8 @@ const PEAK_FRACTION: f64 = 1e-10;
 /// margin covers intermediate iterates that were larger than the current `x`.
 const ROUNDINGS_PER_ITERATION: f64 = 8.0;
 
-/// Gaps below this fraction of the reference norm are ignored.
+/// Gaps between the tracked and true residual norms are ignored up to this fraction of the `scale`
+/// passed to [`ResidualGap::excess`].
 const MIN_RELATIVE_GAP: f64 = 0.05;
 
 /// The history of a tracked residual since its last measurement, which limits the gap that rounding

@@ -32,8 +32,8 @@ pub(crate) fn div_up(a: f64, b: f64) -> f64 {
 /// Returns an upper bound on the rounding error of a sum of `terms` products, followed by up to
 /// three more operations. `magnitude` is the computed sum of the absolute values of the products.
 ///
-/// The bound is `γ` with twice the unit roundoff, plus the smallest normal number for each
-/// operation that may underflow. It is 0 if there are no terms.
+/// The bound is `(terms + 4) ε magnitude`, where `ε` is twice the unit roundoff, plus the smallest
+/// normal number for each operation that may underflow. It is 0 if there are no terms.
 ///
 /// Source: Higham, *Accuracy and Stability of Numerical Algorithms*, §3.1.
 #[inline(always)]

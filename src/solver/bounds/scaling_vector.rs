@@ -75,20 +75,22 @@ impl ScalingVectorError {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum RowStatus {
     Proven,
-    /// The proof still holds, but the row's bound has grown by more than a factor of
-    /// [`DEGRADATION_FACTOR`].
+    /// The proof still holds, but the row's `w_i = (⟨A⟩ v)_i` has fallen by more than a factor of
+    /// [`DEGRADATION_FACTOR`] from `target`, its value at verification. This loosens the error
+    /// bound.
     Degraded {
         w: f64,
         target: f64,
     },
-    /// `w_i ≤ 0`. The proof is invalid until a repair or another update makes `w_i` positive again.
+    /// The row's lower bound `w_i` on `(⟨A⟩ v)_i` is not positive. The proof is invalid until a
+    /// repair or another update makes it positive again.
     Violated {
         w: f64,
     },
 }
 
-/// Factor by which `w_i` must fall below its target for the row to count as degraded and need
-/// repair.
+/// A row counts as degraded once `w_i = (⟨A⟩ v)_i` has fallen by more than this factor since `v`
+/// was verified.
 pub const DEGRADATION_FACTOR: f64 = 8.0;
 
 impl ScalingVector {

@@ -29,14 +29,15 @@ impl Default for SearchLimits {
     }
 }
 
-/// Smallest relative gap at which `v = 1` is accepted. Its bound is then at most 64 times the best
-/// possible bound.
+/// Smallest relative gap (see [`min_relative_gap`]) at which the scaling vector `v = 1` is accepted
+/// without a search. Its error bound is then at most 64 times the best possible bound.
 const SUFFICIENT_GAP: f64 = 1.0 / 64.0;
 
 /// Maximum number of Gauss-Seidel sweeps before falling back to a cold solve.
 const MAX_SWEEPS: u32 = 64;
 
-/// Fraction by which `⟨A⟩ v` may fall short of its target.
+/// Largest amount by which an entry of `⟨A⟩ v` may fall short of 1 in an approximate solution of
+/// `⟨A⟩ v = 1`.
 const MAX_SHORTFALL: f64 = 0.5;
 
 /// If any diagonal entry is outside `1/MAX_UNSCALED_DIAGONAL..=MAX_UNSCALED_DIAGONAL`, each row is
@@ -106,8 +107,9 @@ fn search_inner(
     }
 }
 
-/// Returns `min_i w_i / (|a_ii| v_i)`. Each Jacobi iteration reduces the `v`-weighted maximum norm
-/// of the error by at least this fraction. O(n).
+/// Returns the relative margin of diagonal dominance under the scaling vector `v`:
+/// `min_i w_i / (|a_ii| v_i)`, where `w = ⟨A⟩ v`. Each Jacobi iteration reduces the `v`-weighted
+/// maximum norm of the error by at least this fraction. O(n).
 pub fn min_relative_gap(rows: Rows, scaling: &ScalingVector) -> f64 {
     let gap = |row: usize| {
         let diagonal = rows.diagonal(row).unwrap_or(0.0).abs();
@@ -213,8 +215,8 @@ impl ComparisonMatrix {
         SweepOutcome { result, converged: false, passes }
     }
 
-    /// Computes `v` with a cold solve. Returns `None` if the solve cannot start, exceeds the work
-    /// limit or is cancelled.
+    /// Solves `S ⟨A⟩ v = 1` for a candidate scaling vector `v` with a cold solve, which need not
+    /// converge. Returns `None` if the solve cannot start, exceeds the work limit or is cancelled.
     fn cold_solve(
         self,
         limits: SearchLimits,
@@ -253,7 +255,8 @@ impl ComparisonMatrix {
 /// error.
 struct SweepOutcome {
     result: Result<ScalingVector, ScalingVectorError>,
-    /// Whether `⟨A⟩ v` is within `MAX_SHORTFALL` of its target.
+    /// Whether `v` was verified and no entry of the row-scaled `⟨A⟩ v` is more than `MAX_SHORTFALL`
+    /// below 1.
     converged: bool,
     /// Number of passes over the matrix.
     passes: u64,
@@ -273,7 +276,8 @@ fn sweep_once(scaled: Rows, v: &mut [f64]) {
     }
 }
 
-/// Returns `max_i 1 − (S ⟨A⟩ v)_i`, without accounting for rounding errors.
+/// Returns the largest amount by which an entry of `scaled · v` falls short of 1, without
+/// accounting for rounding errors. The result is always positive.
 fn shortfall(scaled: Rows, v: &[f64]) -> f64 {
     let row_shortfall = |row| {
         let (cols, values) = scaled.row(row);

@@ -22,9 +22,12 @@ const MAX_VERIFIED_ORDER: usize = 500;
 pub(crate) const MAX_SUSPECT_VERIFIED_ORDER: usize = 20_000;
 
 impl ColdSolve {
-    /// Returns a bound on `‖x* − x‖∞`. It is proven if `A` is strictly diagonally dominant by rows,
-    /// estimated otherwise, and none if no digit is certain. For singular `A`, `x*` is the solution
-    /// closest to `x`.
+    /// Returns a bound on `‖x* − x‖∞`, where `x*` is the exact solution (for singular `A`, the one
+    /// closest to `x`).
+    ///
+    /// The bound is usually proven if `A` is strictly diagonally dominant by rows, although a tight
+    /// estimate may replace a loose proof. Otherwise it is estimated, or none if no digit is
+    /// certain.
     pub fn error_bound(&mut self) -> ErrorBound {
         match &self.accuracy {
             Some(cached) => cached.error_bound,
@@ -32,7 +35,8 @@ impl ColdSolve {
         }
     }
 
-    /// Returns the error bound at any stage. Before the solve has ended, only a proof is reliable.
+    /// Returns the error bound like [`error_bound`](Self::error_bound), except that a solve that is
+    /// still running reports only a proven bound, because its estimates are unreliable.
     pub(crate) fn current_error_bound(&mut self) -> ErrorBound {
         match self.outcome {
             Some(_) if self.accuracy.is_none() => self.accuracy().error_bound,
@@ -192,9 +196,9 @@ impl ColdSolve {
     }
 }
 
-/// Returns a proven bound on `‖x* − x‖∞` if `A` is strictly diagonally dominant by rows. Exactly
-/// then `v = 1` is a valid scaling vector, and the largest quotient bounds the error of every
-/// entry.
+/// Returns a proven bound on `‖x* − x‖∞`: the largest `|r_i| / (|a_ii| − Σ_{j≠i} |a_ij|)`, where
+/// `r = b − A x`. Returns `None` if `A` is not strictly diagonally dominant by rows, or on
+/// overflow.
 fn proven_bound(system: &LinearSystem, x: &[f64]) -> Option<f64> {
     let scaling_vector = ScalingVector::verify(system.rows(), vec![1.0; x.len()]).ok()?;
     let bound =

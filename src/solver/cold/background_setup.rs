@@ -14,11 +14,12 @@ use crate::types::outcome::{Step, Work};
 /// Where the method's next setup step runs.
 #[derive(Debug, Default)]
 pub(super) enum SetupMode {
-    /// In the next step, unless it is detached first.
+    /// The setup runs in the solve's next step, unless it is first detached as a background task.
     #[default]
     Detachable,
     InBackground,
-    /// In the next steps, until the method is ready, because a background setup was lost.
+    /// The setup runs in the solve's own steps and cannot be detached, because a background setup
+    /// was lost.
     Inline,
 }
 

@@ -78,8 +78,8 @@ impl ColdSolve {
     }
 
     /// Applies `correction` and restarts from the best known `x`. If `Damp` would have no effect,
-    /// `Precondition` is tried instead; a correction without effect only restarts. Costs one
-    /// matrix-vector product; any setup is left to later steps.
+    /// `Precondition` is tried instead; a correction without effect only restarts. Costs a few
+    /// passes over `A`; any setup is left to later steps.
     ///
     /// # Errors
     /// Returns [`StopReason::Corrupted`] if rows no longer match their digests. There is no second

@@ -16,8 +16,8 @@ const SAFETY_FACTOR: f64 = 10.0;
 pub(super) struct Checkpoint {
     x: Vec<f64>,
     norm: f64,
-    /// Whether this is the first iterate since rows were masked. It is replaced once the residual
-    /// is halfway to the threshold.
+    /// Whether this checkpoint was taken when solved rows were masked. It is then replaced once the
+    /// residual norm is halfway to the convergence threshold on a logarithmic scale.
     is_start: bool,
 }
 

@@ -42,7 +42,9 @@ impl ColdSolve {
         Some(self.fall_back(evidence, None))
     }
 
-    /// Switches to a factorization. The current method resumes afterwards, unless it has failed.
+    /// Switches to a factorization. The current method is queued to resume if the factorization
+    /// does not finish the solve, provided that it was only slow (`cause` is `None`), reached the
+    /// rounding floor, or is guaranteed to converge.
     pub(super) fn fall_back(&mut self, evidence: String, cause: Option<StopReason>) -> Step {
         self.has_tried_fallback = true;
         let Self { choice, analysis, .. } = self;

@@ -78,7 +78,8 @@ pub struct ColdSolve {
     factorization_failure: Option<StopReason>,
     /// Whether `hybrid` has already tried a factorization in place of an iterative method.
     has_tried_fallback: bool,
-    /// The original singular system, while `system` holds its pinned version.
+    /// The original singular system, while `system` holds a version with pins: added entries that
+    /// make it nonsingular.
     pinned: Option<Box<PinnedSystem>>,
     released_pins: Option<Box<ReleasedPins>>,
     undetermined: Vec<Undetermined>,
@@ -466,8 +467,9 @@ impl ColdSolve {
         Problem { row_limits: &self.row_limits, ..problem }
     }
 
-    /// Returns the effective residual norm threshold in the internal scale, including tightening
-    /// and row masking.
+    /// Returns the effective residual norm threshold in the internal scale. While rows are masked,
+    /// it is the threshold for the unsolved rows. Otherwise it includes any tightening, unless the
+    /// system is scaled.
     fn threshold(&self) -> f64 {
         match &self.scaled {
             _ if !self.row_limits.is_empty() => self.active_rows_threshold,
@@ -514,11 +516,11 @@ impl ColdSolve {
         &self.choice.options
     }
 
-    /// Tightens the target by the update tolerance, for the first solution of a live system. In
-    /// time stepping, the error of that solution carries into every later state and would dominate
-    /// small increments.
+    /// Multiplies the convergence threshold by `update_tolerance`, as far as rounding allows, for
+    /// the first solution of a live system. In time stepping, the error of that solution carries
+    /// into every later state and would dominate small increments.
     ///
-    /// This is best effort: the tolerance alone decides the outcome. Call it before the first step.
+    /// This is best effort: `tolerance` alone decides the outcome. Call it before the first step.
     pub fn tighten_for_updates(&mut self) {
         let Options { tolerance, update_tolerance, .. } = self.choice.options;
         if update_tolerance > 0.0 {

@@ -10,8 +10,8 @@ use crate::sparse::{convergence, residual};
 /// masking rows. That takes only a few more iterations and preserves the method's Krylov state.
 const NEAR_MISS_RATIO: f64 = 10.0;
 
-/// Safety factor for the tightened threshold, relative to the value that would just suffice if all
-/// rows improved equally.
+/// Safety factor for tightening the residual norm threshold when rows narrowly miss their limits.
+/// It multiplies the threshold that would just suffice if all rows improved equally.
 const NEAR_MISS_TARGET: f64 = 0.7;
 
 /// A row is masked only if its residual is at most this fraction of its limit, so that it stays

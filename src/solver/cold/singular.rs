@@ -34,16 +34,16 @@ const MAX_NULL_VECTORS: usize = 16;
 /// Relative row dominance margin above which the matrix is certainly nonsingular.
 const MIN_NONSINGULAR_GAP: f64 = 1e-10;
 
-/// Fraction of the residual threshold allotted to the pinned rows. The other rows get the same
-/// fraction.
+/// Fraction of the residual threshold allotted to the pinned rows of a singular system. The same
+/// fraction is allotted to all other rows together.
 const PIN_TOLERANCE_FRACTION: f64 = 0.5;
 
 /// The residual of a pinned row indicates an imbalance if it is at least this multiple of what the
 /// errors of the other rows could contribute.
 const IMBALANCE_MARGIN: f64 = 100.0;
 
-/// Lower limit for tightening the threshold. No method gets further below a tolerance that is
-/// attainable in double precision.
+/// The convergence threshold is tightened no further once `threshold_factor` is below this value.
+/// No method gets further below a tolerance that is attainable in double precision.
 const MIN_THRESHOLD_FACTOR: f64 = 1e-5;
 
 /// Rounding error of a sum, relative to the sum of the magnitudes of its terms.
@@ -429,8 +429,11 @@ impl ColdSolve {
         Ok(())
     }
 
-    /// Returns the imbalance of `b` for each pinned row: `wᵀ b`, where `wᵀ A = 0` and `w` is 1 in
-    /// that row. Unlike the residual, this is free of the rounding and iteration errors of `x`.
+    /// Returns the imbalance of `b` by pinned row: `wᵀ b`, where `wᵀ A = 0` and `w` is 1 in that
+    /// row. Unlike the residual, this is free of the rounding and iteration errors of `x`.
+    ///
+    /// Omits rows whose `w` cannot be computed, and all rows if the system is scaled or has too
+    /// many pins.
     fn imbalances(
         &mut self,
         pinned: &PinnedSystem,

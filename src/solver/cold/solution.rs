@@ -134,12 +134,14 @@ impl ColdSolve {
         SolutionView { x: vec![0.0; self.system.order()], norm: self.rhs_norm }
     }
 
-    /// Converts an entry of `x̂` to `x`, clamped to the finite range of f64.
+    /// Converts an entry of `x` from the internal scale to the caller's, clamped to the finite
+    /// range of f64.
     fn unscale_clamped(&self, x: f64) -> f64 {
         self.scaling.unscale_x(x).clamp(f64::MIN, f64::MAX)
     }
 
-    /// Rounds each entry of `x̂` to the nearest value that is representable in the caller's scale.
+    /// Rounds each entry of `x`, which is in the internal scale, to the nearest value that is
+    /// representable in the caller's scale.
     fn round_to_range(&self, x: &mut [f64]) -> Rounding {
         let mut rounding = Rounding::default();
         if self.scaled.is_none() {
@@ -168,7 +170,8 @@ impl ColdSolve {
     }
 }
 
-/// The effect of rounding `x̂` to the caller's range.
+/// The effect of rounding an internally scaled `x` to values that are representable in the caller's
+/// scale.
 #[derive(Debug, Default)]
 struct Rounding {
     changed: bool,

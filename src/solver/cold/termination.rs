@@ -114,7 +114,9 @@ impl ColdSolve {
         Step::Switched(MethodSwitch { from, to, cause, reason })
     }
 
-    /// Stops the solve for a reason that no other method can fix, and restores the best iterate.
+    /// Restores the best iterate and stops the solve with `reason`, without trying another method.
+    /// The solve converges instead if that iterate solves the system, and continues if redundant
+    /// pins are dropped or the null-space analysis is cancelled.
     pub(super) fn stop(&mut self, reason: StopReason) -> Step {
         self.sync_iterate();
         self.target_factor = 1.0;
@@ -163,8 +165,9 @@ impl ColdSolve {
         self.finish(Outcome::Stopped(reason))
     }
 
-    /// Finishes a converged solve, after checking that `x` also solves the original system in the
-    /// caller's scale, where it may overflow f64.
+    /// Finishes a solve whose working system has converged. Reports a failure if `x` does not also
+    /// solve the original system in the caller's scale, where it may overflow f64. The solve
+    /// continues instead if redundant pins are dropped or the null-space analysis is cancelled.
     pub(super) fn finish_converged(&mut self) -> Step {
         if let Some(step) = self.drop_redundant_pins() {
             return step;

@@ -59,8 +59,8 @@ pub(crate) fn estimate_inverse_norm(order: usize, solve: impl FnOnce(&mut [f64])
     if probe.iter().all(|it| it.is_finite()) { kernel::max_abs(&probe) / norm } else { f64::MAX }
 }
 
-/// Returns whether a solve with `factor` has a backward error below √ε in every row. Costs one
-/// solve and two matrix-vector products.
+/// Returns whether a test solve with `factor`, for one pseudorandom solution, has a backward error
+/// of at most √ε in every row. Costs one solve and two matrix-vector products.
 ///
 /// Without pivoting, a tiny pivot can wipe out entries of `A`. Iterative refinement does not always
 /// detect this: its corrections can be tiny although `x` is wrong.

@@ -23,8 +23,8 @@ const LU_PEAK_BYTES: f64 = 16.0;
 /// Fixed overhead of an LU factorization, for dense blocks and the allocator.
 const LU_SCRATCH_BYTES: u64 = 16 << 20;
 
-/// Overhead per entry of the fill bound. Replaces [`LU_SCRATCH_BYTES`] for matrices so small that
-/// it is less.
+/// Overhead of an LU factorization, in bytes per predicted factor entry. Used instead of
+/// [`LU_SCRATCH_BYTES`] if it gives a smaller total.
 const LU_SCRATCH_ENTRY_BYTES: f64 = 32.0;
 
 /// The predicted cost of a factorization.
@@ -116,7 +116,8 @@ impl FillEstimate {
     }
 }
 
-/// Returns the column counts of the bounds on `U` and `L`, in that order.
+/// Returns upper bounds on the number of entries that each elimination step adds to `U` and to `L`,
+/// in that order.
 fn lu_column_counts(
     rows: SymbolicSparseColMatRef<'_, u32>,
     columns: SymbolicSparseColMatRef<'_, u32>,

@@ -59,15 +59,15 @@ pub(crate) enum SymmetryClass {
 /// A direct solver: factorizes `A` as `L Lᵀ`, `L D Lᵀ` or `L U` with a fill-reducing ordering, then
 /// applies iterative refinement, `x ← x + A⁻¹ r`, until `x` stops improving.
 ///
-/// Each solve counts as one iteration and recomputes `r`. Setup takes at least two steps: the
+/// Each solve counts as one iteration and recomputes the residual `r`. Setup has two steps: the
 /// symbolic phase, which predicts the fill and enforces the limits, and the numeric phase. Each
 /// fallback adds further steps.
 ///
 /// # Errors
 /// - [`StopReason::OutOfMemoryBudget`] if the factor would not fit, before any large allocation.
-/// - [`StopReason::Singular`] if `A` is singular to working precision.
-///   [`take_pins`](Self::take_pins) then returns the pins to add.
-/// - [`StopReason::PrecisionLimit`] if no double-precision `x` meets the tolerance.
+/// - [`StopReason::Singular`] if `A` is singular to working precision. If null vectors were found,
+///   [`take_pins`](Self::take_pins) returns the positions at which to add entries to remove them.
+/// - [`StopReason::PrecisionLimit`] if refinement ends without meeting the tolerance.
 #[derive(Debug)]
 pub(crate) struct DirectSolver {
     symmetry: SymmetryClass,
@@ -224,8 +224,8 @@ impl DirectSolver {
         }
     }
 
-    /// Rejects a large graph before it is ordered if its estimated front exceeds the operation or
-    /// memory limit.
+    /// Rejects a large matrix before it is ordered if the largest dense block (front) estimated for
+    /// its factor exceeds the operation or memory limit.
     ///
     /// On a graph without small separators, every ordering produces a large dense block, and
     /// minimum degree would take minutes only to predict a factor that does not fit.
@@ -549,8 +549,8 @@ impl DirectSolver {
         MethodStep::Failed(StopReason::Singular { evidence })
     }
 
-    /// Takes the pins that remove the null vectors found, after a step has reported `A` as
-    /// singular.
+    /// Takes the pins (positions at which to add an entry to `A`) that remove the null vectors
+    /// found, after a step has reported `A` as singular.
     pub fn take_pins(&mut self) -> Option<Vec<Pin>> {
         self.pins.take()
     }
@@ -586,8 +586,8 @@ impl DirectSolver {
         self.assume_nonsingular = true;
     }
 
-    /// Returns whether refinement is in progress, so that another step would improve `x` even if
-    /// the tolerance is met.
+    /// Returns whether refinement has started but has not yet converged or stalled. Another step
+    /// may then improve `x` even if the tolerance is met.
     pub fn is_refining(&self) -> bool {
         self.has_solved && !self.refinement.is_done
     }
@@ -658,7 +658,8 @@ impl DirectSolver {
     }
 
     /// Returns the predicted peak memory of the next step, in addition to
-    /// [`memory_bytes`](Self::memory_bytes).
+    /// [`memory_bytes`](Self::memory_bytes). Returns 0 unless that step is a numeric factorization
+    /// or a null space search.
     pub fn next_step_bytes(&self, problem: &Problem) -> u64 {
         match &self.phase {
             Phase::Symmetric { fill, .. } | Phase::General { fill, .. } => {

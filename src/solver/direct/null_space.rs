@@ -13,10 +13,11 @@ use crate::sparse::random::uniform_vector;
 use crate::sparse::system::Rows;
 use crate::sparse::{assembly, kernel};
 
-/// Maximum relative perturbation of the entries for which a null vector is accepted.
+/// A candidate null vector is rejected if making it exact needs a larger relative perturbation of
+/// the matrix entries than this.
 ///
-/// A graded triangular matrix is nonsingular, yet maps some vectors to nearly 0. Making the result
-/// exactly 0 takes a larger perturbation than this.
+/// This excludes graded triangular matrices, which are nonsingular yet map some vectors to nearly
+/// 0.
 const GRADED_THRESHOLD: f64 = 1e-2;
 
 /// Largest relative perturbation of the entries that is attributed to rounding.
@@ -34,7 +35,8 @@ pub(crate) struct NullVectorPair {
     pub col: usize,
     /// Right null vector: 1 at `col`, and 0 at the `col` of every other pair.
     pub z: Vec<f64>,
-    /// Left null vector: 1 at `row`, and 0 at the `row` of every other pair.
+    /// Left null vector: 1 at `row`, and 0 at the `row` of every other pair. If `A` was
+    /// equilibrated for the search, this vector belongs to the scaled matrix.
     pub w: Vec<f64>,
 }
 
@@ -73,8 +75,8 @@ pub(crate) fn find_null_vectors(
 
 /// Singular values up to this threshold count as zero.
 const ZERO_SINGULAR_VALUE: f64 = 1e-13;
-/// Singular values up to this threshold count as zero if rounding explains their backward error,
-/// which happens next to large entries.
+/// Singular values up to this threshold count as zero if a rounding-level perturbation of the
+/// entries makes their singular vector an exact null vector. This happens next to large entries.
 const SMALL_SINGULAR_VALUE: f64 = 1e-3;
 
 /// Minimum ratio of the smallest nonzero singular value to the largest zero one. Without this gap,
@@ -82,7 +84,8 @@ const SMALL_SINGULAR_VALUE: f64 = 1e-3;
 const MIN_RANK_GAP: f64 = 1e3;
 
 /// Returns one pin `(row, col)` per null vector of a small square matrix, each with a distinct row
-/// and column. Returns no pins if the singular values decay to 0 without a gap.
+/// and column. A pin is a position at which adding an entry reduces the nullity. Returns no pins if
+/// the singular values decay to 0 without a gap.
 ///
 /// `matrix` represents a system `A`. `backward_error(z)` returns the relative perturbation of the
 /// entries of `A` that is needed for `A z = 0`, and `bilinear_backward_error(w, z)` the one needed
@@ -119,8 +122,8 @@ pub(crate) fn find_dense_pins(
     found.map(|found| (found.row, found.col)).collect()
 }
 
-/// Initial number of random vectors. The block size doubles whenever all of them survive the
-/// projection.
+/// Initial number of random vectors that are projected onto the null space. If all of them survive,
+/// the number doubles, up to [`MAX_BLOCK_SIZE`] and the memory limit.
 const INITIAL_BLOCK_SIZE: usize = 8;
 const MAX_BLOCK_SIZE: usize = 64;
 
@@ -293,8 +296,8 @@ fn equilibrate(rows: Rows) -> (Vec<f64>, Vec<f64>) {
     (row_scales, col_scales)
 }
 
-/// Threshold for choosing a pivot position: the first one whose norm is at least this fraction of
-/// the largest is used.
+/// Threshold for choosing a pivot in [`reduce_to_echelon`]: it uses the first position at which the
+/// norm of the vectors' entries is at least this fraction of the largest such norm.
 const PIVOT_THRESHOLD: f64 = 0.3;
 
 /// Recombines orthonormal `vectors` so that each is 1 at a pivot position at which all others are

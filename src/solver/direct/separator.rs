@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 
 use crate::sparse::system::Rows;
 
-/// Approximate cost of a factorization as a multiple of the cost of its widest estimated front.
+/// Approximate cost of a factorization as a multiple of the cost of its widest estimated front
+/// (dense block).
 ///
-/// Every separator produces a front, and minimum degree produces wider fronts than the slices of a
-/// breadth-first search. On a 100³ grid, the ordering alone took 4.8 s and predicted a 16 GB
-/// factor; on a 1000² grid, the whole factorization takes 2 s.
+/// Every separator produces a front, and minimum degree produces wider fronts than a breadth-first
+/// search suggests. On a 100³ grid, the ordering alone took 4.8 s and predicted a 16 GB factor; on
+/// a 1000² grid, the whole factorization takes 2 s.
 pub(crate) const FRONT_COST_FACTOR: f64 = 16.0;
 
 /// Smallest matrix order for which the front is estimated. Smaller matrices are cheap enough to
@@ -23,11 +24,13 @@ pub(crate) const MIN_ORDER: usize = 50_000;
 /// trees, chains of small blocks and series-parallel networks entirely.
 const MAX_DEGREE: usize = 8;
 
-/// Estimates the order of the largest dense block that any factorization is likely to produce.
+/// Estimates the order of the largest dense block (front) that any factorization is likely to
+/// produce.
 ///
-/// The estimate is the widest slice that remains after eliminating low-degree unknowns and removing
-/// hubs, plus the number of hubs. It is not a bound: on grids it is below the true front, and on
-/// random graphs it is a fixed fraction of n.
+/// The estimate is the widest slice of a breadth-first search (see [`widest_slice`]) after
+/// eliminating low-degree unknowns and removing hubs (unknowns of very high degree), plus the
+/// number of hubs. It is not a bound: on grids it is below the true front, and on random graphs it
+/// is a fixed fraction of n.
 ///
 /// O(nnz log nnz), or only two breadth-first searches if the width is below `cutoff`.
 pub(crate) fn estimate_front(rows: Rows, cutoff: usize) -> usize {
@@ -59,13 +62,13 @@ pub(crate) fn estimate_front_fast(rows: Rows, cutoff: usize) -> usize {
 /// low-degree elimination will be effective.
 const SHORT_ROW: usize = 4;
 
-/// Returns the degree above which an unknown is a hub. A few dense rows add little to the cost of a
-/// factorization.
+/// Returns the degree above which one of `count` unknowns is treated as a hub and left out of the
+/// separator search. A few dense rows add little to the cost of a factorization.
 fn hub_degree(count: usize) -> usize {
     10 * count.isqrt()
 }
 
-/// Returns the widest slice of the directed graph of `rows`. The pattern is not symmetrized, so the
+/// Applies [`widest_slice`] to the directed graph of `rows`. The pattern is not symmetrized, so the
 /// search may miss part of the graph.
 fn widest_row_slice(rows: Rows, cutoff: usize) -> usize {
     widest_slice(rows.count(), cutoff, |row| rows.cols(row as usize).iter().copied())
@@ -157,8 +160,9 @@ impl LevelStructure {
         self.starts.windows(2).map(|ends| ends[1] - ends[0]).max().unwrap_or(0)
     }
 
-    /// Returns the size of the widest slice, by merging connected components from the last level to
-    /// the first.
+    /// Returns the size of the widest slice: the largest set of nodes of one level that are
+    /// connected through that level and deeper ones. Merges components from the last level to the
+    /// first.
     fn widest_slice<I: Iterator<Item = u32>>(
         &self,
         levels: &[u32],
@@ -267,7 +271,7 @@ impl Graph {
         }
     }
 
-    /// Removes the hubs and returns their number.
+    /// Disconnects the unknowns whose degree exceeds [`hub_degree`], and returns their number.
     fn remove_hubs(&mut self) -> usize {
         let max_degree = hub_degree(self.neighbors.len());
         let hubs: Vec<usize> = (0..self.neighbors.len())

@@ -25,7 +25,7 @@ const RESOLUTION_LIMIT: f64 = 0.25;
 /// Typical number of solves in a null space search with a perturbed factor.
 pub(super) const NULL_SPACE_SOLVES: u64 = 64;
 
-/// Maximum relative perturbation of a matrix entry.
+/// Maximum relative change that [`perturb`] makes to a matrix entry.
 const PERTURBATION: f64 = 1e-8;
 
 /// A position at which adding an entry reduces the nullity of `A`. If `row` is linearly dependent
@@ -45,7 +45,7 @@ pub(super) enum Singularity {
     /// `A` may be singular. To decide, factorize the values returned by [`perturb`] and check
     /// again.
     Suspected,
-    /// `A` is singular or nearly so. Contains one pin per null vector found.
+    /// `A` is singular or nearly so. Contains one [`Pin`] per null vector found.
     Singular(Vec<Pin>),
 }
 

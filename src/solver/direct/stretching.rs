@@ -23,8 +23,8 @@ use crate::sparse::system::{CsrMatrix, Rows};
 /// half a megabyte.
 const MIN_DENSE_ROW_LEN: usize = 256;
 
-/// Length of a piece, as a multiple of the number of dense rows. Short pieces need many auxiliary
-/// unknowns, and long ones cause fill.
+/// Number of entries in each piece of a split row, as a multiple of the number of dense rows. Short
+/// pieces need many auxiliary unknowns, and long ones cause fill.
 const PIECE_ENTRIES: usize = 2;
 
 /// Returns `A` with its dense rows split into pieces, or `None` if it has no dense rows or too many

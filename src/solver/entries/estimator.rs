@@ -44,7 +44,8 @@ pub(super) fn push_only<S: EntrySource>(
     EntryEstimate { outcome, ..proven }
 }
 
-/// Returns whether the remainder of the push is small enough to meet the accuracy target.
+/// Returns whether the error that further pushes could still remove is small enough to meet the
+/// accuracy target, ignoring rounding errors.
 fn is_done<S: EntrySource>(query: &EntryQuery<S>, push: &BackwardPush<S>) -> bool {
     let (value, remainder) = push.current_estimate();
     remainder <= 0.999 * query.accuracy.max_error(value, remainder)
@@ -221,11 +222,12 @@ impl WalkPlan {
 }
 
 /// The distribution of starting rows for walks: row `k` has a probability proportional to
-/// `|s_k| v_k`.
+/// `|s_k| v_k`, where `s` is the residual that the backward push left and `v` is the scaling
+/// vector.
 struct StartDistribution {
     rows: Vec<u32>,
     signs: Vec<f64>,
-    /// Prefix sums of `|s_k| v_k`.
+    /// Prefix sums of the sampling weights of `rows`.
     cumulative: Vec<f64>,
     total: f64,
 }

@@ -82,8 +82,8 @@ impl FullSolve {
         Ok(Self { solve, x, bound, outcome, rounds })
     }
 
-    /// Returns one entry of `x` with its bound. If the bound misses the accuracy target, refines
-    /// the whole solution first.
+    /// Returns one entry of `x` with its bound. If the bound misses the accuracy target, first
+    /// tries to refine the whole solution; the result may still miss the target.
     pub fn read(
         &mut self,
         entry: usize,

@@ -2,9 +2,10 @@
 //! bound, or by push followed by random walks, which gives a probabilistic bound. The cost depends
 //! on the number of matrix entries touched, not on n.
 //!
-//! Both methods need a scaling vector, because `|x*_k| ≤ v_k q` bounds the unexplored remainder. If
-//! the caller has an `x` with residual `r`, they are applied to the error `e = x* − x` instead,
-//! which solves `A e = r` and has a much smaller `q`.
+//! Both methods need a scaling vector `v` with `w = ⟨A⟩ v > 0`, because `|x*_k| ≤ v_k q`, where
+//! `q = max_k |b_k| / w_k`, bounds the unexplored part of the solution `x*`. If the caller has an
+//! `x` with residual `r`, they are applied to the error `e = x* − x` instead, which solves
+//! `A e = r` and has a much smaller `q`.
 
 mod accuracy;
 mod dual;
@@ -33,7 +34,8 @@ pub struct EntryQuery<'a, S = CsrSource<'a>> {
     /// A scaling vector that is valid for the matrix of `source`.
     pub scaling: &'a ScalingVector,
     /// Upper bound on `max_k |b − A x|_k / w_k` for the known `x`, or for `x = 0` if there is none.
-    /// See [`quotient_max`](crate::bounds::ComponentwiseBound::quotient_max).
+    /// `w` is that of `scaling`. See
+    /// [`quotient_max`](crate::bounds::ComponentwiseBound::quotient_max).
     pub quotient: f64,
     pub entry: usize,
     pub accuracy: AccuracyTarget,
@@ -112,8 +114,9 @@ pub enum EntryQueryError {
 /// Estimates one entry by backward push, with a proven bound.
 ///
 /// Solves `Aᵀ z = e_i` by pushes on rows, `z_k += s_k / a_kk`, while maintaining `s = e_i − Aᵀ z`.
-/// Then `x*_i = zᵀ b + sᵀ x*`, and the second term is at most `q Σ |s_k| v_k`. The bound includes
-/// all rounding errors. `workspace` can be reused for queries on systems of the same order.
+/// Then `x*_i = zᵀ b + sᵀ x*`, and the second term is at most `q Σ |s_k| v_k`, where `q` is
+/// `query.quotient` and `v` is the scaling vector. The bound includes all rounding errors.
+/// `workspace` can be reused for queries on systems of the same order.
 ///
 /// # Errors
 /// See [`EntryQueryError`].

@@ -1,11 +1,13 @@
-//! Backward push: reduces `s` while maintaining the invariant `x*_i = zᵀ b + sᵀ x*` and a bound on
-//! its rounding error. This module orders the pushes, and the caller decides when to stop.
+//! Backward push for entry `i` of the solution `x*`: solves `Aᵀ z = e_i` approximately by reducing
+//! its residual `s = e_i − Aᵀ z` one row at a time. Maintains the invariant `x*_i = zᵀ b + sᵀ x*`
+//! and a bound on its rounding error. This module orders the pushes, and the caller decides when to
+//! stop.
 
 use crate::bounds::rounding::{add_up, mul_up, sum_slack};
 use crate::entries::{EntryQuery, EntrySource};
 
-/// A row is pushed if its weight `|s_k| v_k` exceeds this fraction of the mean over all touched
-/// rows.
+/// A row is pushed if its weight exceeds this fraction of the mean over all touched rows. The
+/// weight of row `k` is `|s_k| v_k`, where `s` is the push residual and `v` is the scaling vector.
 const THRESHOLD_FRACTION: f64 = 0.5;
 
 /// Number of entries read between deadline checks.
@@ -53,7 +55,7 @@ pub(super) enum PushStop {
     Satisfied,
     OverBudget,
     OutOfTime,
-    /// The remainder is too small to push in `f64`.
+    /// No further push is possible, because the remaining residual is too small for `f64`.
     Exhausted,
 }
 
@@ -61,9 +63,11 @@ pub(super) enum PushStop {
 pub(super) struct BackwardPush<'a, S> {
     query: &'a EntryQuery<'a, S>,
     workspace: &'a mut PushWorkspace,
-    /// `Σ |s_k| v_k`, updated incrementally.
+    /// The push residual `s` weighted by the scaling vector `v`: `Σ |s_k| v_k`. Updated
+    /// incrementally.
     pub potential: f64,
-    /// `zᵀ b`.
+    /// The part of the entry that the pushes have computed so far: `zᵀ b`, where `z` is the
+    /// approximate solution of `Aᵀ z = e_i`.
     estimate: f64,
     estimate_magnitude: f64,
     /// Bound on the error of the estimate due to rounding in `b − A x`.
@@ -75,8 +79,8 @@ pub(super) struct BackwardPush<'a, S> {
     pub pushes: u64,
 }
 
-/// The proven result of a push: `x*_i` (or its error `e_i`) is within `slack` of
-/// `estimate + sᵀ x*`, and `|sᵀ x*| ≤ remainder`.
+/// The proven result of a push: the requested entry `x*_i` (or its error, if an `x` is known) is
+/// within `slack` of `estimate + sᵀ x*`, where `s` is the push residual and `|sᵀ x*| ≤ remainder`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PushBounds {
     pub estimate: f64,
@@ -200,7 +204,8 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         self.touched_entries += entries;
     }
 
-    /// Returns the computed value of `Σ |s_k| v_k` and an upper bound on its exact value.
+    /// Returns the computed value of `Σ |s_k| v_k` (the push residual weighted by the scaling
+    /// vector) and an upper bound on its exact value.
     fn remainder(&self) -> (f64, f64) {
         let v = self.query.scaling.v();
         let weight = |&row: &u32| self.workspace.nodes[row as usize].s.abs() * v[row as usize];

@@ -148,8 +148,8 @@ pub enum EntrySolveError {
     Stopped(#[from] StopReason),
 }
 
-/// Smallest relative gap for which pushing is used. With this gap, `v = 1` is a good scaling
-/// vector, and distant rows have little influence on an entry.
+/// Smallest relative margin of row diagonal dominance for which backward push is used. With this
+/// margin, all ones is a good scaling vector, and distant rows have little influence on an entry.
 const MIN_RELATIVE_GAP: f64 = 1.0 / 64.0;
 
 const LOCAL_REASON: &str =
@@ -158,7 +158,7 @@ const LOCAL_REASON: &str =
 /// Computes individual entries of the solution of `A x = b`.
 ///
 /// If the rows are diagonally dominant by a margin, backward push reads only the neighborhood of
-/// each entry. All queries together may read as many entries as `A` has, which is a small fraction
+/// each entry. All pushes together may read as many entries as `A` has, which is a small fraction
 /// of the cost of a solve. If the rows are not dominant, or that budget is not enough, the whole
 /// system is solved once for all entries.
 #[derive(Debug)]
@@ -186,7 +186,8 @@ struct PushContext {
     /// The scaling vector `v = 1`.
     scaling: ScalingVector,
     relative_gap: f64,
-    /// `max_k |b_k| / w_k`, an upper bound on every `|x_i|`.
+    /// `max_k |b_k| / w_k`, where `w_k` is the diagonal dominance gap of row `k`. An upper bound on
+    /// the magnitude of every entry of the solution.
     quotient: f64,
     workspace: PushWorkspace,
     /// Number of matrix entries that pushes may still read.

@@ -1,6 +1,6 @@
 //! Absorbing random walks, and sample statistics with confidence bounds. A walk moves from row `k`
-//! to row `j` with probability `|a_kj| v_j / (|a_kk| v_k)`, and terminates with the remaining
-//! probability. The caller chooses the starting rows.
+//! to row `j` with probability `|a_kj| v_j / (|a_kk| v_k)`, where `v` is the scaling vector, and
+//! terminates with the remaining probability. The caller chooses the starting rows.
 
 use rand_chacha::ChaCha8Rng;
 
@@ -11,8 +11,9 @@ use crate::sparse::random::uniform;
 /// The sample produced by one random walk.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WalkSample {
-    /// The sampled value. For walks from row `k`, its expectation is `x*_k / v_k`. Its magnitude is
-    /// at most `q`, up to `slack`.
+    /// The sampled value. For walks from row `k`, its expectation is `x*_k / v_k`, where `x*` is
+    /// the solution and `v` is the scaling vector. Its magnitude is at most the query's `quotient`,
+    /// up to `slack`.
     pub value: f64,
     /// Bound on the rounding error of `value`.
     pub slack: f64,

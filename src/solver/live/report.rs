@@ -65,13 +65,14 @@ pub struct WorkReport {
 /// Why a call of a strategy ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum WorkEnd {
-    /// `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`.
+    /// The system is solved: `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`.
     Settled,
     /// The work limit was reached. The progress so far is retained.
     Paused,
     /// A preconditioner, a factorization or an H-matrix proof was set up.
     Prepared(Preparation),
-    /// This strategy cannot continue, but another may. It is not tried again until the next update.
+    /// This strategy cannot continue, but another may. It is not tried again until the next update
+    /// or correction.
     Failed(StrategyError),
 }
 

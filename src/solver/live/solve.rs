@@ -48,7 +48,7 @@ struct Decision {
 pub struct WorkStats {
     /// The strategy that ran last.
     pub strategy: Option<Strategy>,
-    /// The predicted time until the system is settled.
+    /// The longest time until settled that the planner predicted during the period.
     pub predicted: Duration,
     /// The time spent.
     pub elapsed: Duration,
@@ -84,7 +84,7 @@ pub enum StepReport {
     /// A long setup was detached. Run the job on any thread, and pass its result to
     /// [`install_setup`](crate::advanced::SolverExt::install_setup).
     Detached(Box<SetupJob>),
-    /// There is nothing to do before the next update, or before a detached setup completes.
+    /// There is nothing to do until the next update arrives or a detached setup completes.
     Idle,
     /// A cold solve did one iteration.
     Iterated { progress: Progress, elapsed: Duration },
@@ -92,7 +92,8 @@ pub enum StepReport {
     Switched { switch: MethodSwitch, elapsed: Duration },
     /// A cold solve has ended.
     Finished { outcome: Outcome, elapsed: Duration },
-    /// A live solve made progress. An iterative method changes `x` only at the end of its run.
+    /// A live solve did work without settling the system. `has_moved` is whether `x` may have
+    /// changed: an iterative method changes it only at the end of its run.
     Advanced { work: Work, has_moved: bool },
     /// A live solve has settled the current version or an earlier one.
     Settled(Work),

@@ -10,7 +10,8 @@ const HYSTERESIS: f64 = 0.9;
 /// `‖b‖₂` may grow by this factor before thresholds are loosened.
 const MAX_GROWTH: f64 = 1.5;
 
-/// The update limit may grow by this factor before thresholds are loosened, which costs O(n).
+/// The residual limit of the update tolerance may exceed the limit in use by this factor before
+/// thresholds are loosened, which costs O(n).
 const MAX_UPDATE_GROWTH: f64 = 16.0;
 
 /// `‖b‖₂²` is recomputed when its relative rounding error may exceed this.
@@ -36,11 +37,11 @@ pub(crate) struct Tolerance {
     /// The largest residual that resolves the pending updates; infinite if they impose no
     /// threshold.
     update_cap: f64,
-    /// Whether the last residual met the norm threshold although a row was unsolved. The norm must
-    /// then be below the cap too.
+    /// Whether the last residual met the norm threshold although a row exceeded [`cap`](Self::cap).
+    /// The norm must then be below that cap too.
     is_strict: bool,
-    /// `‖r‖∞ / ‖r‖₂` of the last residual whose norm met the threshold but exceeded the cap. 0
-    /// until there is one.
+    /// `‖r‖∞ / ‖r‖₂` of the last residual whose norm met the threshold but exceeded the per-row
+    /// limit [`cap`](Self::cap). 0 until there is one.
     peak_ratio: f64,
 }
 
@@ -86,8 +87,8 @@ impl Tolerance {
         !is_in_band
     }
 
-    /// Sets the largest residual that is acceptable in every row. Returns whether the row threshold
-    /// has changed.
+    /// Sets the largest residual that is acceptable in every row, unless it is close to the current
+    /// value. Returns whether the row threshold has changed.
     pub fn set_cap(&mut self, cap: f64) -> bool {
         let before = self.row_threshold();
         let is_in_band = HYSTERESIS * self.cap <= cap && cap <= MAX_GROWTH * self.cap;
@@ -97,8 +98,9 @@ impl Tolerance {
         self.row_threshold() != before
     }
 
-    /// Sets the update limit, unless it is too close to `attainable` to serve as a threshold.
-    /// Returns whether the row threshold has changed.
+    /// Sets the per-row residual limit that the update tolerance imposes. It is disabled if it is
+    /// below twice `attainable`, the lowest limit reachable in working precision. Returns whether
+    /// the row threshold has changed.
     pub fn set_update_limit(&mut self, limit: f64, attainable: f64) -> bool {
         let before = self.row_threshold();
         if limit < 2.0 * attainable {
@@ -109,7 +111,8 @@ impl Tolerance {
         self.row_threshold() != before
     }
 
-    /// Returns the largest `|rᵢ|` that satisfies both the per-row test and the update limit.
+    /// Returns the largest `|rᵢ|` that satisfies both the per-row convergence test and the update
+    /// tolerance.
     pub fn cap(&self) -> f64 {
         (HYSTERESIS * self.cap).min(self.update_cap)
     }
@@ -157,7 +160,8 @@ impl Tolerance {
     }
 
     /// Returns the residual norm that strategies must reach:
-    /// [`norm_threshold`](Self::norm_threshold), lowered by the caps that apply.
+    /// [`norm_threshold`](Self::norm_threshold), lowered to the limit of the update tolerance, or
+    /// to [`cap`](Self::cap) if a small norm has hidden an unsolved row.
     pub fn safe_threshold(&self) -> f64 {
         let threshold = self.norm_threshold();
         if self.is_strict { threshold.min(self.cap()) } else { threshold.min(self.update_cap) }

@@ -29,16 +29,17 @@ pub(crate) struct Bicgstab {
     shadow: Vec<f64>,
     shadow_norm: f64,
     p: Vec<f64>,
-    /// `A M⁻¹ p`.
+    /// `A M⁻¹ p`, for the preconditioner `M` and the search direction `p`.
     v: Vec<f64>,
-    /// `A M⁻¹ s`.
+    /// `A M⁻¹ s`, where `s = r − α v` is the residual after the first half of an iteration.
     t: Vec<f64>,
     /// `M⁻¹ p` and `M⁻¹ s`; empty without a preconditioner.
     p_hat: Vec<f64>,
     s_hat: Vec<f64>,
     /// Coefficients of the previous iteration; `None` if the next iteration restarts.
     previous: Option<Coefficients>,
-    /// Whether the current iteration started with `r̂ = r`.
+    /// Whether the current iteration started by resetting the shadow residual `r̂` to the residual
+    /// `r`.
     just_restarted: bool,
 }
 

@@ -32,11 +32,11 @@ pub(crate) struct Cg {
     rate: ConvergenceRate,
     preconditioner: Option<Preconditioner>,
     p: Vec<f64>,
-    /// `A p`.
+    /// `A p`, for the search direction `p`.
     q: Vec<f64>,
-    /// `M⁻¹ r`; empty if it is computed on the fly.
+    /// The preconditioned residual `M⁻¹ r`; empty if it is computed on the fly.
     z: Vec<f64>,
-    /// `r · z` of the previous iteration; `None` before the first.
+    /// `r · z` of the previous iteration; `None` at the start and after a restart.
     rho: Option<f64>,
     /// `pᵀ A p` of the previous iteration.
     curvature: f64,

@@ -67,8 +67,10 @@ impl MethodChoice {
 
     /// Adjusts the remaining candidates if the current one failed because of its preconditioner.
     ///
-    /// If ILU(0) failed and was not explicitly requested, the same method is retried with the
-    /// Jacobi preconditioner. Otherwise, all candidates with the failed preconditioner are dropped.
+    /// If an incomplete factorization (ILU(0) or IC(0)) failed and was not explicitly requested,
+    /// the same method is retried, and it and all other candidates that use that factorization
+    /// switch to the Jacobi preconditioner. Otherwise, all candidates with the failed
+    /// preconditioner are dropped.
     pub fn record_failure(&mut self, reason: &StopReason) {
         let Self { options, candidate: failed, candidates, .. } = self;
         let StopReason::Unsuitable { preconditioner: unsuitable, .. } = reason else { return };

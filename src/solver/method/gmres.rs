@@ -40,8 +40,8 @@ pub(crate) struct Gmres {
     /// The orthonormal basis `v₀ … vⱼ`. Vectors are allocated on first use and reused across
     /// cycles.
     basis: Vec<Vec<f64>>,
-    /// `M⁻¹ v₀ … M⁻¹ vⱼ` for a variable preconditioner, allocated like the basis. Otherwise only
-    /// `M⁻¹ vⱼ`.
+    /// The preconditioned basis vectors `M⁻¹ v₀ … M⁻¹ vⱼ` if the preconditioner varies between
+    /// applications (multigrid), allocated on first use. Otherwise only the latest, `M⁻¹ vⱼ`.
     corrections: Vec<Vec<f64>>,
     /// Columns of the triangular factor of the Hessenberg matrix. Column `j` has `j + 1` entries.
     triangle: Vec<Vec<f64>>,
@@ -234,7 +234,8 @@ impl Gmres {
         !self.triangle.is_empty()
     }
 
-    /// Returns `x₀ + M⁻¹ V y`, the iterate after the `j` steps of the current cycle. O(n j).
+    /// Returns the iterate after the `j` steps of the current cycle: `x₀ + M⁻¹ V y`, for the basis
+    /// `V` and the least-squares solution `y`. O(n j).
     pub fn form_solution(&mut self, iterate: &Iterate) -> Vec<f64> {
         let mut x = iterate.x.clone();
         let columns = self.triangle.len();
@@ -263,7 +264,8 @@ impl Gmres {
         problem.vector_work(self.triangle.len() as u64 + 2)
     }
 
-    /// Solves the triangular system for `y`. A column with a zero pivot contributes nothing.
+    /// Returns the coefficients of the basis vectors that minimize the residual, by back
+    /// substitution. A column with a zero pivot contributes nothing.
     fn coefficients(&self) -> Vec<f64> {
         let columns = self.triangle.len();
         let mut y = self.rotated_rhs[..columns].to_vec();

@@ -37,8 +37,8 @@ pub(crate) enum Diameter {
     /// Logarithmic in the number of unknowns, as in random graphs and graphs with hubs. Such graphs
     /// have no small separators, so both factorization and coarsening cause heavy fill-in.
     Small,
-    /// At most [`MAX_BFS_DEPTH`] search levels: small grids, and 3D grids of up to about 30,000
-    /// unknowns.
+    /// Deeper than logarithmic, but with at most [`MAX_BFS_DEPTH`] breadth-first search levels:
+    /// small grids, and 3D grids of up to about 30,000 unknowns.
     Medium,
     Large,
 }

@@ -27,7 +27,8 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    /// Returns whether the setup costs more than one pass over the diagonal.
+    /// Returns whether the setup builds a factorization, complete or incomplete, or a multigrid
+    /// hierarchy.
     pub fn has_long_setup(&self) -> bool {
         match (self.method, self.preconditioner) {
             (MethodName::Direct | MethodName::Hybrid, _) => true,
@@ -56,9 +57,9 @@ const MIN_DIRECT_FLOPS_BUDGET: f64 = 5e8;
 /// milliseconds.
 const MIN_MULTIGRID_ORDER: usize = 2_000;
 
-/// Largest relative violation of row or column diagonal dominance for which multigrid is still
-/// tried first. Updates to single entries cause such violations. Multigrid was observed to work
-/// well up to 10⁻³.
+/// Largest relative violation of row or column diagonal dominance for which multigrid is still a
+/// candidate. Updates to single entries cause such violations. Multigrid was observed to work well
+/// up to 10⁻³.
 const MAX_DOMINANCE_DEFICIT: f64 = 1.0 / 64.0;
 
 /// Flop budget per row for factorizing a low-fill graph. Beyond it, multigrid is faster.
@@ -140,8 +141,8 @@ pub(crate) fn candidate(
     }
 }
 
-/// Returns the candidates of `hybrid` in order, before a requested preconditioner and the last
-/// resort are applied.
+/// Returns the candidates of `hybrid` in the order in which they are tried. The list ignores any
+/// requested preconditioner and excludes [`last_resort`].
 fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
     let gap = dominance_gap(analysis);
     let is_strongly_dominant =

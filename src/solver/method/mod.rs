@@ -64,7 +64,8 @@ impl Method {
     }
 
     /// Returns a new direct solver that reuses this one's fill-reducing ordering but is not yet
-    /// factorized. Returns `None` if there is no ordering to reuse.
+    /// factorized. Returns `None` unless this is a direct solver that has completed a
+    /// factorization.
     pub fn reuse_ordering(&self) -> Option<Self> {
         match self {
             Self::Direct(method) => {
@@ -78,7 +79,8 @@ impl Method {
         }
     }
 
-    /// Records that an entry of `A` has changed since the setup.
+    /// Tells a direct solver that an entry of `A` has changed since the factorization. Does nothing
+    /// for other methods.
     pub fn mark_stale(&mut self) {
         match self {
             Self::Direct(method) => method.mark_stale(),
@@ -160,8 +162,8 @@ impl Method {
         }
     }
 
-    /// Takes the pins that make the matrix nonsingular, if a factorization has found it to be
-    /// singular.
+    /// Takes the pins (positions at which to add an entry to `A`) that remove the null vectors
+    /// found, if a factorization has found the matrix to be singular.
     pub fn take_pins(&mut self) -> Option<Vec<Pin>> {
         match self {
             Self::Direct(method) => method.take_pins(),
@@ -247,8 +249,8 @@ impl Method {
         }
     }
 
-    /// Returns the number of iterations without a new best residual after which the method is
-    /// considered stalled.
+    /// Returns the length, in iterations, of the window over which the method's progress is checked
+    /// for stagnation.
     pub fn stall_window(&self, order: usize) -> u64 {
         match self {
             Self::Jacobi(_) | Self::GaussSeidel(_) => 200,

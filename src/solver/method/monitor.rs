@@ -6,11 +6,12 @@ use crate::method::stall::{IterationContext, StallDetector};
 use crate::sparse::iterate::{Iterate, Problem};
 use crate::types::outcome::{StopReason, Work};
 
-/// Number of iterations between recomputations of the true residual.
+/// Number of iterations between recomputations of the true residual `b − A x`. The interval is a
+/// fifth as long if the problem has per-row limits.
 const MEASURE_INTERVAL: u64 = 50;
 
-/// The true residual is recomputed early when the tracked norm falls below this fraction of the
-/// last true norm.
+/// The true residual is recomputed early when the norm tracked by the method's recurrence falls
+/// below this fraction of the last true norm.
 const MEASURE_REDUCTION: f64 = 1e-10;
 
 /// The convergence history of the current method.

@@ -4,8 +4,8 @@
 use crate::sparse::iterate::Problem;
 use crate::types::outcome::Work;
 
-/// Initial iterations that are ignored: they quickly remove high-frequency error, whatever the
-/// asymptotic rate.
+/// Number of initial iterations excluded from the rate estimate: they quickly remove high-frequency
+/// error, whatever the asymptotic rate.
 const WARMUP_ITERATIONS: u64 = 4;
 
 /// Number of iterations over which the rate is measured.

@@ -31,7 +31,7 @@ pub(crate) struct MethodSetupResult {
 #[derive(Debug)]
 pub(crate) enum MethodSetupError {
     Failed(StopReason),
-    /// Another method is predicted to be faster.
+    /// The setup's predicted cost exceeds its flop budget. Contains the explanation.
     TooExpensive(String),
 }
 

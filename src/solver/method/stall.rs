@@ -4,14 +4,16 @@
 use crate::types::options::MethodName;
 use crate::types::outcome::StopReason;
 
-/// Growth over the best residual norm that is treated as divergence at the end of a window.
+/// Ratio of the residual norm to the best one so far above which the method has diverged. Checked
+/// at the end of each window of iterations, unless the method is on track to converge.
 const MAX_WINDOW_GROWTH: f64 = 1e3;
 
 /// Growth over the initial residual norm that is treated as divergence immediately.
 const MAX_TOTAL_GROWTH: f64 = 1e12;
 
-/// A window in which the best residual norm decreases by less than this percentage is stagnation,
-/// unless that rate reaches the threshold within the remaining iterations.
+/// The best residual norm must decrease by at least this percentage per window of iterations. Less
+/// is stagnation, unless that rate reaches the threshold within the remaining iterations or the
+/// norm is recovering from a peak.
 const MIN_REDUCTION_PERCENT: u32 = 1;
 
 /// Maximum number of consecutive windows in which recovering from a residual peak is accepted as
@@ -63,7 +65,8 @@ impl StallDetector {
         }
     }
 
-    /// Returns whether the best residual has stopped improving altogether.
+    /// Returns whether the best residual norm has not improved for [`MAX_STALLED_WINDOWS`]
+    /// consecutive windows.
     pub fn is_stuck(&self) -> bool {
         self.stalled_windows >= MAX_STALLED_WINDOWS
     }

@@ -11,8 +11,8 @@ use crate::types::decimal::Decimal;
 use crate::types::options::PreconditionerName;
 use crate::types::outcome::{Preparation, StopReason};
 
-/// Diagonal shifts α, tried in order. The last one succeeds for every weakly diagonally dominant
-/// matrix.
+/// Shifts α for factorizing `A + α diag(A)`, tried in order. The last one succeeds for every weakly
+/// diagonally dominant matrix.
 const SHIFTS: [f64; 6] = [0.0, 1e-3, 1e-2, 1e-1, 1.0, 10.0];
 
 /// Computes IC(0), with a diagonal shift if necessary.

@@ -37,7 +37,7 @@ struct Triangle {
 pub(crate) struct IncompleteFactor {
     lower: Triangle,
     upper: Triangle,
-    /// `1 / dᵢᵢ`.
+    /// The reciprocals of the pivots (the diagonal of `D`).
     inverse_pivots: Vec<f64>,
 }
 
@@ -362,7 +362,7 @@ impl Triangle {
         self.values.extend([0.0; MASKED_ENTRIES]);
     }
 
-    /// Returns `tᵢⱼ zⱼ` for entry `k`.
+    /// Returns the value of entry `k` times the element of `z` in that entry's column.
     ///
     /// # Safety
     /// `k` must lie within the entry arrays, and every column must be less than `z.len()`.

@@ -62,7 +62,8 @@ pub(crate) fn refresh_diagonal(inverse: &mut [f64], scale: f64, rows: Rows, dirt
     }
 }
 
-/// Computes `z = D⁻¹ r`.
+/// Applies the Jacobi preconditioner: `z = D⁻¹ r`, where `inverse` holds the reciprocals of the
+/// diagonal `D`.
 pub(super) fn apply(inverse: &[f64], r: &[f64], z: &mut [f64]) {
     assert!(r.len() == inverse.len());
     let entries = z.len();

@@ -18,18 +18,18 @@
 use crate::sparse::system::Rows;
 use crate::sparse::{floating, kernel};
 
-/// Returns `‖aᵢ‖₁`.
+/// Returns the 1-norm of a row: the sum of the absolute values of its entries.
 pub(crate) fn row_norm(rows: Rows, row: usize) -> f64 {
     rows.row(row).1.iter().map(|value| value.abs()).sum()
 }
 
-/// Returns `‖aᵢ‖₁` for every row. One pass over `A`.
+/// Returns the 1-norm of every row. One pass over `A`.
 pub(crate) fn row_norms(rows: Rows) -> Vec<f64> {
     (0..rows.count()).map(|row| row_norm(rows, row)).collect()
 }
 
-/// The row test uses `‖x‖∞`, capped at this multiple of the largest entry of `x` in the row's
-/// connected component.
+/// The per-row convergence test uses `‖x‖∞`, capped at this multiple of the largest entry of `x` in
+/// the row's connected component.
 const COMPONENT_SPREAD: f64 = 10.0;
 
 /// Returns, for each row, the value that the row test uses for `‖x‖∞`. It is capped per connected
@@ -54,8 +54,9 @@ pub(crate) fn x_scales(rows: Rows, rhs: &[f64], x: &[f64], is_connected: bool) -
     roots.iter().map(|&root| scale(root as usize)).collect()
 }
 
-/// Returns the largest residual at which a row counts as converged. Never less than the row's
-/// rounding error.
+/// Returns the largest residual at which a row counts as converged:
+/// `tolerance · (norm · x_max + |rhs|)`, where `norm` is the row's 1-norm and `rhs` is its entry of
+/// `b`. Never less than the row's rounding error.
 pub fn row_limit(norm: f64, rhs: f64, x_max: f64, tolerance: f64) -> f64 {
     let tolerance = tolerance.max(ROW_ROUNDING);
     tolerance * norm * x_max + tolerance * rhs.abs()

@@ -34,7 +34,7 @@ use crate::sparse::system::{LinearSystem, MatrixArrays, SystemError, SystemField
 #[derive(Debug, Clone, PartialEq)]
 pub struct Matrix {
     shape: (usize, usize),
-    /// An error if an index does not fit into 32 bits.
+    /// The input arrays, not yet validated, or an error if an index does not fit in a `u32`.
     arrays: Result<MatrixArrays, SystemError>,
 }
 

@@ -142,7 +142,7 @@ pub(crate) fn prefetch_entries<const DIRECTION: isize>(
 
 /// Products with the n × n matrix `A`. Every vector has length n.
 impl Rows<'_> {
-    /// Returns `aᵢ · x`.
+    /// Returns the dot product of row `i` with `x`.
     ///
     /// # Safety
     /// `i` must be less than n, and `x` must have length n.

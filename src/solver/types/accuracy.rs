@@ -4,7 +4,8 @@ use std::fmt;
 
 use crate::types::undetermined::Undetermined;
 
-/// Relative errors at or above which no digit, or fewer than three digits, can be guaranteed.
+/// Relative error at or above which no digit of `x` can be guaranteed. From `THREE_DIGITS_ERROR`
+/// up, fewer than three digits can.
 const NO_DIGITS_ERROR: f64 = 0.5;
 const THREE_DIGITS_ERROR: f64 = 1e-3;
 
@@ -92,8 +93,8 @@ pub struct ErrorBound {
     pub kind: BoundKind,
     /// Bound on the absolute error, in the units of `x`. Infinite if `kind` is [`BoundKind::None`].
     pub absolute: f64,
-    /// Bound on the error relative to `‖x*‖∞`, or to the exact entry. `None` if the exact value may
-    /// be 0.
+    /// Bound on the error relative to the max norm of the exact solution or, for a single entry, to
+    /// its exact value. `None` if that value may be 0.
     pub relative: Option<f64>,
 }
 

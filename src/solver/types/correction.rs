@@ -3,7 +3,8 @@
 
 use crate::types::options::{MethodName, PreconditionerName};
 
-/// Factor by which [`Correction::Damp`] multiplies the relaxation weight.
+/// Factor by which [`Correction::Damp`] multiplies the relaxation weight (the `damping` of Jacobi
+/// or Gauss-Seidel).
 pub const DAMPING_FACTOR: f64 = 0.8;
 
 /// A corrective action for a solve that drifts, stagnates or diverges, ordered from mildest to
@@ -58,8 +59,8 @@ pub struct CorrectionReport {
     pub preconditioner: PreconditionerName,
     /// The relaxation weight, if the current method is a relaxation method.
     pub damping: Option<f64>,
-    /// `‖b − A x‖₂` as tracked before the correction. `residual_norm` is the value measured after
-    /// it.
+    /// `‖b − A x‖₂` as the method tracked it before the correction. `residual_norm` is the value
+    /// recomputed after the correction.
     pub tracked_norm: f64,
     pub residual_norm: f64,
     /// Number of corrupted rows that were restored.

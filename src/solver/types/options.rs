@@ -160,7 +160,7 @@ pub struct Options {
     pub update_tolerance: f64,
     /// Maximum number of iterations, at least 1. Default: 10,000.
     pub max_iterations: u64,
-    /// Weight of a `jacobi` or `gauss_seidel` correction, in `(0, 2)`. Default: 1.
+    /// Relaxation weight that scales each `jacobi` or `gauss_seidel` step, in `(0, 2)`. Default: 1.
     pub damping: f64,
     /// Row order of `gauss_seidel`. Default: forward.
     pub sweep: Sweep,
@@ -201,7 +201,7 @@ pub struct OptionError {
 }
 
 impl Options {
-    /// Returns every option that is out of range, in the order of the fields.
+    /// Returns an error for each option that is out of range, in the order of the fields.
     pub fn errors(&self) -> Vec<OptionError> {
         let checks: [(bool, &'static str, &'static str, String); 6] = [
             (

@@ -74,7 +74,8 @@ pub struct Progress {
     pub work: Work,
 }
 
-/// A switch from one method to another by `hybrid`.
+/// A switch to another method during a solve. If `from` equals `to`, only the preconditioner
+/// changed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MethodSwitch {
     pub from: MethodName,
@@ -88,8 +89,8 @@ pub struct MethodSwitch {
 /// How a solve ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
-    /// The true residual, recomputed from `b − A x` at the end, meets the tolerance or is at the
-    /// rounding floor.
+    /// The true residual `b − A x`, recomputed at the end, meets the tolerance or is as small as
+    /// rounding errors allow.
     Converged {
         residual_norm: f64,
     },
@@ -177,8 +178,8 @@ impl StopReason {
     }
 }
 
-/// Why a method cannot start on a system. The hint of [`Error`](crate::Error) names the
-/// `alternative`.
+/// Why a method cannot start on a system. Where a variant has an `alternative`, it is the method
+/// that [`Error::hint`](crate::Error::hint) recommends instead.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum MethodError {
     #[error(
@@ -197,8 +198,8 @@ pub enum MethodError {
         Decimal(*value)
     )]
     NotPositiveDefinite { row: usize, value: f64, alternative: MethodName },
-    /// Jacobi or Gauss-Seidel was requested for a matrix outside its class, such as a symmetric
-    /// indefinite matrix that is not an H-matrix.
+    /// Jacobi or Gauss-Seidel was requested for a matrix that it does not support, such as a
+    /// symmetric indefinite matrix that is not an H-matrix.
     #[error("{method} is not suitable for this matrix: {evidence}")]
     UnsuitableMatrix { method: MethodName, evidence: String, alternative: MethodName },
     #[error("{method} does not support the preconditioner `{preconditioner}`")]

@@ -1,7 +1,7 @@
 //! Row probes: recompute the residual of one row from only that row, `b` and `x`, independently of
 //! any tracked state.
 
-/// The result of probing one row.
+/// The result of recomputing the residual of row `i = row`. `aᵢ` denotes that row of `A`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RowProbe {
     pub row: usize,
@@ -9,21 +9,22 @@ pub struct RowProbe {
     pub residual: f64,
     /// `|bᵢ| + Σⱼ |aᵢⱼ xⱼ|`, the scale of the rounding error in `residual`.
     pub magnitude: f64,
-    /// `|bᵢ|`. Together with `norm`, which is `‖aᵢ‖₁`, it determines the row's convergence limit.
+    /// `|bᵢ|`. Together with `norm`, which is `‖aᵢ‖₁`, it determines the largest residual at which
+    /// the row counts as converged.
     pub rhs: f64,
     pub norm: f64,
-    /// Number of products in the sum.
+    /// Number of stored entries in the row.
     pub entries: usize,
-    /// Whether the row's tracked residual agrees with `residual` up to rounding. True if none is
-    /// tracked.
+    /// Whether the residual that the solver maintains incrementally for this row agrees with
+    /// `residual` up to rounding. True if it maintains none.
     pub is_tracked: bool,
     /// Whether the row matches the initial system plus all accepted updates. True if this is not
     /// checked.
     pub is_intact: bool,
 }
 
-/// Probes one row, given its right-hand side and the pairs `(aᵢⱼ, xⱼ)`. Sets both consistency flags
-/// to true.
+/// Recomputes the residual of one row, given its right-hand side and the pairs `(aᵢⱼ, xⱼ)`. Sets
+/// `is_tracked` and `is_intact` to true without checking them.
 pub(crate) fn probe_row(
     row: usize,
     rhs: f64,

@@ -7,8 +7,8 @@ use crate::types::outcome::Work;
 /// Assumed single-core time per matrix entry, used when no clock is supplied.
 const NANOSECONDS_PER_ENTRY: u64 = 2;
 
-/// A longer lap is treated as a jump of the caller's clock. The limit keeps sums of laps from
-/// overflowing.
+/// Upper limit on one measured lap. A longer lap is taken to be a jump of the caller's clock and is
+/// clamped, which keeps sums of laps from overflowing.
 const MAX_LAP: Duration = Duration::from_secs(86_400);
 
 /// Measures or models how long each piece of work took.
@@ -17,7 +17,7 @@ pub trait Timer {
     fn lap(&mut self, work: Work) -> Duration;
 }
 
-/// Returns the time that `work` takes at the assumed speed.
+/// Returns the time that `work` takes at `NANOSECONDS_PER_ENTRY` per matrix entry.
 pub(crate) fn modeled_time(work: Work) -> Duration {
     Duration::from_nanos(work.nonzeros.saturating_mul(NANOSECONDS_PER_ENTRY))
 }

@@ -23,7 +23,8 @@ pub struct Undetermined {
     pub count: usize,
     /// A row that depends linearly on the others.
     pub row: u32,
-    /// Adding an entry at `(row, col)` removes this direction from the null space.
+    /// The unknown to ground: adding a value to entry `(row, col)` of `A` removes this group's
+    /// direction from the null space.
     pub col: u32,
     /// The amount by which `b[row]` exceeds the value that the other rows imply. 0 if a solution
     /// exists.

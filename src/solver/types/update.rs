@@ -202,8 +202,8 @@ impl Update {
     /// Combines updates into one with the same effect, up to the rounding of sums.
     ///
     /// Edits of the same value are merged where that is possible without knowing the system. The
-    /// result is rejected if one of the updates would be, except for an overflow in an intermediate
-    /// sum.
+    /// result is rejected if one of the updates would be, except where only an intermediate value
+    /// overflows or exceeds 1e30.
     ///
     /// O(m log m) for m edits. The edits of the result are sorted by position.
     pub fn merged(updates: impl IntoIterator<Item = Self>) -> Self {
@@ -217,7 +217,8 @@ impl Update {
         merged
     }
 
-    /// Appends `later`, as [`merged`](Self::merged) does.
+    /// Merges the edits of `later` into this update, to take effect after its own. See
+    /// [`merged`](Self::merged).
     pub fn merge(&mut self, later: Self) {
         *self = Self::merged([std::mem::take(self), later]);
     }

@@ -20,7 +20,8 @@ pub struct CostParams {
     pub source: Option<UpdateSource>,
     /// Maximum time to wait until the accepted updates are solved.
     pub wait: Option<Duration>,
-    /// The updates are applied only if this version has not been lost.
+    /// A system version of the target session. The updates are rejected if it has been lost (in a
+    /// restart or failover) or has not been reached.
     pub at_least: Option<SystemVersion>,
 }
 

@@ -32,15 +32,17 @@ use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 
 /// Maximum number of unacknowledged updates before backpressure applies.
 const MAX_PENDING_UPDATES: usize = 4_096;
-/// Approximate limit on the total weight of unacknowledged updates. An edit has weight 1.
+/// Approximate limit on the total weight of unacknowledged updates. Each edit of an entry of `A` or
+/// `b` has weight 1.
 const MAX_PENDING_WEIGHT: usize = 1 << 16;
-/// Weight of one validation error, in edits.
+/// Weight that one validation error counts toward `MAX_PENDING_WEIGHT`, where an edit counts 1.
 const ERROR_WEIGHT: usize = 8;
 /// Maximum number of sessions and feeds with a batch in flight.
 const MAX_BATCHES_IN_FLIGHT: usize = 64;
-/// Delay before a batch is resent to a session whose queue is full: a few quanta.
+/// Delay before a batch is resent to a session whose queue is full: a few solver time slices.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
-/// Delay after which every batch in flight may wake the waiting task.
+/// Time after which `wait_for_batch` lets every batch in flight wake its task. Until then, only the
+/// last batch and those with more updates queued behind them do.
 const POLL_ALL_DELAY: Duration = Duration::from_millis(5);
 
 /// A session's reply to a batch of updates.
@@ -52,11 +54,12 @@ pub enum BatchResult {
     Feed(Result<FeedReceipt, NodeError>),
 }
 
-/// A reorder buffer of updates that await their outcome or follow an update that does.
+/// Updates that have not been acknowledged yet. Sends them in batches per session or feed, and
+/// returns their outcomes in arrival order.
 #[derive(Default)]
 pub struct PendingUpdates {
     slots: VecDeque<Slot>,
-    /// Sequence number of the first slot, which is the number of updates removed so far.
+    /// Arrival index of the first slot, which is the number of updates removed so far.
     first_number: u64,
     weight: usize,
     queues: BTreeMap<Target, TargetQueue>,
@@ -80,7 +83,7 @@ struct Slot {
 #[derive(Default)]
 struct TargetQueue {
     updates: Vec<SourcedUpdate>,
-    /// Sequence numbers of `updates`, which identify their slots.
+    /// Arrival indices of `updates`, which identify their slots in `PendingUpdates`.
     numbers: Vec<u64>,
     is_in_flight: bool,
 }
@@ -273,7 +276,8 @@ impl PendingUpdates {
     }
 }
 
-/// Sends a batch of updates to its session or feed.
+/// Sends a batch of updates to its session or feed. While a session's queue is full, the batch is
+/// retried until `timeout`.
 pub fn deliver(
     access: Access,
     target: Target,

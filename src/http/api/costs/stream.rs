@@ -33,7 +33,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 const READ_BATCH_BYTES: usize = 32 << 10;
 /// Time without input after which a stream is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Time after which a client that reads no acknowledgements is disconnected.
+/// Maximum time to wait for the client to read acknowledgements before it is disconnected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an update waits for capacity in its session's queue.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -143,8 +143,8 @@ impl CostStream {
         }
     }
 
-    /// Closes the connection after [`LINGER`], which gives a client that is still sending time to
-    /// read the final line.
+    /// Closes the connection after [`LINGER`], unless another stream uses it. The delay gives a
+    /// client that is still sending time to read the final line.
     fn close_after_linger(&mut self) {
         drop(self.stream_guard.take());
         if let Some(connection) = self.connection.take() {

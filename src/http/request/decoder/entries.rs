@@ -1,5 +1,5 @@
-//! Decoding of requests for selected entries. A request that uploads its own system is also
-//! computed on the blocking pool, with bounded concurrency.
+//! Decoding of requests for selected entries of a solution. If a request uploads its own system,
+//! the entries are also computed on the blocking pool, with bounded concurrency.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use crate::protocol::entries::{
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// Maximum number of entries requests in progress. Most are queued, and each holds its system in
-/// memory.
+/// Maximum number of requests to `/api/v1/entries` in progress. Most are queued, and each holds its
+/// system in memory.
 pub(super) const MAX_PENDING_REQUESTS: usize = 16;
 
-/// A decoded request for entries.
+/// A decoded request for selected entries of a solution.
 pub enum EntriesJob {
     /// A query that a live session handles directly.
     Session(SessionEntriesRequest),

@@ -77,7 +77,8 @@ impl RedisConnection {
         Self { target, open: None, reconnected: false, clock, timed_out_at: None, warnings: vec![] }
     }
 
-    /// Waits until `replicas` replicas have acknowledged all previous writes.
+    /// Waits until `replicas` Redis replicas have acknowledged all previous writes on this
+    /// connection.
     ///
     /// # Errors
     /// Fails if too few do so within 2 s.
@@ -102,8 +103,8 @@ impl RedisConnection {
         matches!(self.target, Target::Cluster(_))
     }
 
-    /// Returns whether earlier writes may have been lost. This is the case after a reconnect, and
-    /// always for Redis Cluster, whose client reconnects silently.
+    /// Returns whether earlier writes may have been lost. This is the case from a reconnect until
+    /// the next `take_reconnected`, and always for Redis Cluster, whose client reconnects silently.
     pub fn may_have_lost_data(&self) -> bool {
         self.reconnected || self.is_cluster()
     }

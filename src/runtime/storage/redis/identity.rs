@@ -17,7 +17,7 @@ pub struct NodeIdentity {
     pub is_encrypted: bool,
     /// The host name, for display.
     pub host: String,
-    /// A random ID that distinguishes this run from other runs at the same address.
+    /// A random ID that distinguishes this process from earlier and later ones at the same address.
     pub run: u64,
     /// Lease duration. The node is considered down if it does not renew its lease within this time.
     pub lease: Duration,

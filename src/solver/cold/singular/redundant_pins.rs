@@ -15,7 +15,9 @@ use crate::sparse::system::Rows;
 use crate::sparse::{kernel, residual};
 use crate::types::outcome::Step;
 
-/// The capacitance matrix of the tentative pins, and the solves that it was built from.
+/// The capacitance matrix of the tentative pins, and the solves that it was built from. The pinned
+/// matrix is `A' = A + P S Qᵀ`, where `P` and `Q` select the rows and columns of the pins, and the
+/// diagonal matrix `S` holds their values.
 struct Capacitance {
     /// `C = I − S Qᵀ A'⁻¹ P`.
     matrix: Mat<f64>,
@@ -28,9 +30,10 @@ impl ColdSolve {
     /// Restarts with fewer pins if there are more than the nullity of the original matrix. Costs
     /// two solves per tentative pin.
     ///
-    /// `P` and `Q` select the rows and columns of the pins, so that `A' = A + P S Qᵀ` is
-    /// nonsingular. `A` has the same nullity as the small matrix `C = I − S Qᵀ A'⁻¹ P` (Sylvester's
-    /// determinant identity). The null space of `C` determines which rows and columns to pin.
+    /// `P` and `Q` select the rows and columns of the pins and the diagonal matrix `S` holds their
+    /// values, so that `A' = A + P S Qᵀ` is nonsingular. `A` has the same nullity as the small
+    /// matrix `C = I − S Qᵀ A'⁻¹ P` (Sylvester's determinant identity). The null space of `C`
+    /// determines which rows and columns to pin.
     pub(crate) fn drop_redundant_pins(&mut self) -> Option<Step> {
         let tentative = self.tentative_pins();
         let pinned = self.pinned.as_ref().filter(|_| !tentative.is_empty())?;

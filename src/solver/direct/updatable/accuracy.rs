@@ -24,7 +24,7 @@ pub struct ResidualNorms {
 
 impl UpdatableFactor {
     /// Computes the residual norms of the current solution for the system `rows`, `rhs`. Costs one
-    /// pass over `M` and one over `A`.
+    /// back substitution and one pass over `A`.
     ///
     /// # Errors
     /// Returns [`FactorUpdateError::Overflow`] if `x` or its residual is not finite.
@@ -92,7 +92,8 @@ impl UpdatableFactor {
         outcome
     }
 
-    /// Computes the residual norms, calling `visit` with each `k` and `(P (b − A x))ₖ`.
+    /// Computes the residual norms, calling `visit` with each row's position in the elimination
+    /// order and its entry of `b − A x`.
     fn residual(
         &mut self,
         rows: Rows,
@@ -128,7 +129,7 @@ impl UpdatableFactor {
     }
 
     /// Checks the backward error of the factor on a system with a known pseudorandom solution,
-    /// independent of `b`. Preserves `y`.
+    /// independent of `b`. The stored right-hand side is unchanged.
     pub(super) fn check_on_known_solution(&mut self, rows: Rows) -> Result<(), FactorizationError> {
         let rhs: Vec<f64> = (0..rows.count())
             .map(|row| {

@@ -32,7 +32,7 @@ pub enum FactorizationError {
          {limit:e}; the matrix needs pivoting"
     )]
     Inaccurate { backward_error: f64, limit: f64 },
-    /// `A` has an entry outside the planned sparsity pattern.
+    /// `A` has an entry outside the sparsity pattern that was computed for the factor.
     #[error(
         "entry ({row}, {col}) is outside the planned sparsity pattern, so the factor needs a \
          new ordering"

@@ -40,7 +40,7 @@ pub(super) fn scratch_bytes(n: usize) -> u64 {
 
 /// The workspace of a factorization.
 struct Scratch {
-    /// `Σ|terms|` of each pivot.
+    /// For each pivot, the sum of the magnitudes of the terms that were added up to compute it.
     magnitudes: Vec<f64>,
     /// Position of each row in the row list of the current supernode.
     relative_indices: Vec<u32>,
@@ -157,8 +157,8 @@ impl NumericFactor {
         }
     }
 
-    /// Subtracts the contribution of the supernode that ends at column `source` from one column:
-    /// the one numbered like the `index`-th row below that supernode.
+    /// Subtracts the contribution of the supernode that ends at column `source` from one target
+    /// column. The target's index is entry `index` of the list of rows below that supernode.
     fn subtract_supernode(
         &mut self,
         structure: &SymbolicFactor,
@@ -238,8 +238,8 @@ impl NumericFactor {
 }
 
 impl Scratch {
-    /// Adds `supernode` to the list of the supernode that contains its next row, after the first
-    /// `rows_done` rows.
+    /// Queues `supernode` on the next supernode that it updates: the one that contains entry
+    /// `rows_done` of the list of rows below it. Does nothing if no rows remain.
     fn enqueue(&mut self, structure: &SymbolicFactor, supernode: usize, rows_done: usize) {
         if let Some(&row) = rows_below(structure, supernode).get(rows_done) {
             let target = structure.columns[row as usize].last as usize;

@@ -22,7 +22,7 @@ pub struct FactorUpdateLimits {
     pub max_flops: f64,
 }
 
-/// The predicted cost of an updatable factor.
+/// The predicted cost of an updatable factor `L D Mᵀ`.
 ///
 /// Entry counts refer to the subdiagonal entries of `L`, including explicit zeros. `M` has the same
 /// number.
@@ -110,8 +110,9 @@ impl FactorUpdatePlan {
     }
 }
 
-/// Estimates the size of the dense block that any ordering of a wide graph produces. Minimum degree
-/// would take minutes only to predict an even larger size.
+/// Estimates the bytes of the largest dense block that any ordering would produce, or returns 0 for
+/// a small matrix. On a graph without small separators, minimum degree would take minutes only to
+/// predict an even larger size.
 fn dense_front_bytes(rows: Rows, limit_bytes: u64) -> u64 {
     if rows.count() < separator::MIN_ORDER {
         return 0;

@@ -1,8 +1,8 @@
-//! Rank-one updates: applies an update of one entry of `A` to the factor and to `y` along one
-//! elimination tree path.
+//! Rank-one updates: applies an update of one entry of `A` to the factor `L D Mᵀ` and to
+//! `y = L⁻¹ P b` along one elimination tree path.
 //!
-//! `A + u vᵀ` has the same factor pattern. For each column, with `p = uⱼ`, `q = vⱼ` and the running
-//! ratio of determinants `σ` (initially 1):
+//! `A + u vᵀ` has the same factor pattern. For each column `j`, with pivot `dⱼ`, `p = uⱼ`, `q = vⱼ`
+//! and the running ratio of determinants `σ` (initially 1):
 //!
 //! ```text
 //! σ' = σ + p q / dⱼ            dⱼ' = dⱼ σ' / σ
@@ -39,13 +39,16 @@ const MIN_PIVOT_MAGNITUDE: f64 = 1e-300;
 /// Statistics of one matrix entry update.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EntryUpdateStats {
-    /// Number of entries of `L` on the updated path. `M` has the same number.
+    /// Number of entries of the lower factor `L` on the updated elimination tree path. The upper
+    /// factor has the same number.
     pub touched_entries: u64,
     /// Smallest fraction of its value to which any pivot shrank, or 1 if none did.
     pub min_pivot_ratio: f64,
 }
 
-/// The scalars carried from one column to the next: `ratio` is `σ` and `shift` is `τ`.
+/// The scalars that a rank-one update carries from one column to the next. `ratio` is the running
+/// ratio of determinants (`σ` in the module documentation), and `shift` is the multiplier that
+/// corrects `y` (`τ`).
 #[derive(Debug, Clone, Copy)]
 struct Recurrence {
     ratio: f64,
@@ -118,8 +121,8 @@ impl UpdatableFactor {
         })
     }
 
-    /// Updates the columns on the path from `first` up to, but excluding, `second`, and returns
-    /// `τ`.
+    /// Applies the update `u vᵀ` to the columns on the elimination tree path from `first` up to,
+    /// but excluding, `second`. Returns the initial `shift` of the [`Recurrence`].
     ///
     /// Only one of `u` and `v` is nonzero there, so the pivots and `y` are unchanged, and only one
     /// entry per column changes, in either `L` or `M`.
@@ -160,7 +163,9 @@ impl UpdatableFactor {
         Ok(shift)
     }
 
-    /// Undoes all writes of a failed update and zeroes `u` and `v`.
+    /// Undoes all writes of a failed update and zeroes the work vectors `u` and `v`. `first` and
+    /// `second` are the earlier and later of the updated entry's row and column in the elimination
+    /// order.
     fn roll_back(&mut self, first: usize, second: usize) {
         let Self { structure, factor, y, u, v, undo, .. } = self;
         undo.restore(structure, factor, y, second);
@@ -258,7 +263,8 @@ impl RankOneUpdate<'_> {
         }
     }
 
-    /// Updates the panel `column..column + K`. On failure, sets `error` and returns `false`.
+    /// Applies the rank-one update to the panel of columns `column..column + K`. On failure, sets
+    /// `error` and returns `false`.
     ///
     /// # Safety
     /// [`check_lengths`](Self::check_lengths) must have been called for this path. The columns must
@@ -446,7 +452,8 @@ impl RankOneUpdate<'_> {
     }
 }
 
-/// Pointers to the entries below a panel and to their slots in the undo log.
+/// Pointers to the factor entries below a panel (`K` adjacent columns of one supernode) and to
+/// their slots in the undo log.
 struct PanelTail<const K: usize> {
     rows: *const u32,
     u: *mut f64,
@@ -501,7 +508,8 @@ impl<const K: usize> PanelTail<K> {
     }
 }
 
-/// The per-column coefficients with which a panel updates the rows below it.
+/// The per-column coefficients with which a panel (`K` adjacent columns of one supernode) updates
+/// the rows below it. The module documentation defines `p` and `q`.
 #[derive(Debug, Clone, Copy)]
 struct PanelCoefficients<const K: usize> {
     p: [f64; K],

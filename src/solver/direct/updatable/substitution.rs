@@ -18,13 +18,14 @@ pub(super) fn panel_end(column: usize, last: usize) -> usize {
     last - (last - column) / PANEL_WIDTH * PANEL_WIDTH
 }
 
-/// Computes `u ← L⁻¹ u` for a `u` that is zero outside the path from `first`, touching only that
-/// path. `values` contains the entries of `L`.
+/// Computes `u ← L⁻¹ u` for a `u` that is zero outside the elimination tree path from column
+/// `first`, touching only that path. `values` contains the entries of `L`.
 pub(super) fn forward(structure: &SymbolicFactor, values: &[f64], u: &mut [f64], first: usize) {
     forward_until(structure, values, u, first, structure.count());
 }
 
-/// Applies [`forward`] only to the columns on the path that precede `until`.
+/// Performs forward substitution like [`forward`], but only with the columns on the path whose
+/// index is less than `until`.
 pub(super) fn forward_until(
     structure: &SymbolicFactor,
     values: &[f64],
@@ -131,7 +132,8 @@ unsafe fn forward_panel<const K: usize>(
     }
 }
 
-/// The inputs of the back substitution `x = D⁻¹ y − (M − I)ᵀ x`.
+/// The inputs of the back substitution `x = D⁻¹ y − (M − I)ᵀ x`, which solves `D Mᵀ x = y` for the
+/// factorization `L D Mᵀ`.
 #[derive(Clone, Copy)]
 pub(super) struct BackSubstitution<'a> {
     pub structure: &'a SymbolicFactor,

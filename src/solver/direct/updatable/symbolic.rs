@@ -1,4 +1,4 @@
-//! The symbolic factor: the sparsity pattern shared by `L` and `M`.
+//! The symbolic factor: the sparsity pattern shared by `L` and `M` in the factorization `L D Mᵀ`.
 //!
 //! Consecutive columns with the same rows form a *supernode*. Its row list is stored once, and each
 //! of its columns uses a suffix of that list. In a supernode with columns `f..=e` and rows `S`
@@ -38,11 +38,13 @@ pub(super) struct SymbolicFactor {
     pub position: Vec<u32>,
     pub columns: Vec<Column>,
     pub rows: Vec<u32>,
-    /// For each column, the total number of entries on its path to the root.
+    /// For each column, the total number of entries of `L` on its path to the root of the
+    /// elimination tree.
     pub path_entries: Vec<u32>,
 }
 
-/// The columns `first..=last`, which share the same `below` rows after row `last`.
+/// The adjacent factor columns `first..=last`, which have the same pattern after row `last`.
+/// `below` is the number of rows in that shared pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Supernode {
     pub first: u32,
@@ -183,7 +185,8 @@ impl SymbolicFactor {
         self.columns.last().map_or(0, |column| (column.start + column.len) as usize)
     }
 
-    /// Returns the row indices of `column`. The first is its parent.
+    /// Returns the subdiagonal row indices of `column`. The first is its parent in the elimination
+    /// tree.
     pub fn row_indices(&self, column: usize) -> &[u32] {
         let Column { rows, len, .. } = self.columns[column];
         &self.rows[rows as usize..(rows + len) as usize]
@@ -201,9 +204,9 @@ impl SymbolicFactor {
         Some((start + offset) as usize)
     }
 
-    /// Returns the columns of a path segment that precede `row`, and an `offset` such that column
-    /// `c` stores that row at `start + offset − c`. `row` must be in the pattern of the segment's
-    /// first column.
+    /// Returns the columns of `segment`, a range from [`path`](Self::path), whose index is less
+    /// than `row`, and an `offset` such that column `c` stores that row at
+    /// `columns[c].start + offset − c`. `row` must be in the pattern of the segment's first column.
     pub fn locate_row(&self, segment: Range<usize>, row: usize) -> (Range<usize>, usize) {
         let last = segment.end - 1;
         if row <= last {
@@ -215,8 +218,8 @@ impl SymbolicFactor {
         (segment, last + index)
     }
 
-    /// Iterates over the path from `column` to its root, yielding one range of columns per
-    /// supernode.
+    /// Iterates over the elimination tree path from `column` to its root, yielding one range of
+    /// columns per supernode.
     #[inline]
     pub fn path(&self, column: usize) -> impl Iterator<Item = Range<usize>> + '_ {
         let mut next = Some(column);

@@ -4,25 +4,31 @@ use super::numeric::NumericFactor;
 use super::plan::FactorUpdateForecast;
 use super::symbolic::{Column, SymbolicFactor};
 
-/// Whether the row or the column of an updated entry comes first on the path.
+/// For an update of the entry `aᵢⱼ`, whether its row `i` or its column `j` is eliminated first.
+/// Between the two, the update changes only one triangular factor of `L D Mᵀ`, and this determines
+/// which.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
-    /// The row comes first: `u` is propagated through `L`, and entries of `M` change.
+    /// Row `i` is eliminated before column `j`. Until `j` is reached, only the upper factor `Mᵀ`
+    /// changes.
     Row,
-    /// The column comes first: `v` is propagated through `M`, and entries of `L` change.
+    /// Column `j` is eliminated before row `i`, or `i = j`. Until `i` is reached, only the lower
+    /// factor `L` changes.
     Column,
 }
 
-/// The values overwritten by the current update, in the order of the columns on its path.
+/// The values of the factor `L D Mᵀ` overwritten by the current update, in the order of the columns
+/// on its elimination tree path.
 #[derive(Debug)]
 pub(super) struct UndoLog {
     /// For each column, the old values of `L` followed by those of `M`.
     pub values: Vec<f64>,
-    /// For each column, the old pivot and the old entry of `y`.
+    /// For each column, the old pivot and the old entry of the forward substitution result `y`.
     pub scalars: Vec<[f64; 2]>,
     /// Number of columns overwritten.
     pub columns: usize,
-    /// Individual entries overwritten in the one-sided phase, as (side, slot, old value).
+    /// Individual entries overwritten while the update changed only one triangular factor (see
+    /// [`Side`]), as (side, offset in the factor's values, old value).
     pub entries: Vec<(Side, u32, f64)>,
 }
 
@@ -41,7 +47,9 @@ impl UndoLog {
         self.entries.clear();
     }
 
-    /// Restores the overwritten columns on the path from `second`, then the individual entries.
+    /// Restores the overwritten columns on the elimination tree path from `second`, then the
+    /// individual entries. `second` is the later of the updated entry's row and column in the
+    /// elimination order.
     pub fn restore(
         &self,
         structure: &SymbolicFactor,

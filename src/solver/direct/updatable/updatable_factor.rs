@@ -26,7 +26,8 @@ pub struct UpdatableFactor {
     pub(super) x: Vec<f64>,
     stamps: Vec<u32>,
     stamp: u32,
-    /// Work vector. `u` and `v` are all zero between calls.
+    /// Work vector. Together with `v`, it holds a rank-one update `u vᵀ`. Both are all zero between
+    /// calls.
     pub(super) u: Vec<f64>,
     pub(super) v: Vec<f64>,
     pub(super) undo: super::undo::UndoLog,
@@ -154,11 +155,12 @@ impl UpdatableFactor {
     }
 
     /// Adds `delta` to `b[row]`. Returns the number of factor entries touched, which are those on
-    /// the path from `row`.
+    /// the elimination tree path from `row`.
     ///
     /// # Errors
     /// Returns [`FactorUpdateError::OutOfBounds`] or [`NotFinite`](FactorUpdateError::NotFinite)
-    /// for invalid arguments, and [`Overflow`](FactorUpdateError::Overflow) if `y` would overflow.
+    /// for invalid arguments, and [`Overflow`](FactorUpdateError::Overflow) if the forward
+    /// substitution would overflow.
     pub fn update_rhs(&mut self, row: usize, delta: f64) -> Result<u64, FactorUpdateError> {
         let column = self.checked_position(row, row)?;
         if !delta.is_finite() {
@@ -229,7 +231,7 @@ impl UpdatableFactor {
         Ok(SolutionEntry { value, touched_entries })
     }
 
-    /// Writes all of `x` to `solution`. Costs one pass over `M`.
+    /// Writes all of `x` to `solution`. Costs one back substitution.
     ///
     /// # Errors
     /// Returns [`FactorUpdateError::Overflow`] if an entry is not finite. The contents of

@@ -66,7 +66,8 @@ impl LiveFactor {
         self.factor.memory_bytes() + self.pending.memory_bytes()
     }
 
-    /// Applies pending updates until none is left or `max_entries` entries have been touched.
+    /// Applies pending updates to the factor. Stops early if the factor rejects one, or if the
+    /// updates of `A` have touched `max_entries` entries. Updates of `b` are not limited.
     pub fn apply_pending(&mut self, system: &LiveSystem, max_entries: u64) -> CatchUp {
         let mut touched = 0;
         while let Some(((row, col), old)) = self.pending.entries.pop_first() {
@@ -96,7 +97,11 @@ impl LiveFactor {
     }
 
     /// Solves, then refines `x` until it is backward stable and meets the goal, or is accurate to
-    /// working precision. Returns the report and the final residual norm.
+    /// working precision. Returns the report and the final residual norm. If refinement fails with
+    /// an updated factor, schedules a refactorization.
+    ///
+    /// # Errors
+    /// Refinement did not converge, although the factor has no accumulated update error.
     pub fn settle(
         &mut self,
         system: &mut LiveSystem,

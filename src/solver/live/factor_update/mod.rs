@@ -49,7 +49,8 @@ enum Stage {
 pub(crate) struct FactorUpdateGoal {
     /// The residual norm that settles the system.
     pub threshold: f64,
-    /// Whether the pending updates are so small that they need extra-precise refinement.
+    /// Whether the update tolerance asks for a residual near the rounding floor, so that `x` needs
+    /// extended-precision refinement.
     pub is_near_floor: bool,
 }
 
@@ -116,8 +117,8 @@ impl FactorUpdate {
     }
 
     /// Records a failed or useless setup, and doubles the number of entries that must change before
-    /// the next attempt. An update storm that outpaces every setup thus pays for only one per nnz
-    /// changed entries.
+    /// the next attempt, up to `max_retry_after`. An update storm that outpaces every setup thus
+    /// eventually pays for only one per nnz changed entries.
     pub fn back_off(&mut self) {
         self.stage = Stage::BackedOff { changed: 0 };
         self.retry_after = self.retry_after.saturating_mul(2).min(self.max_retry_after);

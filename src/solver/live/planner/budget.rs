@@ -20,8 +20,8 @@ pub(super) struct TimeBudgets {
 #[derive(Debug, Clone, Copy, Default)]
 struct Account {
     spent: Duration,
-    /// The predicted seconds that updates have added to its work. The budget grows by this amount
-    /// instead of restarting.
+    /// The predicted seconds that updates have added to the strategy's work. Its budget grows by
+    /// this amount instead of restarting.
     extra_seconds: f64,
     latest: Option<Call>,
 }
@@ -61,7 +61,8 @@ impl TimeBudgets {
         self.accounts[index(strategy)].spent
     }
 
-    /// Returns the remaining budget, or zero if it is exceeded.
+    /// Returns what is left of `budget` for `strategy`, after adding the time for work caused by
+    /// later updates. Zero if it is used up.
     pub fn remaining(&self, strategy: Strategy, budget: Duration) -> Duration {
         let account = &self.accounts[index(strategy)];
         let extra_seconds = Duration::from_secs_f64(account.extra_seconds.min(1e9));

@@ -44,7 +44,8 @@ pub(super) enum EstimateQuality {
 #[derive(Debug, Clone)]
 pub(super) struct Calibration {
     quality: EstimateQuality,
-    /// Seconds per estimated entry, by size class. `None` before the first run.
+    /// Seconds per [effective entry](Self::effective_entries), by size class. `None` before the
+    /// first run in that class.
     rates: [Option<Rate>; SIZE_CLASSES],
     /// By size class: the runs of other strategies since this one last ran, and how many must pass
     /// before a retry.
@@ -56,7 +57,8 @@ pub(super) struct Calibration {
     seconds_per_entry: Option<f64>,
     /// Seconds per estimated entry of a setup.
     setup_rate: Option<f64>,
-    /// Seconds that the setup would have saved so far.
+    /// Seconds that the strategy would have saved so far if it had been set up, minus the time
+    /// spent on its setups.
     pub regret: f64,
 }
 
@@ -75,7 +77,8 @@ impl Calibration {
         }
     }
 
-    /// Returns the effective number of entries for an estimate.
+    /// Returns the entry count that run time is assumed to be proportional to: the estimate itself
+    /// if it is exact, or its geometric mean with the midpoint of its size class if it is rough.
     fn effective_entries(&self, predicted: Work) -> f64 {
         let effective_entries = predicted.nonzeros.max(1) as f64;
         match self.quality {
@@ -103,7 +106,8 @@ impl Calibration {
         }
     }
 
-    /// Predicts the remaining seconds in the middle of a run. `None` until one run has completed.
+    /// Predicts the remaining seconds in the middle of a run. `None` until a completed run has
+    /// provided samples.
     pub fn predict_remaining(&self, work: Work) -> Option<f64> {
         let distance = |index: &usize| index.abs_diff(size_class(work));
         let known = (0..SIZE_CLASSES).filter(|index| self.remaining_rates[*index].is_some());
@@ -150,7 +154,7 @@ impl Calibration {
         is_single || self.idle[class] >= self.backoff[class].max(RETRY_RUNS)
     }
 
-    /// Records that `work` took `seconds`.
+    /// Records that `work` took `seconds`, unless it is too short to be a reliable speed sample.
     pub fn record_work(&mut self, work: Work, seconds: f64) {
         if work.nonzeros >= MIN_SAMPLE_ENTRIES {
             blend(&mut self.seconds_per_entry, seconds / work.nonzeros as f64);

@@ -1,5 +1,6 @@
-//! Defers updates until the current run has settled the system. Otherwise a continuous stream of
-//! updates would interrupt every run, and no version would ever settle.
+//! Defers large batches of updates, for a limited time, so that the current run can settle the
+//! system. Otherwise a continuous stream of updates would interrupt every run, and no version would
+//! ever settle.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ const DEFERRAL_FACTOR: u32 = 2;
 /// client that sends one edit at a time never waits.
 const MIN_EDITS: usize = 8;
 
-/// The run that updates may wait for.
+/// The time spent on the version being solved, and the limit up to which new updates wait for it.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Deferral {
     /// The version that is being solved.

@@ -50,8 +50,9 @@ const UNSETTLED_FACTOR: f64 = 2.0;
 /// The target duration of one call of a strategy.
 const SLICE: Duration = Duration::from_millis(4);
 
-/// A setup starts once it would have saved this fraction of its own duration, which bounds the loss
-/// whether or not more updates arrive. A smaller fraction suffices while the system is settled.
+/// A setup starts once it would have saved `BUSY_PAYBACK_FRACTION` of its own duration, which
+/// bounds the loss whether or not more updates arrive. While the system is settled,
+/// `IDLE_PAYBACK_FRACTION` suffices.
 const BUSY_PAYBACK_FRACTION: f64 = 0.5;
 const IDLE_PAYBACK_FRACTION: f64 = 0.1;
 
@@ -119,8 +120,8 @@ pub struct Planner {
     iteration: Calibration,
     run: Option<Run>,
     budgets: TimeBudgets,
-    /// Seconds spent since the system was last settled, or since that time was last credited to a
-    /// missing setup.
+    /// Seconds spent since the system was last settled, or since that time was last credited as
+    /// savings to a strategy that is not set up.
     unsettled_seconds: f64,
 }
 
@@ -246,8 +247,9 @@ impl Planner {
         self.calibration_mut(strategy).record_setup(work, elapsed.as_secs_f64());
     }
 
-    /// Credits missing setups during a continuous stream of updates, in which the system may never
-    /// settle.
+    /// Credits each strategy that is not set up with the time it would have saved, once the system
+    /// has been unsettled for too long. Needed because a continuous stream of updates may never let
+    /// a run complete.
     fn credit_missing_setups(&mut self, plan: &Plan, elapsed: f64) {
         self.unsettled_seconds += elapsed;
         let would_have_settled = |other: &&Forecast| {
@@ -395,7 +397,7 @@ impl Planner {
     }
 
     /// Returns the cost of an estimate in seconds. Its setup is charged in full until it would have
-    /// paid for itself, and is free afterwards.
+    /// saved `BUSY_PAYBACK_FRACTION` of its duration, and is free afterwards.
     fn cost(&self, estimate: &CostEstimate, forecast: &Forecast) -> f64 {
         let regret = self.calibration(estimate.strategy).regret;
         let has_paid_off = regret >= BUSY_PAYBACK_FRACTION * forecast.setup;

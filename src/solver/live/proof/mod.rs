@@ -1,5 +1,9 @@
 //! The proof that a live matrix is an H-matrix: a scaling vector that is maintained under updates.
 //! It guarantees that relaxation converges, and turns the residual into a proven error bound.
+//!
+//! The scaling vector is a `v > 0` with `w = ⟨A⟩ v > 0`, where the comparison matrix `⟨A⟩` has
+//! `|aᵢᵢ|` on the diagonal and `−|aᵢⱼ|` elsewhere. Row `i` is *violated* if updates have made
+//! `wᵢ ≤ 0`.
 
 pub(crate) mod scaling_search;
 mod tracked_scaling;
@@ -23,8 +27,8 @@ use tracked_scaling::{ROUND_UP, TrackedScaling};
 /// doubles with each further failure.
 const MIN_RETRY_CHANGES: u64 = 16;
 
-/// The number of consecutive searches that may return an already violated scaling vector before
-/// backoff starts.
+/// Backoff starts when this many consecutive searches have returned a scaling vector that later
+/// updates had already violated.
 const FREE_REPAIRS: u32 = 3;
 
 /// The scaling vector of a live matrix, or the reason that there is none.
@@ -45,8 +49,8 @@ pub(crate) struct ProofState {
 }
 
 impl ProofState {
-    /// Creates the state. If the rows are strictly diagonally dominant, verifies `v = 1`
-    /// immediately, in O(nnz).
+    /// Creates the state. If the rows are strictly diagonally dominant, verifies the all-ones
+    /// scaling vector immediately, in O(nnz).
     pub fn new(analysis: &Analysis, rows: Rows, limits: SearchLimits) -> Self {
         let is_strict = analysis.row_dominance.kind == DominanceKind::Strict;
         let ones = is_strict.then(|| ScalingVector::verify(rows, vec![1.0; rows.count()]).ok());
@@ -219,8 +223,9 @@ impl ProofState {
         RelaxationProof::new(ProofBasis::HMatrix { margin: tracked.margin() }, version).ok()
     }
 
-    /// Bounds `‖x* − x‖∞`. `max_residual` is an upper bound on every tracked `|rᵢ|`; large systems
-    /// use it instead of scanning the residual.
+    /// Bounds the error `‖x* − x‖∞`, where `x*` is the exact solution, or returns
+    /// `ErrorBound::NONE` without a valid scaling vector. `max_residual` is an upper bound on every
+    /// tracked `|rᵢ|`; large systems use it instead of scanning the residual.
     ///
     /// Costs O(n), plus one matrix-vector product on the first call after `x` has changed, and
     /// another if rounding may be a large part of the bound.
@@ -233,7 +238,8 @@ impl ProofState {
         }
     }
 
-    /// Bounds the error `|x* − x|` of one entry.
+    /// Bounds the absolute error of `x[row]`, or returns `ErrorBound::NONE` without a valid scaling
+    /// vector. `max_residual` is an upper bound on every tracked `|rᵢ|`.
     pub fn row_error_bound(
         &mut self,
         system: &mut LiveSystem,
@@ -246,8 +252,8 @@ impl ProofState {
         }
     }
 
-    /// Bounds the error `|x* − x|` of one entry, given the [quotient](Self::quotient), which is
-    /// common to all rows.
+    /// Bounds the absolute error of `x[row]`, given the [quotient](Self::quotient), which is common
+    /// to all rows. Infinite without a valid scaling vector.
     pub fn row_error(&self, quotient: f64, row: usize) -> f64 {
         quotient * self.scaling().map_or(f64::INFINITY, |scaling| scaling.v()[row]) * ROUND_UP
     }
@@ -259,7 +265,8 @@ impl ProofState {
         }
     }
 
-    /// Returns an upper bound on `maxᵢ |b − A x|ᵢ / wᵢ`, or `None` if there is no valid scaling
+    /// Returns an upper bound on `maxᵢ |b − A x|ᵢ / wᵢ`, where `w = ⟨A⟩ v` for the scaling vector
+    /// `v`. Multiplied by `vᵢ`, it bounds the error of `xᵢ`. `None` if there is no valid scaling
     /// vector or the bound is not finite.
     pub fn quotient(&mut self, system: &mut LiveSystem, max_residual: f64) -> Option<f64> {
         let tracked = self.tracked.as_mut().filter(|tracked| tracked.scaling().is_valid())?;

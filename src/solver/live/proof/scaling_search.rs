@@ -75,8 +75,8 @@ impl ScalingResult {
     }
 }
 
-/// Increases `v` around the violated rows. Works on a copy, because a failed repair would leave `v`
-/// needlessly large.
+/// Tries to repair a scaling vector by increasing its entries around the violated rows. Works on a
+/// copy, because a failed repair would leave the entries needlessly large.
 ///
 /// Returns the repaired vector with a description, if the repair succeeded, and the work done.
 pub(crate) fn repair(

@@ -1,6 +1,9 @@
 //! A scaling vector with cached bounds on its minima and on the rounding error of the last residual
 //! measurement. The bounds are maintained in O(1) per update, and tightened by a pass over `A` only
 //! when that is worth its cost.
+//!
+//! In this module, `v` is the scaling vector, `w = ⟨A⟩ v` holds the diagonal dominance of each row
+//! after scaling by `v`, and `sᵢ` bounds the rounding error of measuring the residual of row `i`.
 
 use crate::bounds::ScalingVector;
 use crate::live::system::slack::slack;
@@ -24,7 +27,7 @@ pub(super) struct TrackedScaling {
     /// Lower bounds on `minᵢ wᵢ` and `minᵢ wᵢ / vᵢ`.
     min_w: f64,
     min_margin: f64,
-    /// Whether the true minimum may have increased since it was computed.
+    /// Whether the true `minᵢ wᵢ` may have increased since `min_w` was computed.
     is_loose: bool,
     /// An upper bound on `maxᵢ Σⱼ |aᵢⱼ| vⱼ / wᵢ`, if known for the current `A`.
     max_product_ratio: Option<f64>,
@@ -130,16 +133,17 @@ impl TrackedScaling {
         }
     }
 
-    /// Returns the cached rounding bound if it belongs to the last measurement.
+    /// Returns the cached rounding bound if it belongs to the last residual measurement.
     fn cached_rounding(&self, live: &LiveSystem) -> Option<RoundingBound> {
         self.rounding.filter(|rounding| rounding.measurement == live.measurements())
     }
 
-    /// Returns a bound on the rounding error of the last measurement, relative to `w`.
+    /// Returns an upper bound on `maxᵢ sᵢ / wᵢ`, where `sᵢ` bounds the rounding error of row `i` in
+    /// the last residual measurement.
     ///
-    /// If the residual is fresh, an O(n) overestimate is used as long as it is negligible compared
-    /// with `tracked_quotient`. Otherwise the residual is measured in a pass over `A`. The result
-    /// is cached until the next measurement.
+    /// If the residual is unchanged since that measurement, an O(n) overestimate is used as long as
+    /// it is negligible compared with `tracked_quotient`. Otherwise the residual is measured in a
+    /// pass over `A`. The result is cached until the next measurement.
     fn rounding_bound(&mut self, tracked_quotient: f64, live: &mut LiveSystem) -> f64 {
         if self.cached_rounding(live).is_none() && live.is_fresh() {
             let coarse = self.rounding_from_maxima(live);
@@ -163,9 +167,9 @@ impl TrackedScaling {
         }
     }
 
-    /// Returns an upper bound on `maxᵢ sᵢ / wᵢ` for a measurement at the current `x`, without
-    /// reading `A`: the products of a row sum to at most `Σⱼ |aᵢⱼ| vⱼ` times `maxⱼ |xⱼ| / vⱼ`.
-    /// O(n).
+    /// Returns an upper bound on `maxᵢ sᵢ / wᵢ`, where `sᵢ` is the rounding error of measuring row
+    /// `i` at the current `x`. Does not read `A`: the products of a row sum to at most
+    /// `Σⱼ |aᵢⱼ| vⱼ` times `maxⱼ |xⱼ| / vⱼ`. O(n).
     fn rounding_from_vectors(&mut self, live: &LiveSystem) -> f64 {
         let (v, w) = (self.scaling.v(), self.scaling.w());
         let x_over_v = max_quotient(&live.nodes, v, |node| node.x);

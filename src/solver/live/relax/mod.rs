@@ -27,10 +27,10 @@ const SWEEPS_PER_HALVING: f64 = 1.5;
 /// Sweeps aim for this fraction of the residual norm threshold.
 const TARGET_FRACTION: f64 = 0.3;
 
-/// The passes over `A` that a call is always allowed when most rows are active. A measurement costs
-/// one pass, so it should be amortized over several sweeps. A call gets the predicted passes of the
-/// whole run, between `MIN_PASSES` and `PASSES_PER_RUN`. On a small `A` it gets the maximum, up to
-/// `SMALL_RUN_ENTRIES` entries.
+/// The passes over `A` that a call is always allowed when most rows are active. A residual
+/// measurement costs one pass, so it should be amortized over several sweeps. A call gets the
+/// predicted passes of the whole run, between `MIN_PASSES` and `PASSES_PER_RUN`. On a small `A` it
+/// gets the maximum, up to `SMALL_RUN_ENTRIES` entries.
 const MIN_PASSES: u64 = 8;
 const PASSES_PER_RUN: u64 = 16;
 const SMALL_RUN_ENTRIES: u64 = 1 << 20;
@@ -85,9 +85,9 @@ fn min_entries(system: &LiveSystem, goal: NormGoal) -> u64 {
     (PASSES_PER_RUN * product).min(SMALL_RUN_ENTRIES).max(passes * product)
 }
 
-/// Relaxes until the system is settled or `max_entries` entries have been touched. The limit is
-/// raised to fit the longest column, or several sweeps if most rows are active. Also returns the
-/// residual norm if it was measured at the end.
+/// Relaxes until the system is settled, relaxation fails, or `max_entries` entries have been
+/// touched. The limit is raised to fit the longest column, or several sweeps if most rows are
+/// active. Also returns the residual norm if it was measured at the end.
 pub(crate) fn work(
     system: &mut LiveSystem,
     proof: &RelaxationProof,

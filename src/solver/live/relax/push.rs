@@ -1,6 +1,6 @@
-//! Residual push: relaxes the rows at or above their threshold one at a time, each at the cost of
-//! its column, until none is left. This module decides the row order and when to stop. The
-//! relaxation proof guarantees convergence.
+//! Residual push: relaxes the active rows (those whose residual is at or above the threshold) one
+//! at a time, each at the cost of its column, until none is left or the work limit is reached. This
+//! module decides the row order and when to stop. The relaxation proof guarantees convergence.
 
 #[cfg(test)]
 use crate::live::relax::relaxation_proof::{RelaxationError, RelaxationProof};
@@ -13,8 +13,8 @@ use crate::live::system::overlay::Overlay;
 use crate::live::system::resume_point::{PushCursor, ResumePoint};
 use crate::sparse::kernel;
 
-/// A residual that exceeds the initial total by this factor is diverging, despite the relaxation
-/// proof. For an H-matrix the weighted sum of the residuals never grows, and its weights are
+/// A row is diverging, despite the relaxation proof, if its residual exceeds the initial `‖r‖₁` by
+/// this factor. For an H-matrix the weighted sum of the residuals never grows, and its weights are
 /// assumed to differ by less than this factor.
 const MAX_GROWTH: f64 = 1_048_576.0;
 
@@ -74,8 +74,9 @@ impl LiveSystem {
         }
     }
 
-    /// Pushes until relaxation ends or one round has relaxed `dense_rows` rows. Returns the steps,
-    /// the entries touched and the reason for stopping.
+    /// Pushes until no row is active, `max_entries` is used up, a row fails, or one round has
+    /// relaxed `dense_rows` rows. Returns the steps, the entries touched and the reason for
+    /// stopping.
     pub(crate) fn push_until(
         &mut self,
         max_entries: u64,
@@ -170,8 +171,9 @@ impl LiveSystem {
         }
     }
 
-    /// Returns how relaxation ends when only stuck rows are left. They were deactivated so that the
-    /// loop could finish, and are reactivated here.
+    /// Returns how relaxation ends when only stuck rows are left, whose steps are lost in the
+    /// rounding of `x`. They were deactivated so that the loop could finish, and are reactivated
+    /// here.
     fn stuck_end(&mut self) -> RelaxationEnd {
         self.rebuild_active();
         match self.active_rows() {

@@ -35,8 +35,8 @@ const MAX_NORM: f64 = 1e15;
 /// A correction is accepted only if it reduces the residual norm to at most this fraction.
 const MAX_RESIDUAL_RATIO: f64 = 0.5;
 
-/// The number of requests to skip before the single-precision copy is rebuilt: after `A` outgrew
-/// it, and after it proved useless.
+/// The number of calls of `ensure_sliced_copy` to skip before the single-precision copy is rebuilt:
+/// after `A` outgrew it, and after it proved useless.
 const BACKOFF_OUTGROWN: u32 = 16;
 const BACKOFF_USELESS: u32 = 512;
 
@@ -55,11 +55,11 @@ struct Workspace {
 }
 
 impl LiveSystem {
-    /// Corrects `x` until `‖r‖₂` meets the goal. Returns the rows relaxed, the cost in entries of
-    /// `A`, and how it ended.
+    /// Corrects `x` until `‖r‖₂` meets the goal or `max_entries` is used up. Returns the rows
+    /// relaxed, the cost in entries of `A`, and the reason for stopping.
     ///
-    /// The end is `None` if there is no single-precision copy of `A` or refinement stopped making
-    /// progress. `x` is then unchanged or improved.
+    /// The reason is `None` if there is no single-precision copy of `A`, the budget is too small to
+    /// start, or refinement stopped making progress. `x` is then unchanged or improved.
     pub(crate) fn refine_until(
         &mut self,
         max_entries: u64,

@@ -5,8 +5,8 @@
 /// Why relaxation converges.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum ProofBasis {
-    /// There is a `v > 0` with `⟨A⟩ v > 0`. Every push then decreases `Σ wᵢ |rᵢ|`, for any `w > 0`
-    /// with `wᵀ ⟨A⟩ > 0`.
+    /// There is a `v > 0` with `⟨A⟩ v > 0`, where `⟨A⟩` has `|aᵢᵢ|` on the diagonal and `−|aᵢⱼ|`
+    /// elsewhere. Every push then decreases `Σ wᵢ |rᵢ|`, for any `w > 0` with `wᵀ ⟨A⟩ > 0`.
     HMatrix {
         /// `min (⟨A⟩ v)ᵢ / vᵢ`: how much dominance a row can lose before the proof fails.
         margin: f64,

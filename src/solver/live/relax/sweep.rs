@@ -20,24 +20,27 @@ const DENSE_DIVISOR: usize = 2;
 /// Sweeps hand over to push when at most n / `SPARSE_DIVISOR` rows are active.
 const SPARSE_DIVISOR: usize = 8;
 
-/// The minimum number of active rows that counts as dense.
+/// The minimum number of active rows for `ActiveDensity::Dense`, which switches from push to
+/// sweeps.
 const MIN_DENSE_ROWS: usize = 64;
 
-/// Active rows also count as dense if the sum of their residual / threshold ratios reaches this
+/// Sweeps also take over if the sum of residual / threshold over the active rows reaches this
 /// multiple of nnz, because push would spread the residual over all rows. On a random diagonally
 /// dominant matrix of 10,000 rows, one edit by 0.1% gives 2, and 100 such edits give 200.
 const DENSE_MASS: f64 = 16.0;
 
-/// If `A` has at most `MAX_SPREADING_ENTRIES` entries and a single-precision copy, `SPREADING_MASS`
-/// is enough to prefer sweeps: a full pass is faster than the scattered reads of push. Below that
-/// mass, push finishes in a few steps.
+/// If `A` has at most `MAX_SPREADING_ENTRIES` entries and a single-precision copy, sweeps take over
+/// as soon as the sum of residual / threshold over the active rows reaches `SPREADING_MASS` times
+/// nnz: a full pass is faster than the scattered reads of push. Below that, push finishes in a few
+/// steps.
 const MAX_SPREADING_ENTRIES: usize = 1 << 13;
 const SPREADING_MASS: f64 = 0.5;
 
-/// Maximum number of active rows sampled to estimate the density.
+/// Maximum number of active rows sampled to choose between push and sweeps.
 const DENSITY_SAMPLE_ROWS: usize = 1_024;
 
-/// Replaces `SPARSE_DIVISOR` when there is a norm goal.
+/// With a [`NormGoal`], sweeps hand over to push when at most n / `SPARSE_DIVISOR_WITH_GOAL` rows
+/// are active.
 const SPARSE_DIVISOR_WITH_GOAL: usize = 64;
 
 /// A sweep that leaves more than this fraction of the residual norm may be limited by the rounding
@@ -87,8 +90,8 @@ struct SweepStats {
 }
 
 impl LiveSystem {
-    /// Brings every row below its threshold, using push while few rows are active and ordered
-    /// sweeps while many are.
+    /// Relaxes until every row is below its threshold, `max_entries` is used up, or relaxation
+    /// fails. Uses push while few rows are active and ordered sweeps while many are.
     ///
     /// # Errors
     /// `proof` is for another version of `A`. Nothing is changed.
@@ -101,8 +104,9 @@ impl LiveSystem {
         self.relax_to(proof, max_entries, None)
     }
 
-    /// Brings every row below its threshold, using push while few rows are active and ordered
-    /// sweeps while many are. With a `goal`, sweeps stop as soon as `‖r‖₂` meets it.
+    /// Relaxes until every row is below its threshold, `max_entries` is used up, or relaxation
+    /// fails. Uses push while few rows are active and ordered sweeps while many are. With a `goal`,
+    /// sweeps also stop once the measured `‖r‖₂` meets it.
     ///
     /// # Errors
     /// `proof` is for another version of `A`. Nothing is changed.
@@ -180,8 +184,8 @@ impl LiveSystem {
         self.density() == ActiveDensity::Dense
     }
 
-    /// Estimates the density from a sample of the active rows. An interrupted push always resumes,
-    /// because the size of its next round will reveal the density.
+    /// Estimates from a sample of the active rows whether push or sweeps are cheaper. Interrupted
+    /// work always resumes in the same mode; a push switches later if its next round is large.
     fn density(&self) -> ActiveDensity {
         match self.resume_point {
             Some(ResumePoint::Push(_)) => return ActiveDensity::Sparse,
@@ -217,9 +221,10 @@ impl LiveSystem {
         (sweeps.ceil().max(0.0) as u64).saturating_add(2)
     }
 
-    /// Runs Gauss-Seidel sweeps until few rows are active or the goal is reached, then measures the
-    /// residual. Each sweep and each measurement costs one pass over `A`. After a failure, `(x, r)`
-    /// is as it was at the start or at the last measurement.
+    /// Runs Gauss-Seidel sweeps until few rows are active, the goal is reached or `max_entries` is
+    /// used up, then measures the residual. Returns the rows relaxed, the entries touched and the
+    /// reason for stopping. Each sweep and each measurement costs one pass over `A`. After a
+    /// failure, `(x, r)` is as it was at the start or at the last measurement.
     ///
     /// A sweep sees each residual only before relaxing the row. The norm after the sweep is
     /// predicted from the reduction at the last measurement, possibly in an earlier run, or else
@@ -352,7 +357,7 @@ impl LiveSystem {
                 }
             }
             let update = r * truncated::from_u32(*inverse);
-            // SAFETY: as above.
+            // SAFETY: `row` is below n, the length of `x`.
             let value = unsafe { x.get_unchecked_mut(row) };
             let before = *value;
             *value = before + update;

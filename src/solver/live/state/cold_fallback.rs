@@ -27,8 +27,8 @@ use crate::types::undetermined::Undetermined;
 /// its own.
 const CORRECTION_TOLERANCES: (f64, f64) = (1e-12, 1e-2);
 
-/// Maximum number of correction solves for one version. Each gains up to 12 digits, and live values
-/// span 60.
+/// Maximum number of correction solves for one version. Each gains up to 12 digits, and the values
+/// of a live system span up to 60 orders of magnitude.
 const MAX_CORRECTIONS: u32 = 8;
 
 /// The state of the cold-solve fallback and its latest result.
@@ -349,7 +349,7 @@ impl LiveState {
         self.cold_result().is_some()
     }
 
-    /// Whether only a solve from scratch may settle the system.
+    /// Returns whether only a cold solve may declare the system settled.
     pub(super) fn requires_cold_result(&self) -> bool {
         self.fallback.is_required
     }
@@ -361,7 +361,8 @@ impl LiveState {
         result.or(self.fallback.is_required.then_some(false))
     }
 
-    /// The threshold of the residual norm, if a solve from scratch has decided the current version.
+    /// Returns the residual norm threshold of the cold solve of the current version, if there was
+    /// one. It is raised to the measured norm if that solve converged.
     pub(super) fn cold_threshold(&self) -> Option<f64> {
         // The live system measures in working precision, which adds its own rounding errors.
         let measured = |it: &ColdResult| {
@@ -433,7 +434,8 @@ impl ColdResult {
 }
 
 impl ColdFallback {
-    /// Creates the state from the initial cold solve, whose system is version 0.
+    /// Creates the state from the initial cold solve, whose system is numbered 0 until
+    /// [`set_initial_version`](Self::set_initial_version) is called.
     pub fn after_solve(solve: &mut ColdSolve) -> Self {
         let Some(outcome) = solve.outcome().cloned() else {
             return Self { is_required: solve.needs_special_handling(), ..Self::default() };

@@ -19,7 +19,7 @@ pub(super) struct ResidualSample {
 impl LiveState {
     /// Returns a cost estimate for each available strategy, in no particular order. While the
     /// system is settled, only strategies with an outstanding setup are listed. Empty if no
-    /// strategy can settle the system.
+    /// strategy is available or a cold solve is required.
     pub fn cost_estimates(&self) -> Vec<CostEstimate> {
         let is_settled = self.is_settled();
         if self.requires_cold_result() || (is_settled && self.tolerance.rhs_norm() == 0.0) {

@@ -16,7 +16,8 @@ use crate::types::outcome::Work;
 /// settle the whole system.
 pub const MAX_PUSH_ENTRIES: u64 = 1 << 21;
 
-/// Pushes may read at most the predicted entries of a solve with the factor, divided by this.
+/// The pushes for one entry may read at most 1 / `PUSH_BUDGET_DIVISOR` of the entries that a solve
+/// with the factor would.
 const PUSH_BUDGET_DIVISOR: u64 = 2;
 
 /// Computes individual entries of the solution for one version of a live system.
@@ -25,7 +26,8 @@ pub struct LiveEntrySolver<'a> {
     state: &'a mut LiveState,
     options: EntryOptions,
     deadline: Deadline<'a>,
-    /// The quotient that bounds the error of every row, if there is a valid scaling vector.
+    /// The factor that, multiplied by entry `i` of the scaling vector, bounds the error of `xᵢ`.
+    /// `None` without a valid scaling vector.
     quotient: Option<f64>,
     workspace: Option<PushWorkspace>,
     touched_entries: u64,
@@ -73,9 +75,9 @@ impl LiveState {
 }
 
 impl LiveEntrySolver<'_> {
-    /// Computes one entry of the exact solution `x*`, or returns `None` if `entry` is out of range.
-    /// `entries_left` is the number of entries still to be queried, including this one; they share
-    /// the push budget.
+    /// Estimates one entry of the exact solution, with an error bound if possible, or returns
+    /// `None` if `entry` is out of range. `entries_left` is the number of entries still to be
+    /// queried, including this one; they share the push budget.
     pub fn solve(&mut self, entry: usize, entries_left: usize) -> Option<EntryResult> {
         let mut solve = self.read(entry)?;
         if self.is_accurate_enough(&solve) {
@@ -176,8 +178,9 @@ impl LiveEntrySolver<'_> {
         Some(found)
     }
 
-    /// Solves `Aᵀ z = e_i` with the factor. `x_i + zᵀ r` is then exact up to rounding and the error
-    /// of `z`, whose effect is bounded if the error of `x` is.
+    /// Improves `result` for entry `i` by solving `Aᵀ z = e_i` with the factor, if the budget and
+    /// the deadline allow. `x_i + zᵀ r` is then exact up to rounding and the error of `z`, whose
+    /// effect is bounded if the error of `x` is.
     fn correct(&mut self, result: &mut EntryResult) -> Option<EntryOutcome> {
         let predicted = self.state.entry_solve_entries()?;
         if predicted > self.remaining_budget() || !self.deadline.has_time_left() {

@@ -57,8 +57,9 @@ const MAX_GROWTH_PER_ROW: usize = 64;
 /// Bytes per matrix entry, including its overlay slot. Used to keep growth within the memory limit.
 const ENTRY_BYTES: u64 = 84;
 
-/// The fraction of the threshold that iterative methods aim for when relaxation is available. It is
-/// lower so that few rows stay active for relaxation to process.
+/// The fraction of the residual norm threshold that iterative methods aim for when relaxation is
+/// available. It is below `TARGET_FRACTION`, which applies otherwise, so that few rows stay active
+/// for relaxation to process.
 const TARGET_FRACTION_WITH_RELAXATION: f64 = 0.2;
 const TARGET_FRACTION: f64 = 0.5;
 
@@ -92,7 +93,7 @@ pub struct LiveState {
     /// An upper bound on `‖b − A x‖∞`.
     residual_max_bound: f64,
     rows: RowStats,
-    /// An earlier version that `x` is known to solve. Cleared when `x` changes.
+    /// An earlier version that `x` is known to solve. Cleared or replaced when `x` changes.
     last_settlement: Option<Settlement>,
     /// The number of iterative runs whose result replaced `x`.
     completed_runs: u64,
@@ -491,8 +492,8 @@ impl LiveState {
         self.tolerance.rhs_norm() == 0.0 && self.residual_norm_bound == 0.0
     }
 
-    /// Recomputes `b − A x` unless the tracked residual is fresh, and returns its norm. At most one
-    /// pass over `A`.
+    /// Recomputes `b − A x` unless nothing has changed since the last measurement, and returns its
+    /// norm. At most one pass over `A`.
     pub fn measure(&mut self) -> f64 {
         if !self.system.is_fresh() {
             self.system.measure();

@@ -23,7 +23,8 @@ const DECAY: f64 = 0.3;
 #[derive(Debug)]
 pub(super) struct InverseNormEstimate {
     observed: f64,
-    /// `Σ |δ|` over the entries changed since the estimate was created or last decayed.
+    /// The sum of the absolute changes to entries of `A` since the estimate was created or last
+    /// decayed.
     perturbation: f64,
     /// Entries changed since the last solve from scratch.
     changes: usize,
@@ -42,7 +43,8 @@ impl InverseNormEstimate {
         self.changes += 1;
     }
 
-    /// Returns whether `A` has changed enough to have become singular, with no observation since.
+    /// Returns whether `A` has changed enough to have become singular since the estimate was
+    /// created or last decayed.
     pub fn is_outdated(&self) -> bool {
         self.inverse_norm() * self.perturbation >= 0.5
     }
@@ -64,8 +66,9 @@ impl InverseNormEstimate {
         self.observed = self.observed.max(estimate);
     }
 
-    /// Calls `inverse_norm` once per matrix version, because the updates alone may never excite the
-    /// weakest mode of `A`.
+    /// Records an estimate of `‖A⁻¹‖` from `inverse_norm`, which is called at most once per matrix
+    /// version. Needed because the updates alone may never excite the direction that `A⁻¹`
+    /// amplifies most.
     pub fn probe(&mut self, matrix_version: u64, inverse_norm: impl FnOnce() -> f64) {
         if self.probed.is_none_or(|(version, _)| version != matrix_version) {
             self.probed = Some((matrix_version, inverse_norm()));

@@ -12,8 +12,8 @@ use crate::types::outcome::StopReason;
 /// Deviations below this fraction of the residual threshold are ignored.
 const MIN_GAP: f64 = 0.05;
 
-/// The most that two measurements can differ by, as a multiple of the rounding bound of one. See
-/// [`LiveSystem::probe`](crate::live::system::LiveSystem::probe).
+/// The most that two measurements of a residual can differ by, as a multiple of the rounding error
+/// bound of one. See [`LiveSystem::probe`](crate::live::system::LiveSystem::probe).
 const SLACK_FACTOR: f64 = 4.0;
 
 impl LiveState {

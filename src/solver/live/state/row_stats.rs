@@ -148,8 +148,9 @@ impl LiveState {
         convergence::row_limit(min_row_norm, 0.0, x_max, self.options().tolerance)
     }
 
-    /// Records a new value of `‖b − A x‖₂`. If the norm hides an unsolved row, thresholds follow
-    /// the smallest row from now on. O(n) if the norm alone does not rule that out.
+    /// Records a new value of `‖b − A x‖₂`. If it meets the threshold although a row is unsolved,
+    /// the norm threshold is lowered to the per-row limit. Requests a cold solve if rounding errors
+    /// exceed a threshold that the norm meets. O(n) if the norm exceeds the per-row limit.
     pub(super) fn record_norm(&mut self, norm: f64) {
         self.residual_norm_bound = norm;
         self.update_thresholds();
@@ -172,8 +173,8 @@ impl LiveState {
         f64::EPSILON * self.rows.max_row_norm * self.system.x_max_lower_bound()
     }
 
-    /// Recomputes the thresholds from the smallest row and the update limit. O(1), or O(n) if they
-    /// change.
+    /// Recomputes the thresholds from the smallest row norm and the residual limit of the update
+    /// tolerance. O(1), or O(n) if they change.
     pub(super) fn update_thresholds(&mut self) {
         let (limit, attainable) = (self.update_tolerance.limit(), self.attainable_limit());
         if self.tolerance.set_cap(self.row_cap())

@@ -30,10 +30,11 @@ pub(super) struct UpdateTolerance {
     fraction: f64,
     /// The connected component of each row when the system was opened. Empty if there was only one.
     components: Vec<u32>,
-    /// The limit for every row. Infinite before the first update, and if the criterion is disabled.
+    /// The largest acceptable `|rᵢ|` in any row. Infinite before the first update, and if the
+    /// update tolerance is 0.
     limit: f64,
-    /// The limit from only those updates that arrived during the current run of the iterative
-    /// method.
+    /// The residual limit imposed by only those updates that arrived during the current run of the
+    /// iterative method.
     limit_after_run: f64,
     /// Whether `x` is as accurate as working precision allows, so that every limit counts as met.
     pub is_refined: bool,
@@ -104,13 +105,14 @@ impl LiveState {
         };
     }
 
-    /// Returns the lowest limit that the strategies can reach in working precision. O(1).
+    /// Returns the lowest residual limit that the strategies can reach in working precision. O(1).
     pub(super) fn attainable_limit(&self) -> f64 {
         (convergence::ROUNDING_MARGIN + NORM_MARGIN * (self.system.order() as f64).sqrt())
             * self.rounding_error()
     }
 
-    /// Returns whether the update limit is too close to the rounding floor to serve as a threshold.
+    /// Returns whether the residual limit of the update tolerance is too close to the rounding
+    /// floor to serve as a threshold.
     pub(super) fn is_near_floor(&self) -> bool {
         self.update_tolerance.limit < 2.0 * self.attainable_limit()
     }

@@ -95,8 +95,8 @@ impl ActiveRows {
     }
 
     /// Visits a sample of at most `max_rows` members, each with the number of members that it
-    /// represents. Every member is visited with weight 1 if no word holds more than its equal share
-    /// of `max_rows`. O(n / 4,096 + `max_rows`).
+    /// represents. Every member is visited with weight 1 if no 64-row word of the bit set holds
+    /// more than its equal share of `max_rows`. O(n / 4,096 + `max_rows`).
     pub fn sample(&self, max_rows: usize, mut visit: impl FnMut(usize, f64)) {
         let filled: usize = self.words.iter().map(|word| word.count_ones() as usize).sum();
         let stride = filled.div_ceil(max_rows).max(1);

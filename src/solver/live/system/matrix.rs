@@ -99,8 +99,8 @@ impl LiveMatrix {
         self.row_values.len() + self.overlay.len()
     }
 
-    /// Returns the number of entry changes so far. A proof for one version need not hold for the
-    /// next.
+    /// Returns the number of entry changes so far. Unlike the solver's version, it counts single
+    /// entries of `A`, not updates. A relaxation proof is valid for only one matrix version.
     pub fn version(&self) -> u64 {
         self.version
     }

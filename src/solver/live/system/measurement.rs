@@ -34,7 +34,7 @@ impl LiveSystem {
         self.measurements
     }
 
-    /// Returns whether `r` is unchanged since the last measurement.
+    /// Returns whether the residual is fresh: unchanged since it was last recomputed as `b − A x`.
     pub(crate) fn is_fresh(&self) -> bool {
         self.measurements > 0 && self.peak_magnitude == 0.0 && self.drift == 0.0
     }

@@ -34,7 +34,7 @@ use measurement::MeasuredNorms;
 /// Maximum number of overlay entries scanned to find the length of a row or column.
 const MAX_OVERLAY_SCAN: usize = 64;
 
-/// A factor that compensates for truncating an inverse to 20 mantissa bits.
+/// A factor that compensates for truncating `1 / aᵢᵢ` to 20 mantissa bits.
 const INVERSE_SLACK: f64 = 1.000_01;
 
 /// The tracked residual must be remeasured once this multiple of the rounding error of its largest
@@ -274,8 +274,8 @@ impl LiveSystem {
         squares.sqrt()
     }
 
-    /// Returns a bound on the distance of any tracked `rᵢ` from `b − A x`, excluding the rounding
-    /// error of the last measurement itself. O(1).
+    /// Returns a bound on the distance of any tracked `rᵢ` from `(b − A x)ᵢ`, excluding the
+    /// rounding error of the last measurement itself. O(1).
     pub fn drift(&self) -> f64 {
         self.drift
     }
@@ -358,9 +358,9 @@ impl LiveSystem {
         Ok(())
     }
 
-    /// Returns and resets a lower bound on `‖A⁻¹‖`, from the 2-norm to the ∞-norm. It compares the
-    /// change of `x` with the change of the residual in each [`replace_x`](Self::replace_x) since
-    /// the last call.
+    /// Returns and resets a lower bound on `‖A⁻¹‖`, as an operator from the 2-norm to the ∞-norm.
+    /// It compares the change of `x` with the change of the residual in each
+    /// [`replace_x`](Self::replace_x) since the last call, and is 0 if there was none.
     pub fn take_inverse_norm_estimate(&mut self) -> f64 {
         std::mem::take(&mut self.inverse_norm_estimate)
     }

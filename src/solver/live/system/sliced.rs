@@ -240,14 +240,15 @@ fn norm_from_squares(squares: &Lanes) -> f64 {
     squares.iter().map(|square| f64::from(*square)).sum::<f64>().sqrt()
 }
 
-/// The number of requests to skip before the first copy is built. A single run would not repay its
-/// cost.
+/// The number of calls of `ensure_sliced_copy` to skip before the first copy is built. A single run
+/// would not repay its cost.
 const INITIAL_BACKOFF: u32 = 2;
 
 /// The state of the single-precision copy of `A`.
 #[derive(Debug, Clone)]
 pub(crate) enum SlicedCopy {
-    /// There is no copy. It is built once `countdown` more requests have been skipped.
+    /// There is no copy. It is built once `countdown` more calls of `ensure_sliced_copy` have been
+    /// skipped.
     Absent { countdown: u32 },
     Built {
         rows: Box<SlicedRows>,

@@ -46,8 +46,8 @@ impl WarmMethod {
         }
     }
 
-    /// Returns whether the run has settled the system. For a factorization, that means that its
-    /// refinement has converged.
+    /// Returns whether the run has settled the system. With a direct method, this means that
+    /// iterative refinement has converged.
     fn has_settled(&self, outcome: &RunOutcome, goal: WarmGoal) -> bool {
         if self.is_direct() { outcome.is_refined } else { outcome.norm <= goal.threshold }
     }

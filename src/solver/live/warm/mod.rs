@@ -34,7 +34,7 @@ pub(crate) use selection::{AnalysisResult, AnalysisTask};
 /// The required and the desired residual norm for a run, with the context of the call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WarmGoal {
-    /// `tolerance · ‖b‖₂`.
+    /// The residual norm that settles the system: at most `tolerance · ‖b‖₂`.
     pub threshold: f64,
     /// The norm to aim for. It is below the threshold, so that few rows stay active and small
     /// updates need no work.
@@ -354,9 +354,9 @@ impl WarmMethod {
         self.method.memory_bytes() + partial_setup + run
     }
 
-    /// Iterates until the system is settled, a run ends with updates still unresolved, or
-    /// `max_entries` entries have been touched. `x` in `system` changes only when a run ends with a
-    /// better one.
+    /// Iterates until the system is settled, a run ends with updates still unresolved, a setup is
+    /// due or has run, no method is left, or `max_entries` entries have been touched. `x` in
+    /// `system` changes only when a run ends with a better one.
     pub fn work(
         &mut self,
         system: &mut LiveSystem,

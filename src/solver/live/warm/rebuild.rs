@@ -1,9 +1,10 @@
 //! Background rebuilds of a method's factor, ILU or multigrid hierarchy from a snapshot of the
 //! matrix. The stale setup stays in use until the new one is complete.
 //!
-//! A new setup is always installed, however much has changed since its snapshot: it is more recent
-//! than the one it replaces, and residuals are measured anyway. Its staleness counts from the
-//! snapshot, so every rebuild has to pay for itself, even in an endless update storm.
+//! Unless the method has been switched, a new setup is installed however much has changed since its
+//! snapshot: it is more recent than the one it replaces, and residuals are measured anyway. Its
+//! staleness counts from the snapshot, so every rebuild has to pay for itself, even in an endless
+//! update storm.
 
 use super::{WarmGoal, WarmMethod, problem};
 use crate::live::report::{StrategyError, WorkEnd, WorkReport};

@@ -101,7 +101,8 @@ impl Staleness {
         self.changed = self.changed_since_snapshot;
     }
 
-    /// Records a failed rebuild. The next attempt has to pay for itself from scratch.
+    /// Records a failed rebuild. Resets the wasted work, which must exceed the cost of a rebuild
+    /// again before the next attempt.
     pub fn postpone_rebuild(&mut self) {
         self.wasted = 0;
     }

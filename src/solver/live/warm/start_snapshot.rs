@@ -119,8 +119,8 @@ impl StartSnapshot {
     }
 
     /// Returns a settlement if the current `x` is certain to meet the tolerance of this version.
-    /// The residual of `system` must be fresh. Costs O(n + changed entries), plus a pass over `A`
-    /// unless the first check fails.
+    /// The residual of `system` must have just been measured. Costs O(n + changed entries), plus a
+    /// pass over `A` unless the reconstructed residual already exceeds the threshold.
     ///
     /// With `b₀` and `A₀` from this version, `b₀ − A₀ x = r + (b₀ − b) + (A − A₀) x`. Bounds on the
     /// rounding errors of `r` and of these sums are added to the norm.
@@ -144,8 +144,8 @@ impl StartSnapshot {
         norm * ROUND_UP <= self.threshold
     }
 
-    /// Returns `b₀ − A₀ x` for the current `x`, and a bound on the rounding error of reconstructing
-    /// it. `None` if too many entries have changed.
+    /// Returns the residual of the current `x` for the snapshot's `A` and `b`, and a bound on the
+    /// rounding error of reconstructing it. `None` if too many entries have changed.
     fn residual(&self, system: &LiveSystem) -> Option<(Vec<f64>, f64)> {
         let entries = self.entries.as_ref()?;
         let mut residual = system.copy_residual();

@@ -6,12 +6,14 @@
 use super::blocks::NONE;
 use super::level_matrix::LevelMatrix;
 
-/// Largest off-diagonal weight, relative to the unit diagonal, for which a row without strong
-/// entries is left to the smoother and not aggregated.
+/// Largest sum of off-diagonal magnitudes, weighted by the near-null-space vector and relative to
+/// the unit diagonal, for which a row without strong entries is left to the smoother and not
+/// aggregated.
 const MAX_DOMINATED_WEIGHT: f64 = 0.7;
 
-/// Returns each row's strength threshold: the larger of `absolute` and `relative` times the row's
-/// largest off-diagonal magnitude. One pass over the matrix.
+/// Returns each row's strength threshold, the magnitude above which an entry is a strong
+/// connection: the larger of `absolute` and `relative` times the row's largest off-diagonal
+/// magnitude. One pass over the matrix.
 ///
 /// The relative threshold separates regions of high and low conductivity on every level. The
 /// absolute one stops hubs, whose scaled entries are all small, from aggregating all their
@@ -101,7 +103,8 @@ impl Aggregates {
     }
 
     /// Attaches rows that have only weak entries, such as the neighbors of a hub, along their
-    /// largest entry.
+    /// largest entry. Rows whose off-diagonal weight is at most [`MAX_DOMINATED_WEIGHT`] stay
+    /// unassigned.
     fn attach_weak(&mut self, matrix: &LevelMatrix, v: &[f64], thresholds: &[f32]) {
         for (row, &threshold) in thresholds.iter().enumerate() {
             if self.by_row[row] != NONE {

@@ -12,8 +12,8 @@ const PREFETCH_DISTANCE: usize = 256;
 /// arithmetic costs about a hundred CPU cycles per operation.
 const FLUSH_THRESHOLD: f32 = 1e-30;
 
-/// Computes `x = (I + L)⁻¹ b`, a forward Gauss-Seidel sweep from zero. Calls `b(i)` in ascending
-/// order. One pass over `L`.
+/// Computes `x = (I + L)⁻¹ b`, a forward Gauss-Seidel sweep from zero on the matrix `I + L + U`.
+/// Calls `b(i)` in ascending order. One pass over `L`.
 pub(super) fn sweep_forward(matrix: &LevelMatrix, mut b: impl FnMut(usize) -> f32, x: &mut [f32]) {
     let n = matrix.rows();
     assert!(x.len() == n);
@@ -36,7 +36,8 @@ pub(super) fn sweep_forward(matrix: &LevelMatrix, mut b: impl FnMut(usize) -> f3
     }
 }
 
-/// Computes `r = b − A x`, which equals `−U x` after [`sweep_forward`]. One pass over `U`.
+/// Computes `r = −U x`, where `U` is the strict upper triangle. This equals the residual `b − A x`
+/// only directly after [`sweep_forward`]. One pass over `U`.
 pub(super) fn residual(matrix: &LevelMatrix, x: &[f32], r: &mut [f32]) {
     let n = matrix.rows();
     assert!(x.len() == n && r.len() == n);
@@ -50,7 +51,8 @@ pub(super) fn residual(matrix: &LevelMatrix, x: &[f32], r: &mut [f32]) {
     }
 }
 
-/// Computes `coarse = Qᵀ r`.
+/// Restricts the residual `r` to the next coarser level: `coarse = Qᵀ r`, where `Q` is
+/// `restriction`.
 pub(super) fn restrict(restriction: &Transfer, r: &[f32], coarse: &mut [f32]) {
     assert!(r.len() == restriction.fine_rows && coarse.len() == restriction.rows.row_count());
     for (row, coarse) in coarse.iter_mut().enumerate() {
@@ -63,7 +65,7 @@ pub(super) fn restrict(restriction: &Transfer, r: &[f32], coarse: &mut [f32]) {
     }
 }
 
-/// Computes `x += P e`.
+/// Adds the coarse-level correction `e` to `x`: `x += P e`, where `P` is `prolongation`.
 pub(super) fn prolong(prolongation: &Transfer, e: &[f32], x: &mut [f32]) {
     assert!(x.len() == prolongation.fine_rows && e.len() == prolongation.rows.row_count());
     let rows = &prolongation.rows;

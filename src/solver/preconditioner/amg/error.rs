@@ -17,8 +17,8 @@ pub enum AmgError {
         Decimal(*limit)
     )]
     LargeOffDiagonal { row: usize, col: usize, ratio: f64, limit: f64 },
-    /// Too much of the off-diagonal weight is positive. Aggregation assumes that the slowest error
-    /// mode is constant, which is then false.
+    /// Positive entries make up too much of the total off-diagonal magnitude. Aggregation assumes
+    /// that the slowest error mode is constant, which is then false.
     #[error(
         "positive entries make up a fraction of {fraction:.2} of the off-diagonal weight (limit: \
          {limit})"

@@ -1,4 +1,5 @@
-//! The Galerkin coarse-level operator `Qᵀ A P`, with `Q = P` for symmetric `A`.
+//! The Galerkin coarse-level operator `Qᵀ A P`, for the prolongation `P` and the restriction `Qᵀ`.
+//! For symmetric `A`, `Q = P`.
 
 use super::blocks::BlockedRows;
 use super::budget::MemoryBudget;

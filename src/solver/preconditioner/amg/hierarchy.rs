@@ -18,13 +18,16 @@ use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::Work;
 
-/// Absolute strength threshold on level 0, relative to the unit diagonal. It is halved on each
-/// coarser level, because aggregation makes the entries more uniform.
+/// Magnitude, relative to the unit diagonal, that an entry of a symmetric matrix must exceed to be
+/// a strong connection on level 0. It is halved on each coarser level, because aggregation makes
+/// the entries more uniform.
 const STRENGTH_THRESHOLD: f32 = 0.08;
 
-/// Strength threshold as a fraction of the row's largest off-diagonal entry.
+/// Strength threshold for symmetric matrices, as a fraction of the row's largest off-diagonal
+/// entry.
 const RELATIVE_THRESHOLD: f32 = 0.25;
-/// Relative strength threshold for nonsymmetric matrices.
+/// Strength threshold for nonsymmetric matrices, as a fraction of the row's largest off-diagonal
+/// entry.
 const RELATIVE_THRESHOLD_GENERAL: f32 = 0.05;
 
 /// Absolute strength threshold for nonsymmetric matrices. It is lower so that couplings weakened by
@@ -51,7 +54,7 @@ pub struct LevelSize {
 /// A multigrid hierarchy that computes `z ≈ A⁻¹ r` with one V-cycle.
 ///
 /// Pre-smoothing is a forward Gauss-Seidel sweep and post-smoothing a backward one, so the cycle is
-/// symmetric if `A` is. The result depends bitwise only on `A` and `r`.
+/// symmetric if `A` is. The same `A` and `r` always give a bit-identical result.
 #[derive(Debug)]
 pub struct Hierarchy {
     /// `diag(A)^(−1/2)`, length n.
@@ -83,18 +86,13 @@ struct Level {
 #[derive(Debug)]
 struct Transfers {
     prolongation: Transfer,
-    /// `Q`, whose transpose is the restriction. `None` for a symmetric matrix, where `Q = P`.
+    /// The transpose of the restriction operator. `None` for a symmetric matrix, where it equals
+    /// `prolongation`.
     restriction: Option<Transfer>,
 }
 
 impl Hierarchy {
-    /// Builds the hierarchy for `A`, whose rows must have sorted columns. Does about as much work
-    /// as 30 matrix-vector products, and never uses more than `max_memory_bytes` in addition to
-    /// `A`.
-    ///
-    /// # Errors
-    /// See [`AmgError`]. Not every unsuitable matrix is rejected here; the outer method then
-    /// reports stagnation.
+    /// Calls [`build_cancellable`](Self::build_cancellable) without cancellation.
     #[cfg(test)]
     pub fn build(
         rows: Rows<'_>,
@@ -104,7 +102,13 @@ impl Hierarchy {
         Self::build_cancellable(rows, symmetry, max_memory_bytes, &CancelToken::new())
     }
 
-    /// Like [`build`](Self::build), but returns early once `cancel` is set.
+    /// Builds the hierarchy for `A`, whose rows must have sorted columns, and returns early once
+    /// `cancel` is set. Does about as much work as 30 matrix-vector products, and never uses more
+    /// than `max_memory_bytes` in addition to `A`.
+    ///
+    /// # Errors
+    /// See [`AmgError`]. Not every unsuitable matrix is rejected here; the outer method then
+    /// reports stagnation.
     pub fn build_cancellable(
         rows: Rows<'_>,
         symmetry: Symmetry,
@@ -212,8 +216,8 @@ impl Hierarchy {
         })
     }
 
-    /// Returns the predicted size in bytes of a finished hierarchy, under the assumptions of
-    /// [`predicted_peak_bytes`](Self::predicted_peak_bytes).
+    /// Returns the predicted size in bytes of a finished hierarchy for a grid-like matrix with
+    /// `nonzeros` entries. Other graphs may need more.
     pub fn predicted_bytes(nonzeros: u64) -> u64 {
         nonzeros.saturating_mul(26).saturating_add(1 << 20)
     }

@@ -31,8 +31,8 @@ const MAX_GENERAL_ENTRY: f64 = 1e18;
 /// Largest scaled entry of a positive definite matrix, with a margin for rounding.
 const MAX_DEFINITE_ENTRY: f64 = 1.0 + 1e-12;
 
-/// Largest fraction of the off-diagonal weight that may be positive. Beyond it, constants no longer
-/// approximate the slowest error mode.
+/// Largest fraction of the total off-diagonal magnitude that may come from positive entries. Beyond
+/// it, constants no longer approximate the slowest error mode.
 const MAX_POSITIVE_FRACTION: f64 = 0.3;
 
 /// A CSR matrix with f32 values.
@@ -43,7 +43,8 @@ pub(super) struct SparseRows {
     pub values: Vec<f32>,
 }
 
-/// The n × n matrix `I + L + U`. The columns of each row are sorted.
+/// The n × n matrix of one multigrid level, stored as `I + L + U` with strictly triangular `L` and
+/// `U`. The columns of each row are sorted.
 #[derive(Debug)]
 pub(super) struct LevelMatrix {
     pub lower: SparseRows,

@@ -28,10 +28,10 @@ pub(super) struct Transfer {
 /// The unsmoothed prolongator `T`, and the near-null-space vector of the coarse level.
 #[derive(Debug)]
 struct TentativeProlongator {
-    /// `vᵢ` divided by the norm of `v` on its aggregate, or 0 if row `i` has no aggregate. Length
-    /// n.
+    /// Entry `i` of the fine level's near-null-space vector, divided by that vector's norm on the
+    /// aggregate of row `i`, or 0 if the row has no aggregate. Length n.
     values: Vec<f32>,
-    /// The norm of `v` on each aggregate.
+    /// The norm of the fine level's near-null-space vector on each aggregate.
     coarse: Vec<f64>,
 }
 
@@ -53,11 +53,13 @@ impl Transfer {
 }
 
 impl SparseRows {
-    /// Returns `P = (I − Ω D_F⁻¹ A_F) T` and the near-null-space vector of the coarse level.
+    /// Returns the smoothed prolongator `P = (I − Ω D_F⁻¹ A_F) T` and the near-null-space vector of
+    /// the coarse level.
     ///
-    /// `T` holds `v`, normalized on each aggregate. The filtered matrix `A_F` has its weak entries
-    /// lumped into its diagonal `D_F`, so that `A_F v = A v`. `Ωᵢᵢ` is 4/3 divided by the larger of
-    /// 2 and the weight of row `i`. By Gershgorin's theorem, weighted with `v`, no eigenvalue of
+    /// The tentative prolongator `T` holds `v`, the near-null-space vector of this level,
+    /// normalized on each aggregate. The filtered matrix `A_F` has its weak entries lumped into its
+    /// diagonal `D_F`, so that `A_F v = A v`. `Ωᵢᵢ` is 4/3 divided by the larger of 2 and the
+    /// weight of row `i`. By Gershgorin's theorem, weighted with `v`, no eigenvalue of
     /// `Ω D_F⁻¹ A_F` then exceeds 4/3, whatever the signs of the entries.
     ///
     /// # Errors
@@ -147,8 +149,8 @@ impl TentativeProlongator {
     }
 }
 
-/// The coefficients for smoothing one row: `Tᵢ − factor (diagonal Tᵢ + Σ aᵢⱼ Tⱼ)`, summed over its
-/// strong entries.
+/// The coefficients for smoothing row `i` of the tentative prolongator `T`:
+/// `Tᵢ − factor (diagonal Tᵢ + Σ aᵢⱼ Tⱼ)`, summed over the strong entries `aᵢⱼ`.
 #[derive(Debug, Clone, Copy)]
 struct RowSmoothing {
     /// The filtered diagonal entry, which includes the lumped weak entries.
@@ -176,7 +178,8 @@ impl RowSmoothing {
 
 /// Returns whether an entry is used in smoothing its row. It must be strong relative to both
 /// diagonal entries, or to that of its own row alone, as for a poor conductor next to a good one.
-/// (In the scaled variables, `v` is the square root of the diagonal.)
+/// `v_row` and `v_col` are entries of the near-null-space vector, which in the scaled variables is
+/// the square root of the diagonal.
 #[inline(always)]
 fn is_strong(value: f32, v_row: f64, v_col: f64, threshold: f32) -> bool {
     f64::from(value.abs()) * v_col.max(v_row) > f64::from(threshold) * v_row

@@ -6,8 +6,8 @@ use crate::sparse::system::{MatrixArrays, SystemError, SystemField};
 /// limit, a tiny input could claim a huge size and cause a huge allocation.
 pub const MAX_EMPTY_ROWS: usize = 1_000_000;
 
-/// Returns all errors in the arrays of a square matrix. If there are none, the arrays can be
-/// converted.
+/// Validates the arrays of a square matrix and returns the first error of each kind for each field.
+/// If there are none, conversion can fail only because a sum of duplicates overflows.
 ///
 /// O(nnz) time. Allocation does not depend on the size of the input.
 pub fn matrix_errors(rows: usize, cols: usize, arrays: &MatrixArrays) -> Vec<SystemError> {

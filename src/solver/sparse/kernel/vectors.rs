@@ -108,8 +108,8 @@ pub(crate) fn add_scaled_square(y: &mut [f64], a: f64, x: &[f64]) -> f64 {
     square
 }
 
-/// Returns `vₖ · w` for every `k`, and `w · w`. Reads each `vₖ` once, and `w` once per group of
-/// four vectors.
+/// Returns the dot product of each of `vectors` with `w`, and `w · w`. Reads each vector once, and
+/// `w` once per group of four vectors.
 pub(crate) fn dots_and_square(vectors: &[Vec<f64>], w: &[f64]) -> (Vec<f64>, f64) {
     assert!(vectors.iter().all(|v| v.len() == w.len()));
     let chunk = |(index, w): (usize, &[f64])| {
@@ -159,8 +159,8 @@ fn group_dots<const K: usize>(vectors: [&Vec<f64>; K], start: usize, w: &[f64]) 
     })
 }
 
-/// Computes `w −= Σ cₖ vₖ` and returns `w · w` for the updated `w`. Reads each `vₖ` once, and `w`
-/// once per group of four vectors.
+/// Computes `w −= Σ factors[k] · vectors[k]` and returns `w · w` for the updated `w`. Reads each
+/// vector once, and `w` once per group of four vectors.
 pub(crate) fn subtract_combination(w: &mut [f64], vectors: &[Vec<f64>], factors: &[f64]) -> f64 {
     assert!(vectors.iter().all(|v| v.len() == w.len()) && factors.len() == vectors.len());
     let entries = vectors.len() * w.len();
