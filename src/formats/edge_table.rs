@@ -293,7 +293,7 @@ mod tests {
             ("from,to,ohm\nbattery,b,1\n", &["batery"], &[], "did you mean `battery`"),
             ("from,to,ohm\na,b,1\n", &["a"], &[("a", 1.0)], "is grounded"),
             ("from,to,ohm\na,b,1\n", &["a", "b"], &[], "every node"),
-            ("from,to,ohm\na,b\n", &[], &[], "record"),
+            ("from,to,ohm\na,b\n", &[], &[], "line 2: expected 3 fields"),
             ("from,to,ohm\na,,1\n", &[], &[], "line 2: expected the names of two nodes"),
             ("from,to,ohm\n#1,0,2\n", &["#1", "0"], &[], "every node"),
         ] {

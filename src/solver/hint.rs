@@ -2,7 +2,6 @@
 
 use crate::cold::AlternativeMethod;
 use crate::direct::updatable::FactorizationError;
-use crate::error::{Diagnosis, Error};
 use crate::live::report::StrategyError;
 use crate::types::options::MethodName;
 use crate::types::outcome::{MethodError, StopReason};
@@ -52,15 +51,6 @@ pub(crate) fn general_advice(reason: &StopReason) -> Option<&'static str> {
         | StopReason::PrecisionLimit { .. }
         | StopReason::OutOfMemoryBudget { .. }
         | StopReason::Corrupted { .. } => None,
-    }
-}
-
-/// Returns the message of `diagnosis` followed by its hint, for errors that have no hint field.
-pub(crate) fn message_with_hint(diagnosis: Diagnosis) -> String {
-    let error = Error::from(diagnosis);
-    match error.hint() {
-        Some(hint) => format!("{error}; {hint}"),
-        None => error.to_string(),
     }
 }
 

@@ -11,8 +11,6 @@ use crate::entries::{
     AccuracyTarget, Basis, CsrSource, Deadline, EntryEstimate, EntryOutcome, EntryQuery,
     EntryQueryError, PushWorkspace, bidirectional, push,
 };
-use crate::error::Diagnosis;
-use crate::hint::message_with_hint;
 use crate::sparse::system::LinearSystem;
 use crate::types::accuracy;
 use crate::types::outcome::{MethodError, StopReason};
@@ -137,13 +135,13 @@ pub enum EntrySolveError {
     Entry(#[from] EntryQueryError),
     /// The entry requires a full solve, which could not start.
     #[error(
-        "this entry requires a full solve, which could not start: {}",
-        message_with_hint(Diagnosis::Rejected(.0.clone()))
+        "this entry requires a full solve, which could not start: {0}; solve the whole \
+         system to get a diagnosis"
     )]
     Rejected(#[from] MethodError),
     #[error(
-        "this entry requires a full solve, which failed: {}",
-        message_with_hint(Diagnosis::Stopped(.0.clone()))
+        "this entry requires a full solve, which failed: {0}; solve the whole \
+         system to get a diagnosis"
     )]
     Stopped(#[from] StopReason),
 }
