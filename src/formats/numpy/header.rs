@@ -92,7 +92,7 @@ impl Dtype {
         };
         let is_big_endian = code.starts_with('>');
         let code = code.trim_start_matches(['<', '>', '|', '=']);
-        let (kind, bytes) = code.split_at(code.len().min(1));
+        let (kind, bytes) = code.split_at_checked(1).unwrap_or((code, ""));
         let bytes: usize = bytes.parse().unwrap_or(0);
         let kind = match (kind, bytes) {
             ("f", 4 | 8) => DtypeKind::Float,
@@ -152,6 +152,8 @@ mod tests {
             ("'|O'", "Python objects"),
             ("'<f2'", "`f2`"),
             ("'<U3'", "`U3`"),
+            ("'<é8'", "`é8`"),
+            ("'<'", "``"),
             ("[('a', '<f8')]", "records"),
         ] {
             let text = format!("{{'descr': {descr}, 'fortran_order': False, 'shape': (1,), }}");
