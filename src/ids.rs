@@ -30,12 +30,12 @@ impl SessionId {
         self.0.as_u128()
     }
 
-    /// Creates an ID from exactly these bits, without setting the UUID version.
+    /// Creates a session ID from exactly these 128 bits, without setting the UUID version.
     pub fn from_bits(bits: u128) -> Self {
         Self(Uuid::from_u128(bits))
     }
 
-    /// Writes the lowercase hyphenated form into `buffer` and returns it.
+    /// Writes the UUID in lowercase hyphenated form (36 ASCII bytes) into `buffer` and returns it.
     pub fn hyphenated(self, buffer: &mut [u8; 36]) -> &[u8] {
         self.0.hyphenated().encode_lower(buffer).as_bytes()
     }
@@ -72,7 +72,7 @@ pub enum UpdateKey {
     Id(Box<str>),
 }
 
-/// Name of a feed, unique within its tenant.
+/// Name of a feed (a shared log of updates that sessions follow), unique within its tenant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 #[schemars(extend("pattern" = "^[A-Za-z0-9_.-]+$", "maxLength" = FeedName::MAX_LEN))]
@@ -98,7 +98,8 @@ impl fmt::Display for FeedName {
     }
 }
 
-/// Position of an update in its feed. Positions increase but are not consecutive.
+/// Position of an update in its feed (a shared log of updates that sessions follow). Positions
+/// increase but are not consecutive.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]

@@ -31,7 +31,7 @@ const KEY_DIR: &str = "validators";
 /// a cluster of several machines, run `weir serve --store redis://HOST` on each.
 #[derive(Debug, Args)]
 pub struct ClusterArguments {
-    /// Number of nodes; the default is 4 with --validators
+    /// Number of server processes in the cluster; the default is 4 with --validators
     #[arg(long, value_name = "COUNT", default_value_t = 3, default_value_if("validators", "true", "4"), value_parser = clap::value_parser!(u16).range(1..=16))]
     nodes: u16,
     /// Make every node a validator, so that solutions can be certified. The validator list is

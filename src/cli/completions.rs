@@ -20,7 +20,7 @@ pub struct CompletionsArguments {
     shell: Shell,
 }
 
-/// Prints the completion script for `command`.
+/// Prints the shell completion script for the subcommands and flags of `command`.
 pub fn run(arguments: &CompletionsArguments, mut command: Command) -> ExitCode {
     // Buffer the script, because `clap_complete` panics on a broken pipe.
     let mut script = Vec::new();

@@ -147,7 +147,8 @@ struct Demo {
 }
 
 impl Demo {
-    /// Uploads the files of a bundled grid and lets the server choose the method.
+    /// Uploads a bundled power grid's matrix and right-hand side to the demo's server, lets it
+    /// choose the method, and checks the solution that it returns.
     async fn show_grid(&mut self, grid: &Grid) -> Result<(), DemoError> {
         self.screen.title(&format!("{}: B θ = P, voltage angles from injections", grid.title));
         let screen = &self.screen;
@@ -166,7 +167,8 @@ impl Demo {
         Ok(())
     }
 
-    /// Requests CG for an indefinite grid and checks that the server rejects it.
+    /// Requests conjugate gradients for a power grid with an indefinite matrix, and checks that the
+    /// server rejects the request with status 422.
     async fn show_rejection(&mut self, grid: &Grid) -> Result<(), DemoError> {
         self.screen.title("The same grid with cg, which is unsuitable for it");
         let form = grid.multipart_body(Some(r#"{"method": "cg"}"#));
@@ -187,7 +189,8 @@ impl Demo {
         Ok(())
     }
 
-    /// Keeps the grid solved in a live session while its injections change.
+    /// Sends a stream of updates of a power grid's injections (`b`) to a live session, and checks
+    /// that each is applied exactly once and that the final `x` solves the updated system.
     async fn show_live(&mut self, grid: &Grid, base: &str) -> Result<(), DemoError> {
         self.screen.title(&format!(
             "The same grid in a live session: {} updates",

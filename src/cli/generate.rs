@@ -27,7 +27,7 @@ Examples:
 pub struct GenerateArguments {
     #[command(subcommand)]
     kind: Kind,
-    /// Random seed
+    /// Seed for the random values in the generated system; the same seed gives the same files
     #[arg(long, global = true, value_name = "NUMBER", default_value_t = 1)]
     seed: u64,
     /// Output file for the matrix; - writes only the matrix, to standard output [default: KIND.mtx]
@@ -94,13 +94,13 @@ pub enum Kind {
     },
     /// Square grid of resistors with one corner grounded: n = side² − 1
     ResistorGrid {
-        /// Nodes per side
+        /// Nodes per side of the resistor grid
         #[arg(long, default_value_t = 100)]
         side: usize,
     },
     /// Ring of resistors with random chords and one node grounded: n = nodes − 1
     ResistorGraph {
-        /// Number of nodes
+        /// Number of nodes in the ring of resistors
         #[arg(long, default_value_t = 10_000)]
         nodes: usize,
         /// Total number of resistors [default: 2 per node]

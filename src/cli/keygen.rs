@@ -24,7 +24,7 @@ use crate::runtime::entropy::Entropy;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  weir keygen node-1.key --add validators.json")]
 pub struct KeygenArguments {
-    /// Secret key file
+    /// File for the secret signing key; created if it does not exist
     #[arg(value_name = "FILE")]
     key: PathBuf,
     /// Validator list to add the public key to; the validator is named after the key file, without
@@ -91,7 +91,7 @@ pub fn read_validators(path: &Path) -> Result<ValidatorSet, String> {
     ValidatorSet::from_json(&fs::read(path).map_err(with_path(path))?).map_err(with_path(path))
 }
 
-/// Replaces the validator list atomically.
+/// Atomically replaces the file that lists the validators' names and public keys.
 pub fn write_validators(path: &Path, validators: Vec<ValidatorInfo>) -> Result<(), String> {
     let validators = ValidatorSet::new(validators).map_err(with_path(path))?;
     let text = serde_json::to_string_pretty(&validators).map_err(with_path(path))? + "\n";

@@ -18,14 +18,14 @@ Examples:
   weir replay scenarios/crash.yaml --source grid --kind update --kind restored
   weir replay scenarios/crash.yaml --source fault --from '5 ms' --to '50 ms'";
 
-/// Show the filtered trace of a simulation run
+/// Run a scenario in the simulator and show selected events from its trace
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ReplayArguments {
-    /// Scenario file (YAML)
+    /// Scenario to simulate (YAML file)
     #[arg(value_name = "FILE")]
     scenario: PathBuf,
-    /// Random seed
+    /// Seed for the simulation's random choices; the same scenario and seed give the same trace
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Show only events that come from or mention this source: a session, a client, a node, `fault`
@@ -78,7 +78,8 @@ pub fn run(arguments: &ReplayArguments) -> ExitCode {
     }
 }
 
-/// One line of a trace.
+/// One line of a simulation's event trace, split into the simulated time, the source (such as a
+/// node or a client) and the event text.
 struct TraceLine<'t> {
     microseconds: f64,
     source: &'t str,

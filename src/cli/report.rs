@@ -57,7 +57,8 @@ pub fn run(arguments: &ReportArguments) -> ExitCode {
     }
 }
 
-/// Metadata of a recording.
+/// Metadata of a recording of server activity: when it started, whether it reached its size limit,
+/// its sessions, and the time of its last event.
 #[derive(Default)]
 struct Summary {
     started_at: String,
@@ -166,7 +167,8 @@ fn line_error(path: &Path, line: usize, message: &str) -> String {
     format!("{}:{line}: {message}", path.display())
 }
 
-/// Formats the latency percentiles of each operation as a table.
+/// Formats a table with one row per kind of server operation: its count, its median, p99 and
+/// maximum latency, its latency limit, and the percentage within that limit.
 fn latency_table(data: &ReportData) -> String {
     if data.latencies.is_empty() {
         return String::new();

@@ -418,7 +418,8 @@ fn print_banner(server: &RunningServer, http: &HttpConfig) {
     }
 }
 
-/// Drains the server on the first signal, and returns immediately on the second.
+/// Serves until the first SIGTERM or SIGINT, then shuts the server down gracefully. A second signal
+/// ends the shutdown immediately with a failure exit code.
 async fn serve_until_signal(
     server: RunningServer,
     mut terminate: Signal,

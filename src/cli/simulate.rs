@@ -39,17 +39,17 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct SimulateArguments {
-    /// Scenario file (YAML)
+    /// Scenario to simulate (YAML file)
     #[arg(value_name = "FILE", required_unless_present = "schema")]
     scenario: Option<PathBuf>,
-    /// Random seed
+    /// Seed for the simulation's random choices; the same scenario and seed give the same trace
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Inclusive range of seeds to run in parallel; prints coverage and invariant violations
     /// instead of traces
     #[arg(long, value_name = "FIRST..LAST", conflicts_with_all = ["seed", "trace"])]
     seeds: Option<SeedRange>,
-    /// Output file for the trace [default: standard output]
+    /// Output file for the trace of simulated events [default: standard output]
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Output file for an HTML report with a timeline, messages, residuals and latencies
@@ -60,7 +60,8 @@ pub struct SimulateArguments {
     schema: bool,
 }
 
-/// Runs `weir simulate`.
+/// Runs `weir simulate`: simulates a scenario with one seed or a range of seeds, or prints the
+/// scenario schema. Exits with code 0 if all checks pass, 1 if one fails, and 2 for invalid input.
 pub fn run(arguments: &SimulateArguments) -> ExitCode {
     let result = match (&arguments.scenario, arguments.seeds) {
         (None, _) => write_output(&Scenario::schema(), None).map(|()| true),
@@ -116,7 +117,8 @@ fn simulate(arguments: &SimulateArguments, path: &Path) -> Result<RunOutcome, St
     Ok(outcome)
 }
 
-/// Summarizes a run in one line.
+/// Summarizes a simulation run in one line: how many clients finished, the simulated time, the
+/// number of invariant violations, and a hash of the trace.
 fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
     let clients = match outcome.clients_done == outcome.clients {
         true => format!("all {} clients finished", outcome.clients),

@@ -95,7 +95,7 @@ struct OptionArguments {
     /// Relative tolerance for the residual b − A x, applied to its norm and to each row
     #[arg(short, long, value_name = "NUMBER", default_value = "1e-8")]
     tolerance: f64,
-    /// Iteration limit
+    /// Maximum number of solver iterations
     #[arg(long, value_name = "COUNT", default_value_t = Options::default().max_iterations)]
     max_iterations: u64,
     /// Time limit, such as 500ms, 2s or 1m; checked between steps [default: no limit]
@@ -104,17 +104,17 @@ struct OptionArguments {
     /// Relaxation factor for jacobi and gauss_seidel, between 0 and 2
     #[arg(long, value_name = "NUMBER", default_value_t = Options::default().damping)]
     damping: f64,
-    /// Sweep direction for gauss_seidel
+    /// Order in which gauss_seidel visits the rows
     #[arg(long, value_name = "NAME", default_value = "forward", ignore_case = true, value_parser = name_parser(Sweep::ALL.map(Sweep::as_str)).try_map(|name| name.parse::<Sweep>()))]
     sweep: Sweep,
-    /// Restart length for gmres, from 1 to 1000
+    /// Iterations of gmres between restarts, from 1 to 1000
     #[arg(long, value_name = "COUNT", default_value_t = Options::default().restart)]
     restart: usize,
     /// Memory limit in MiB for factors, Krylov basis and vectors; a method that needs more is
     /// rejected
     #[arg(long, value_name = "MIB", default_value_t = Options::default().max_memory_bytes >> 20)]
     memory_limit: u64,
-    /// File with the initial guess [default: zero]
+    /// File with the initial guess for x [default: zero]
     #[arg(long, value_name = "x0.mtx")]
     initial_guess: Option<PathBuf>,
 }
@@ -126,17 +126,17 @@ struct EntriesArguments {
     /// pushes and random walks, or a full solve
     #[arg(long, value_name = "I,J,…", value_delimiter = ',', conflicts_with_all = ["method", "preconditioner", "tolerance", "max_iterations", "damping", "sweep", "restart", "output", "initial_guess"])]
     entries: Vec<usize>,
-    /// Target error bound, relative to each entry
+    /// Target error bound for each requested entry of x, relative to its value
     #[arg(long, value_name = "NUMBER", default_value = "1e-3", requires = "entries", value_parser = entries::parse_relative_accuracy)]
     accuracy: f64,
-    /// Target error bound as an absolute value
+    /// Target error bound for each requested entry of x, as an absolute value
     #[arg(long, value_name = "NUMBER", requires = "entries", conflicts_with = "accuracy", value_parser = entries::parse_absolute_accuracy)]
     absolute_accuracy: Option<f64>,
     /// Confidence level for probabilistic bounds, such as 0.99; used when they are cheaper
     /// [default: proven bounds]
     #[arg(long, value_name = "NUMBER", requires = "entries", value_parser = entries::parse_confidence)]
     confidence: Option<f64>,
-    /// Random seed for --confidence
+    /// Seed for the random walks that estimate entries of x with --confidence
     #[arg(long, value_name = "NUMBER", default_value_t = 0, requires = "entries")]
     seed: u64,
     /// Work limit: the number of matrix and factor entries read or written

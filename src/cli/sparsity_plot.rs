@@ -13,7 +13,7 @@ use crate::layout::sparsity::DensityGrid;
 
 use canvas::{Canvas, Color};
 
-/// Maximum side length of the pattern in pixels.
+/// Maximum side length, in pixels, of the square image of a matrix's sparsity pattern.
 const MAX_PIXELS: usize = 800;
 
 const MARGIN_LEFT: usize = 120;
@@ -43,17 +43,19 @@ pub fn max_cells(entries: usize) -> usize {
 pub struct SparsityPlot<'a> {
     grid: &'a DensityGrid,
     name: &'a str,
-    /// Side length of a cell in pixels.
+    /// Side length, in pixels, of one cell of the sparsity plot. A cell covers a square block of
+    /// the matrix.
     scale: usize,
 }
 
 impl<'a> SparsityPlot<'a> {
-    /// Creates a plot of `grid` with the title `name`.
+    /// Creates a sparsity plot with the title `name` from `grid`, which counts the nonzeros in each
+    /// block of the matrix.
     pub fn new(grid: &'a DensityGrid, name: &'a str) -> Self {
         Self { grid, name, scale: (MAX_PIXELS / grid.cells).clamp(1, 96) }
     }
 
-    /// Returns the side length of the pattern in pixels.
+    /// Returns the side length, in pixels, of the image of the sparsity pattern without its labels.
     fn side(&self) -> usize {
         self.scale * self.grid.cells
     }
@@ -103,7 +105,8 @@ impl<'a> SparsityPlot<'a> {
         })
     }
 
-    /// Draws the cells, without labels.
+    /// Draws the sparsity pattern, without labels: one square per block of the matrix, shaded by
+    /// its number of nonzeros.
     fn pattern(&self) -> Canvas {
         let max_count = self.grid.max_count();
         let mut canvas = Canvas::new(self.side(), self.side(), BACKGROUND);
@@ -117,12 +120,12 @@ impl<'a> SparsityPlot<'a> {
         canvas
     }
 
-    /// Encodes the pattern, without labels, as PNG.
+    /// Encodes the matrix's sparsity pattern, without labels, as a PNG image.
     pub fn to_png(&self) -> Vec<u8> {
         self.pattern().to_png()
     }
 
-    /// Renders the pattern with its labels as SVG.
+    /// Renders the matrix's sparsity pattern with its title, axes and legend as SVG.
     pub fn to_svg(&self) -> String {
         let (width, height, side) = (self.width(), self.height(), self.side());
         let mut svg = String::new();

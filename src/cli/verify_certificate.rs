@@ -40,7 +40,7 @@ pub struct VerifyArguments {
     /// Certificate file: the response of GET /api/v1/sessions/ID/certificate or POST /api/v1/verify
     #[arg(value_name = "FILE")]
     certificate: PathBuf,
-    /// Validator list, obtained from a trusted source
+    /// File with the validators' public keys, obtained from a trusted source
     #[arg(long, value_name = "FILE", env = "WEIR_VALIDATORS")]
     validators: PathBuf,
     /// Solution x: the response of GET …/solution (JSON or binary), a JSON array, or a Matrix
@@ -59,12 +59,13 @@ pub struct VerifyArguments {
     /// Largest acceptable certified relative residual
     #[arg(long, value_name = "NUMBER")]
     tolerance: Option<f64>,
-    /// Nonce that the certificate must contain
+    /// Nonce that the certificate must contain, to rule out a replayed one
     #[arg(long, value_name = "TEXT")]
     nonce: Option<String>,
 }
 
-/// The parsed input files.
+/// The parsed input files of `weir verify-certificate`: the certificate, the validator list and, if
+/// given, the `x`, `A` and `b` to compare it with.
 struct Inputs {
     certificate: Certificate,
     validators: ValidatorSet,
@@ -223,7 +224,8 @@ impl Inputs {
 
 /// Reads a certificate, or returns `None` if the file is a response with `"certified": false`.
 fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
-    /// The fields that tell the possible server responses apart.
+    /// The JSON fields that tell whether a saved server response is a certificate, contains one, is
+    /// an error, or reports an uncertified solution.
     #[derive(Deserialize)]
     struct Response {
         certificate: Option<Certificate>,

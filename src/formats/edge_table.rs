@@ -229,7 +229,8 @@ impl EdgeTable {
     }
 }
 
-/// The indices of the required columns in a table.
+/// The positions of the required columns in a CSV table of resistors: the two end nodes, and the
+/// resistance or conductance.
 struct Columns {
     ends: [usize; 2],
     value: usize,

@@ -52,7 +52,8 @@ enum DetectedFormat<R> {
 }
 
 impl<R: BufRead> DetectedFormat<R> {
-    /// Detects the format from the first bytes of `input`.
+    /// Detects from its first bytes whether `input` is a NumPy file, which is then loaded into
+    /// memory, or a matrix in a text format, which is left to be streamed.
     fn detect(mut input: R) -> Result<DetectedFormat<impl BufRead>, MatrixMarketError> {
         let io_error =
             |error: std::io::Error| MatrixMarketError::Io { line: 1, message: error.to_string() };

@@ -50,7 +50,8 @@ impl Default for ReadLimits {
 pub enum MatrixMarketError {
     #[error("line {line}, column {column}: expected {expected}, found {found}")]
     Syntax { line: usize, column: usize, expected: String, found: String },
-    /// The file is valid but uses an unsupported feature.
+    /// The matrix file is valid but uses a feature of its format that the reader does not support,
+    /// such as complex values.
     #[error("line {line}: {feature} is not supported; {hint}")]
     Unsupported { line: usize, feature: &'static str, hint: &'static str },
     #[error("line {line}: found {found} {quantity}, expected at most {limit}; {hint}")]
@@ -68,7 +69,7 @@ pub enum MatrixMarketError {
     /// The shape of the right-hand side does not match the matrix.
     #[error("line {line}: expected a right-hand side of {expected} by 1, found {rows} by {cols}")]
     RhsShape { line: usize, expected: usize, rows: usize, cols: usize },
-    /// A line does not match the format declared in the header.
+    /// A data line of the matrix file does not match the format that the file's header declares.
     #[error("line {line}: expected {declared}, found {found}; {hint}")]
     HeaderMismatch { line: usize, declared: &'static str, found: String, hint: &'static str },
     /// A symmetric or skew-symmetric matrix stores both triangles, and they disagree.
@@ -77,7 +78,8 @@ pub enum MatrixMarketError {
          declared {declared}; correct one of them or declare the matrix `general`"
     )]
     AsymmetricEntries { row: usize, col: usize, below: f64, above: f64, declared: &'static str },
-    /// The input is in a different, recognized file format.
+    /// The input is not a matrix text file but has another recognized format, such as a MATLAB
+    /// file.
     #[error("unsupported file format: {found}; {hint}")]
     WrongFormat { found: &'static str, hint: &'static str },
     #[error(
@@ -252,12 +254,14 @@ fn read_header<R: BufRead>(lines: &mut LineReader<R>) -> Result<Header, MatrixMa
     Ok(Header { layout, field, symmetry })
 }
 
-/// The contents of the size line.
+/// The line after a Matrix Market header that declares the numbers of rows and columns and how many
+/// data lines follow.
 #[derive(Debug, Clone, Copy)]
 struct SizeLine {
     rows: usize,
     cols: usize,
-    /// Number of data lines that follow.
+    /// Number of data lines, one per stored entry, that follow the size line of a Matrix Market
+    /// file.
     lines: usize,
 }
 

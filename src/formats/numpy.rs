@@ -37,7 +37,8 @@ pub enum NumpyError {
     Archive { message: String },
     #[error("{}: {message}; save the file again with NumPy or SciPy", describe_array(array))]
     Malformed { array: String, message: String },
-    /// The file is valid but uses an unsupported feature.
+    /// The NumPy file is valid but uses a feature that the reader does not support, such as complex
+    /// values.
     #[error("{}: {found} is not supported; {hint}", describe_array(array))]
     Unsupported { array: String, found: String, hint: &'static str },
     #[error("{}: expected {expected}, found {found}", describe_array(array))]

@@ -6,7 +6,8 @@ use actix_web::http::Method;
 use crate::http::access::AccessRule;
 use crate::http::openapi::Operation;
 
-/// One method on one path. Define it as a constant beside its handler, and list it in `router.rs`.
+/// One HTTP method on one path of the API, with its handler, access rule and OpenAPI description.
+/// Define it as a constant beside its handler, and list it in `router.rs`.
 pub struct Endpoint {
     pub method: Method,
     /// The path template, in the syntax that actix and OpenAPI share: `/api/v1/sessions/{id}`.

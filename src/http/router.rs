@@ -55,7 +55,8 @@ static ENDPOINTS: &[Endpoint] = &[
     pages::GET_PROBLEM,
 ];
 
-/// Registers all endpoints.
+/// Adds the routes of all API endpoints to the actix application, with a 404 handler for any other
+/// path.
 pub(super) fn register(config: &mut ServiceConfig) {
     let mut paths = vec![];
     for Endpoint { path, .. } in ENDPOINTS {

@@ -44,7 +44,8 @@ const MAX_CONNECTIONS_PER_THREAD: u64 = 25_600;
 /// Number of file descriptors reserved for the store and other uses.
 const RESERVED_FILE_DESCRIPTORS: u64 = 128;
 
-/// Configuration of the HTTP server.
+/// The HTTP server's settings: listen address, threads, request body limits, timeouts, allowed
+/// origins and hosts, authentication and TLS.
 #[derive(Clone)]
 pub struct HttpConfig {
     /// Address to listen on. Port 0 selects a free port.
@@ -74,13 +75,14 @@ pub struct HttpConfig {
     /// Allowed host names, in addition to loopback names. `*` allows all, as does an empty list if
     /// the server is not bound to loopback.
     pub allowed_hosts: Vec<String>,
-    /// The authenticator, or `None` to disable authentication.
+    /// Checks the credentials and rate limits of requests. `None` disables authentication.
     pub authenticator: Option<Arc<Authenticator>>,
     /// Proxies whose `X-Forwarded-For` header is trusted.
     pub proxies: Vec<TrustedProxy>,
     /// TLS for clients, or `None` for plain HTTP.
     pub tls: Option<Arc<TlsAcceptor>>,
-    /// TLS for links from other nodes, which use the same port.
+    /// TLS settings for incoming connections from other nodes of the cluster, which use the same
+    /// port as HTTP clients.
     pub links: Option<Arc<TlsLinks>>,
 }
 

@@ -18,8 +18,8 @@ use graph::Graph;
 use grid::Grid;
 use multilevel::Layout;
 
-/// Maximum number of matrix entries for which a picture is computed. The computation takes about 25
-/// bytes per entry.
+/// Maximum number of matrix entries for which a picture (a 2D layout of the unknowns) is computed.
+/// The computation takes about 25 bytes per entry.
 pub const MAX_ENTRIES: usize = 8_000_000;
 /// Maximum number of nodes in a picture. Larger systems are downsampled, so that each node
 /// represents its neighborhood.
@@ -28,13 +28,15 @@ const MAX_EDGES: usize = 4 * MAX_NODES;
 
 /// Maximum mean node degree of a graph that is drawn. A denser graph would be an unreadable tangle.
 const MAX_MEAN_DEGREE: usize = 32;
-/// Graphs with at most this many nodes are exempt from [`MAX_EDGE_LENGTH`].
+/// A graph with at most this many nodes is drawn even if its layout is tangled, that is, if its
+/// edges are longer than [`MAX_EDGE_LENGTH`] allows.
 const SMALL_GRAPH_NODES: usize = 200;
 /// Maximum mean edge length of a legible layout, relative to the mean distance between nodes. Grids
 /// and power networks score 0.02 to 0.15; random graphs score 0.3 or more.
 const MAX_EDGE_LENGTH: f64 = 0.25;
 
-/// The nodes and edges with which a system is drawn.
+/// A 2D drawing of a linear system, on which its solution is displayed: positioned nodes for the
+/// unknowns, and edges for the matrix entries that couple them.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Picture {
     /// Width, height and depth, if the unknowns form a grid in row-major order. Only the middle
@@ -47,14 +49,15 @@ pub struct Picture {
     pub positions: Vec<[f64; 2]>,
     /// Edges, as pairs of node indices.
     pub edges: Vec<[u32; 2]>,
-    /// The matrix entries, if every unknown is shown.
+    /// The values of `A` to display on the drawing's nodes (diagonal entries) and edges
+    /// (off-diagonal entries). `None` if only a sample of the unknowns is drawn.
     pub entries: Option<PictureEntries>,
 }
 
 /// The matrix entries for the nodes and edges of a picture.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PictureEntries {
-    /// `aᵢᵢ` of each node.
+    /// The diagonal matrix entry `aᵢᵢ` of each unknown `i`, in the order of the drawing's nodes.
     pub diagonal: Vec<f64>,
     /// `aᵢⱼ` and `aⱼᵢ` of each edge from `i` to `j`.
     pub off_diagonal: Vec<[f64; 2]>,

@@ -10,14 +10,15 @@ pub struct DensityGrid {
     pub order: usize,
     /// Number of stored entries, which is the sum of `counts`.
     pub entries: usize,
-    /// Number of cells along each side.
+    /// Number of histogram cells along each side of the square grid into which the matrix entries
+    /// are binned.
     pub cells: usize,
     pub counts: Vec<u32>,
 }
 
 impl DensityGrid {
-    /// Bins the entries in O(nnz). A matrix with at most `max_cells` rows gets one cell per
-    /// position.
+    /// Counts the matrix entries in each cell of a square grid with at most `max_cells` cells per
+    /// side, in O(nnz). A matrix with at most `max_cells` rows gets one cell per position.
     pub fn new(system: &LinearSystem, max_cells: usize) -> Self {
         let order = system.order();
         let cells = order.min(max_cells.max(1));
@@ -33,7 +34,7 @@ impl DensityGrid {
         Self { order, entries: system.nonzeros(), cells, counts }
     }
 
-    /// Returns the largest count in any cell.
+    /// Returns the largest number of matrix entries in any one cell of the sparsity plot.
     pub fn max_count(&self) -> u32 {
         self.counts.iter().copied().max().unwrap_or(0)
     }

@@ -22,16 +22,19 @@ use crate::protocol::timestamp::Timestamp;
 use crate::runtime::moment::Moment;
 use crate::session::solve::SourcedUpdate;
 
-/// Time to live of a cached roster. An agent removed on another node can keep reporting for this
-/// long, or longer while the store is unavailable.
+/// How long a node caches a tenant's roster (its registered agents and their public keys). An agent
+/// removed on another node can keep reporting for this long, or longer while the store is
+/// unavailable.
 const ROSTER_CACHE_TTL: Duration = Duration::from_secs(1);
-/// Timeout for reading the roster while authenticating a report.
+/// Timeout for reading the roster (the registered agents and their keys) from the store to
+/// authenticate an agent's cost report. After it, the cached roster is used.
 const ROSTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Agents {
     static_roster: Option<Arc<Roster>>,
-    /// Each tenant's cached roster and its expiry time.
+    /// Each tenant's roster (its registered agents and their public keys) as last read, with the
+    /// time at which it must be read again.
     cache: Mutex<BTreeMap<Tenant, (Arc<Roster>, Moment)>>,
     /// Serializes roster requests to the store, so that reports from unknown agents cannot starve
     /// its commits.
@@ -114,7 +117,8 @@ impl Node {
         self.change_roster(RosterChange::Remove(name.to_owned())).await.map(drop)
     }
 
-    /// Sets the `author` of each report in `updates` by checking it against the roster.
+    /// Sets the `author` of each agent's cost report in `updates`: the registered agent that sent
+    /// it, or why it is not authenticated, such as an unknown agent, a bad signature or clock skew.
     pub(super) async fn authenticate_reports(
         &self,
         session: SessionId,
@@ -181,7 +185,8 @@ impl Node {
         }
     }
 
-    /// Applies `change`, if any, and returns the current roster. The caller must hold `store_lock`.
+    /// Adds or removes an agent if `change` is given, then caches and returns the tenant's roster
+    /// of registered agents. The caller must hold `store_lock`.
     async fn sync_roster(
         &self,
         tenant: &Tenant,

@@ -65,8 +65,9 @@ impl Node {
         }
     }
 
-    /// Spawns a task that marks open streams as outdated while the lease is expired. The store's
-    /// thread cannot do this, because it may be blocked on I/O.
+    /// Spawns a task that tells the subscribers of persisted sessions that their data may be
+    /// outdated while this node's lease in the shared store is expired. The store's thread cannot
+    /// do this, because it may be blocked on I/O.
     pub(super) fn watch_lease(&self, lease: Option<Duration>) {
         let (Some(relay), Some(lease)) = (&self.inner.relay, lease) else { return };
         let node = self.clone();

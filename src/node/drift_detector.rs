@@ -11,7 +11,9 @@ use crate::policy::correction::{Drift, DriftKind};
 use crate::policy::residuals::{DriftMonitor, ResidualHistory};
 use crate::session::messages::{ClearResiduals, DriftDetected, GetResiduals, Observe};
 
-/// The actor that monitors sessions' residuals for drift. It uses at most 24 KB per session.
+/// The actor that records each session's residual norms and notifies the session of drift: a rising
+/// norm, or a gap between the solver's running residual and the true `b − A x`. It uses at most 24
+/// KB per session.
 #[derive(Default)]
 pub struct DriftDetector {
     sessions: BTreeMap<SessionId, ObservedSession>,

@@ -16,16 +16,19 @@ use crate::protocol::status::NodeStatus;
 use crate::runtime::clock::Clock;
 use crate::session::timer::run_later;
 
-/// Maximum number of sessions taken over per scan.
+/// Maximum number of sessions that a node takes over from failed nodes in one periodic scan of the
+/// shared store.
 const MAX_CONCURRENT_TAKEOVERS: usize = 8;
 
-/// A callback that takes over a session.
+/// A callback that makes this node the owner of a session whose node has failed, by restoring the
+/// session from the shared store.
 pub type TakeOverFn = Box<dyn Fn(SessionId) -> LocalBoxFuture<'static, ()> + Send>;
 
-/// The actor that periodically scans for sessions whose owner has failed.
+/// The actor that periodically scans the shared store for sessions whose node has failed, and
+/// restores some of them on this node if it has spare capacity.
 pub struct FailoverSupervisor {
     pub clock: Clock,
-    /// Delay between scans.
+    /// Delay between scans of the shared store for sessions whose node has failed.
     pub interval: Duration,
     pub status: Recipient<GetNodeStatus>,
     pub orphans: Recipient<ListOrphans>,
@@ -66,8 +69,8 @@ impl Actor for FailoverSupervisor {
     }
 }
 
-/// Returns how many sessions to take over in this scan. A quarter of the node's capacity is
-/// reserved for client requests.
+/// Returns how many sessions of failed nodes this node may take over now. A quarter of its session
+/// and memory limits is reserved for client requests.
 fn free_slots(status: &NodeStatus) -> usize {
     let limit = status.max_running_sessions * 3 / 4;
     match status.memory_usage_mb < 0.75 * status.memory_limit_mb {

@@ -17,11 +17,13 @@ use crate::runtime::feed_log::{AppendOutcome, FeedId};
 use crate::session::messages::{FeedProgress, GetSessionStatus, SessionError, SessionHandle};
 use crate::session::solve::SourcedUpdate;
 
-/// The outcome of each update published to a feed, in order.
+/// The reply to publishing updates to a feed (a log of updates that sessions follow): whether each
+/// one, in order, was accepted, a duplicate or a key conflict, and whether they are durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeedReceipt {
     pub verdicts: Vec<AppendOutcome>,
-    /// Whether the updates are durable; `None` if there is no store.
+    /// Whether the updates just published to a feed will survive a restart; `None` if the server
+    /// has no store.
     pub persistence: Option<Persistence>,
 }
 
@@ -41,7 +43,8 @@ impl Node {
         Ok(FeedReceipt { verdicts, persistence: self.inner.feeds.persistence() })
     }
 
-    /// Moves a new session's cursors to the current head of each feed.
+    /// Sets a new session's read position in each feed (a shared log of updates) to the feed's
+    /// current end, so that it receives only later updates.
     pub(super) async fn init_cursors(&self, cursors: &mut [FeedCursor]) -> Result<(), NodeError> {
         for cursor in cursors {
             let feed = FeedId { tenant: self.caller.tenant.clone(), name: cursor.feed.clone() };
@@ -70,8 +73,8 @@ impl Node {
         }
     }
 
-    /// Waits until the session's follower reaches the current head of each feed. Returns the reason
-    /// if the follower has stopped.
+    /// Waits until a session has processed every update currently in the feeds that it follows.
+    /// Returns the reason if the task that delivers those updates has stopped.
     async fn await_follower(
         &self,
         handle: &SessionHandle,

@@ -24,7 +24,8 @@ use crate::runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError
 use crate::session::messages::{OpenError, RestoredState, RunQuantum, RunSetup, SessionHandle};
 use crate::stream::frame_channel::FrameSender;
 
-/// Node → SessionDirectory: opens a session.
+/// Node → SessionDirectory: starts a new or restored session for a prepared solver, if the node has
+/// capacity. The reply is the session's ID or the rejection.
 #[derive(Message)]
 #[rtype(result = "Result<SessionId, OpenFailure>")]
 pub struct OpenSession {
@@ -36,13 +37,15 @@ pub struct OpenSession {
     /// The initial subscriber, which receives every frame. A session opened with one stops when its
     /// last subscriber leaves; a session opened without one runs to completion.
     pub subscriber: Option<FrameSender>,
-    /// The previous state, if the session is being restored from the store.
+    /// The ID, tenant, age and other saved state of a session that is being restored from the
+    /// store; `None` for a new session.
     pub restored: Option<Box<RestoredState>>,
     /// A snapshot of the solver's system, if the session is to be persisted.
     pub checkpoint: Option<Box<Checkpoint>>,
 }
 
-/// A rejected request to open a session.
+/// The error with which a node rejected a new session (overloaded or shutting down), with the
+/// original request so that another node can be tried.
 pub struct OpenFailure {
     pub error: OpenError,
     /// The original request, returned so that it can be tried on another node; `None` if the
@@ -50,7 +53,8 @@ pub struct OpenFailure {
     pub request: Option<Box<OpenSession>>,
 }
 
-/// Node → SessionDirectory: requests the capacity available to new sessions.
+/// Node → SessionDirectory: requests how many more sessions and bytes of memory this node can
+/// admit, counting what it could free by evicting idle sessions.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "FreeCapacity")]
 pub struct GetCapacity;
@@ -60,7 +64,8 @@ pub struct GetCapacity;
 #[rtype(result = "SessionLookup")]
 pub struct FindSession(pub SessionId);
 
-/// The result of [`FindSession`].
+/// The reply to [`FindSession`]: the session's handle if it is in this node's memory, or else that
+/// it is moving to or from the store, that it is unknown, or that the node is shutting down.
 pub enum SessionLookup {
     Local(Arc<SessionHandle>),
     /// The session is evicted, or is being evicted or restored. Repeat the lookup when `done`
@@ -109,7 +114,8 @@ impl Drop for RestoreClaim {
     }
 }
 
-/// RestoreClaim → SessionDirectory: the claim was dropped, so the session is not being restored.
+/// RestoreClaim → SessionDirectory: the request that was chosen to restore an evicted session from
+/// the store went away before starting, so another waiting request must do it.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct RestoreAbandoned(pub SessionId);
@@ -117,7 +123,8 @@ pub struct RestoreAbandoned(pub SessionId);
 /// Resolves when a session's eviction or restore has finished.
 pub type TransitReceiver = oneshot::Receiver<Result<(), RestoreError>>;
 
-/// The requirements of a stored session that did not fit on this node.
+/// Why a stored session did not fit on this node: its tenant, the bytes of memory that it needs,
+/// and the limit that was exceeded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CapacityShortfall {
     pub tenant: Tenant,
@@ -128,7 +135,8 @@ pub struct CapacityShortfall {
 /// The reason why a session could not be restored from the store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// The directory rejected the session, which remains in the store.
+    /// This node refused to reopen the stored session because it is shutting down. The session
+    /// remains in the store.
     #[error(transparent)]
     Rejected(OpenError),
     /// The node lacks capacity for the session, which remains in the store.
@@ -147,7 +155,8 @@ pub enum RestoreError {
     OwnedElsewhere(NodeAddress),
 }
 
-/// Node → SessionDirectory: restoring a session failed.
+/// Node → SessionDirectory: a session could not be restored from the store, so the requests waiting
+/// for it receive `error`.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct RestoreFailed {
@@ -161,7 +170,7 @@ pub struct RestoreFailed {
 #[rtype(result = "()")]
 pub struct RegisterEvicted {
     pub session: SessionId,
-    /// Time until the session expires.
+    /// Time until the evicted session reaches its maximum lifetime and is deleted from the store.
     pub expires_after: Duration,
 }
 
@@ -182,7 +191,8 @@ pub struct ListSessions;
 #[rtype(result = "DeleteOutcome")]
 pub struct DeleteSession(pub SessionId);
 
-/// The result of [`DeleteSession`].
+/// The reply to [`DeleteSession`]: the session was deleted, was not found, or is moving to or from
+/// the store, in which case the caller must retry.
 #[derive(Debug)]
 pub enum DeleteOutcome {
     Deleted,
@@ -234,7 +244,8 @@ pub struct RefreshPeers {
 #[rtype(result = "()")]
 pub struct RevokeLease(pub Contact);
 
-/// Node → SessionStore: applies `change`, if any, and returns the tenant's roster.
+/// Node → SessionStore: adds or removes an agent if `change` is given, and returns the tenant's
+/// roster of registered agents and their public keys.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<Roster, StorageError>")]
 pub struct SyncRoster {
@@ -268,7 +279,8 @@ pub struct SessionTakenOver(pub SessionId);
 #[rtype(result = "Result<AcquireOutcome, StorageError>")]
 pub struct AcquireSession(pub SessionId);
 
-/// SolverWorker → WorkQueue: the worker is ready for one job from this lane.
+/// SolverWorker → WorkQueue: the worker is idle and can take one job (a time slice of a solve, or a
+/// setup) from `lane`, the queue of short or of heavy jobs.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct WorkerReady {

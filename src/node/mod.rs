@@ -85,7 +85,8 @@ use crate::swarm::consensus_coordinator::{ConsensusCoordinator, CoordinatorConte
 use crate::swarm::message::Subscription;
 pub use crate::swarm::node_error::NodeError;
 
-/// How a node's actors are assigned to threads.
+/// Whether a node's actors run on dedicated threads, as in the server, or all on one thread, as in
+/// a simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Placement {
     /// Sessions and workers run on dedicated threads.
@@ -107,7 +108,7 @@ impl Placement {
 #[derive(Debug, Clone)]
 enum Executor {
     Thread(ArbiterHandle),
-    /// The calling thread.
+    /// Starts the actor on the calling thread instead of a dedicated one.
     Current,
 }
 
@@ -123,12 +124,14 @@ impl Executor {
     }
 }
 
-/// The parameters for opening a session.
+/// A request to open a session: the solver with its system `A x = b`, the stream options, warnings
+/// for the client and an optional first subscriber.
 pub struct NewSession {
     pub solver: Box<Solver>,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
-    /// The caller's socket, if it subscribes from the first frame.
+    /// The socket of the client that opens the session, if that client is to receive the session's
+    /// stream from the first frame.
     pub subscriber: Option<ClientSocket>,
 }
 
@@ -151,12 +154,14 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(12);
 pub struct Node {
     inner: Arc<NodeInner>,
     caller: Arc<Caller>,
-    /// Number of times the current request has been relayed.
+    /// Number of times the client request being served has been forwarded between cluster nodes; 0
+    /// if it came directly from the client.
     hops: u8,
     /// The system version that the requested session must not have lost, for read-your-writes
     /// consistency.
     at_least: Option<SystemVersion>,
-    /// Event counters, if the node was started with a recorder that maintains them.
+    /// The node's cumulative counts of updates, worker failures and other events for the health
+    /// report; `None` if its recorder does not count them.
     totals: Option<Arc<Totals>>,
 }
 
@@ -167,11 +172,13 @@ struct NodeInner {
     feeds: Arc<FeedHub>,
     verifier: Addr<Verifier>,
     store: Option<StoreHandle>,
-    /// Present if the node is part of a cluster.
+    /// The connections and routing state for forwarding requests to other nodes; `None` if the node
+    /// is not part of a cluster.
     relay: Option<Arc<Relay>>,
     environment: Environment,
     max_session_duration: Duration,
-    /// One permit per subscriber stream.
+    /// A semaphore that limits the number of open subscriber streams on this node. Each stream
+    /// holds one permit.
     stream_permits: Arc<Semaphore>,
     max_streams: usize,
     /// Limits the node to computing one picture (a layout for drawing `x`) at a time.
@@ -207,7 +214,8 @@ impl StoreHandle {
     }
 }
 
-/// The outcome of restoring the stored sessions at startup.
+/// How many stored sessions were restored at startup, left in the store or deleted as expired, and
+/// which were unreadable or lost their last write.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RestoreSummary {
     pub restored: usize,
@@ -797,7 +805,8 @@ struct SessionThread {
     detector: Addr<DriftDetector>,
 }
 
-/// The actors and threads that the session factory assigns to new sessions.
+/// The threads that a node's sessions run on, and the shared services that each new session is
+/// connected to, such as the work queue, verifier and store.
 struct SessionDependencies {
     threads: Vec<SessionThread>,
     feeds: Arc<FeedHub>,
@@ -805,7 +814,8 @@ struct SessionDependencies {
     directory: Addr<SessionDirectory>,
     verifier: Addr<Verifier>,
     store: Option<StoreHandle>,
-    /// The thread and context for consensus coordinators. Present if the node has a validator list.
+    /// The thread and shared state for the actors that collect validators' signatures on each
+    /// session's solution; `None` if the node has no validator list.
     coordinators: Option<(Executor, CoordinatorContext)>,
 }
 

@@ -13,18 +13,20 @@ use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::recorder::{EventSink, Record};
 use crate::runtime::recording::Recording;
 
-/// Capacity of the event queue. Records that arrive while it is full are dropped and counted.
+/// Maximum number of events waiting to be counted and logged. Events that arrive while the queue is
+/// full are dropped and counted.
 const QUEUE_CAPACITY: usize = 8_192;
 
 /// Polling interval of the event queue. At this interval, the queue can absorb two million events
 /// per second.
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
-/// Number of empty polls after which the reader stops polling and waits to be woken by the next
-/// record.
+/// Number of consecutive polls of an empty event queue after which the logging task stops polling
+/// and sleeps until the next event arrives.
 const MAX_IDLE_POLLS: usize = 25;
 
-/// Event counters since the node started. The recorder writes them, and any thread can read them.
+/// Counts of accepted updates, worker failures, store failures and other events since the node
+/// started. The event recorder writes them, and any thread can read them.
 #[derive(Debug, Default)]
 pub struct Totals {
     quanta: AtomicU64,
@@ -131,7 +133,8 @@ pub struct RecorderQueue {
     totals: Arc<Totals>,
 }
 
-/// The consumer of the event queue. It processes the remaining records when dropped at shutdown.
+/// The background task that counts and logs a node's queued events, and writes them to the
+/// `--record` file, if any. It processes the remaining events when dropped at shutdown.
 struct Reader {
     records: mpsc::Receiver<Record>,
     totals: Arc<Totals>,
@@ -158,7 +161,8 @@ impl RecorderQueue {
 }
 
 impl Reader {
-    /// Processes records until all senders have been dropped.
+    /// Counts, logs and records the events that actors send to the queue, until all senders have
+    /// been dropped.
     async fn run(mut self, clock: Clock) {
         let mut batch = Vec::new();
         while self.records.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
@@ -178,8 +182,8 @@ impl Reader {
         self.write_recording(records);
     }
 
-    /// Appends records to the recording. If it is full or a write fails, recording stops and the
-    /// server keeps running.
+    /// Appends events to the `--record` file. If it is full or a write fails, recording stops and
+    /// the server keeps running.
     fn write_recording(&mut self, records: &[Record]) {
         let Some(recording) = &mut self.recording else { return };
         let mut has_space = true;

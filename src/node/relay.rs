@@ -52,16 +52,19 @@ pub struct Relay {
     config: NodeConfig,
     transit_budget: TransitBudget,
     validator_registry: Option<validators::ValidatorRegistry>,
-    /// The last known owner of each remote session.
+    /// A cache of which other node last owned each session, so that requests can be forwarded
+    /// without asking the store.
     routes: Mutex<BTreeMap<SessionId, Contact>>,
-    /// The shutdown phase in which client streams end. Each stream holds a guard.
+    /// Signals client streams to end at shutdown and waits until they have. Each stream holds a
+    /// guard.
     draining: ShutdownPhase,
-    /// The shutdown phase, after the drain, in which incoming peer connections close. Each
-    /// connection holds a guard.
+    /// Signals incoming connections from other nodes to close, after client streams have ended at
+    /// shutdown, and waits until they have. Each connection holds a guard.
     closing: ShutdownPhase,
 }
 
-/// A stage of a node's shutdown.
+/// A shutdown signal with a wait group: tasks hold guards and watch for the signal, and the node
+/// waits until all guards are dropped.
 #[derive(Default)]
 struct ShutdownPhase {
     has_started: Watched<bool>,
@@ -69,13 +72,15 @@ struct ShutdownPhase {
 }
 
 impl ShutdownPhase {
-    /// Starts the phase and waits until all its guards are dropped.
+    /// Signals that this stage of the node's shutdown has begun, and waits until every task has
+    /// dropped its guard.
     async fn start_and_wait(&self) {
         self.has_started.replace(true);
         self.guards.closed().await;
     }
 
-    /// Returns a guard that keeps the phase from finishing until it is dropped.
+    /// Returns a guard that a stream or connection holds to make this stage of the node's shutdown
+    /// wait for it.
     fn guard(&self) -> watch::Receiver<()> {
         self.guards.subscribe()
     }
@@ -89,7 +94,7 @@ impl ShutdownPhase {
     }
 }
 
-/// The sessions of a whole cluster.
+/// The statuses of the sessions on all nodes of a cluster, and the nodes that did not respond.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SessionList {
     pub sessions: Vec<SessionStatus>,
@@ -97,10 +102,11 @@ pub struct SessionList {
     pub unreachable_nodes: Vec<NodeAddress>,
 }
 
-/// The reason why one attempt at a request failed.
+/// Why one attempt to route a request to another node failed: it was rejected here, rejected there,
+/// could not be sent, or got no response.
 #[derive(Debug)]
 enum RelayError {
-    /// This node rejected the request or could not determine the owner.
+    /// This node rejected the request itself, or could not determine which node owns the session.
     Local(NodeError),
     /// Another node rejected the request.
     Remote(Contact, NodeError),
@@ -116,7 +122,8 @@ impl fmt::Debug for Relay {
 }
 
 impl Relay {
-    /// Starts the relay and peer discovery. Returns `None` if the environment has no links.
+    /// Sets up request forwarding to other cluster nodes and starts the task that discovers them.
+    /// Returns `None` if no transport between nodes is configured.
     pub(super) fn start(
         config: &NodeConfig,
         environment: &Environment,
@@ -323,7 +330,8 @@ impl Node {
         Ok(self.call(relay, peer, operation).await?.0)
     }
 
-    /// Calls a peer. Returns the first response, and the call on which further replies may arrive.
+    /// Sends `operation` to another node on behalf of the current client. Returns the first
+    /// response, and the open call on which stream frames may follow.
     async fn call(
         &self,
         relay: &Relay,

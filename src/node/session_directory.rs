@@ -58,8 +58,8 @@ pub struct SessionDirectory {
     release_all: Option<Recipient<ReleaseAll>>,
     session_ids: ChaCha8Rng,
     sessions: BTreeMap<SessionId, Entry>,
-    /// The sessions that are neither deleted nor being evicted. Other threads can read this index
-    /// without messaging this actor.
+    /// The handles of this node's in-memory sessions that are neither deleted nor being evicted, by
+    /// session ID. Other threads can look them up without messaging the session directory.
     index: SessionIndex,
     evicted: BTreeMap<SessionId, EvictedEntry>,
     /// Sessions in a shared store that this node has failed to restore and will not try again.
@@ -230,7 +230,8 @@ impl SessionDirectory {
         }
     }
 
-    /// Adds a session to the shared index or removes it, to match its directory entry.
+    /// Updates the lookup table of session handles that other threads read: lists `session` if it
+    /// is in memory and neither deleted nor being evicted, and removes it otherwise.
     fn update_index(&self, session: SessionId) {
         let is_reachable = |entry: &&Entry| !entry.is_deleted && entry.eviction_waiters.is_none();
         let entry = self.sessions.get(&session).filter(is_reachable);

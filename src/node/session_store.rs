@@ -32,7 +32,8 @@ use crate::runtime::storage::{
 use crate::session::messages::{DeleteStored, Persist, PersistDone, StoreWrite};
 use crate::session::timer::run_later;
 
-/// Number of deleted or fenced sessions to remember, more than can have writes in flight.
+/// Number of deleted sessions, and of sessions taken over by other nodes, that are remembered so
+/// that their late writes are not stored. It is more than can have writes in flight.
 const MAX_TOMBSTONES: usize = 1_000;
 /// Number of revoked leases to remember, more than the number of nodes in any cluster.
 const MAX_REVOKED: usize = 1_000;
@@ -49,7 +50,8 @@ pub struct StoreHealth {
 #[derive(Debug, Clone)]
 pub struct Membership {
     pub lease_state: LeaseState,
-    /// This node.
+    /// This node's own entry in the cluster's node list: its address, host name, session count,
+    /// lease and key.
     pub own: Peer,
     pub others: Vec<Peer>,
 }
@@ -86,7 +88,8 @@ impl StoreHealth {
     }
 }
 
-/// The actor with exclusive access to a node's storage.
+/// The actor that writes sessions' checkpoints and updates to the store in group commits,
+/// acknowledges them, and renews the node's lease. It has exclusive access to the node's storage.
 pub struct SessionStore {
     storage: Box<dyn Storage>,
     durability: Durability,
@@ -175,7 +178,8 @@ impl SessionStore {
         (store, health)
     }
 
-    /// Returns the local clock's time in the form that [`LeaseState`] uses.
+    /// Returns the monotonic time since the node's clock started, as the `Duration` that
+    /// [`LeaseState`] uses to track lease expiry.
     fn now(&self) -> Duration {
         self.environment.clock.now().since(Moment::default())
     }
@@ -300,7 +304,9 @@ impl SessionStore {
         errors
     }
 
-    /// Returns the time remaining until writes may be acknowledged as durable again.
+    /// Returns how much longer this node must wait, after losing its lease, before it may
+    /// acknowledge writes as durable again. By then any takeover of its sessions is visible in the
+    /// store.
     fn quarantine_remaining(&self) -> Duration {
         match &self.lease_state {
             Some(lease_state)
@@ -346,7 +352,8 @@ impl SessionStore {
         }
     }
 
-    /// Returns whether an enabled seeded bug suppresses this error.
+    /// Returns whether a deliberate bug, enabled to test the simulator's invariant checker, makes
+    /// the node ignore this storage error.
     fn is_ignored_by_seeded_bug(&self, error: &StorageError) -> bool {
         let environment = &self.environment;
         match error {

@@ -29,7 +29,8 @@ const INLINE_RUNS_PER_YIELD: u64 = 4;
 pub struct SolverWorker {
     worker: WorkerId,
     lane: Lane,
-    /// Number of jobs waiting in this worker's lane.
+    /// Number of jobs waiting in the queue that this worker serves (inline, short or heavy), which
+    /// affects how long a time slice may run.
     queue_length: QueueLength,
     environment: Environment,
     /// Number of jobs that this worker has run in the inline lane, that is, on the sessions' own
@@ -124,7 +125,8 @@ impl SolverWorker {
     }
 }
 
-/// The result of a quantum, held until its simulated time has elapsed.
+/// The result of one time slice of a session's solve (a quantum): the solver and its report, or the
+/// worker's failure. It is held back until the slice's simulated duration has elapsed.
 struct FinishedQuantum {
     session: SessionId,
     reply_to: Recipient<QuantumDone>,

@@ -17,7 +17,8 @@ use crate::session::messages::{
 };
 use crate::session::query::{ProbeResult, RowSample};
 
-/// The actor that samples rows to verify a session's solution.
+/// The actor that verifies a session's solution by having it check random or given rows of
+/// `A x = b`, and all rows if the sample looks suspicious.
 pub struct Verifier {
     rng: ChaCha8Rng,
 }

@@ -17,7 +17,8 @@ use crate::node::messages::WorkerReady;
 use crate::policy::scheduling::{Lane, QueueLength};
 use crate::session::messages::{RunQuantum, RunSetup};
 
-/// The actor that assigns sessions' jobs to a node's workers.
+/// The actor that queues sessions' time slices and background setups, and hands each to an idle
+/// worker thread, first in, first out. Short and heavy jobs have separate queues.
 #[derive(Default)]
 pub struct WorkQueue {
     short: LaneQueue,
@@ -27,13 +28,15 @@ pub struct WorkQueue {
 #[derive(Default)]
 struct LaneQueue {
     waiting: VecDeque<Job>,
-    /// The length of `waiting`, shared with the lane's workers.
+    /// Number of jobs waiting for a worker in this queue, as a counter that the workers can read
+    /// from their own threads.
     length: QueueLength,
     /// Idle workers, most recently idle last.
     ready: Vec<WorkerReady>,
 }
 
-/// One unit of work for a worker.
+/// Work waiting for a worker thread: one time slice of a session's solve, or a background setup
+/// such as a factorization.
 enum Job {
     Quantum(RunQuantum),
     Setup(RunSetup),

@@ -37,7 +37,8 @@ impl Default for Tenant {
     }
 }
 
-/// A permission that can be granted to a caller.
+/// A kind of API access that can be granted to a caller: `read`, `change`, `solve`, `metrics` or
+/// `admin`.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -83,7 +84,8 @@ impl fmt::Display for Permission {
     }
 }
 
-/// A set of permissions.
+/// The kinds of API access that a caller has been granted (read, change, solve, metrics, admin), as
+/// a bit set.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permissions(u8);
 

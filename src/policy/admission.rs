@@ -36,7 +36,8 @@ pub struct Capacity {
     pub max_memory_bytes: u64,
 }
 
-/// The admission decision for a new session.
+/// Whether a node accepts a new session, rejects it as overloaded, or must first free capacity by
+/// purging or evicting other sessions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
     Admit,
@@ -44,7 +45,8 @@ pub enum Admission {
     PurgeOldestEnded,
     /// Evict the idle session that uses the most memory, then retry.
     EvictLargestIdle,
-    /// Retry when an eviction in progress has completed.
+    /// Try to admit the new session again once another session's eviction, already in progress, has
+    /// freed capacity.
     AwaitEviction,
     Reject(Overload),
 }
@@ -90,7 +92,8 @@ impl FreeCapacity {
         self.sessions > 0 && self.bytes >= needed_bytes
     }
 
-    /// Returns a sort key for placing a session that another node rejected with `overload`. Larger
+    /// Returns a sort key for choosing the node for a session that another node rejected with
+    /// `overload`: free memory first if memory ran out, otherwise free session slots first. Larger
     /// is better.
     pub fn rank(self, overload: Overload) -> (u64, u64) {
         match overload {
@@ -146,7 +149,8 @@ pub enum GrowthDecision {
     PurgeOldestEnded,
     /// Evict the idle session that uses the most memory, then decide again.
     EvictLargestIdle,
-    /// End the session that grew.
+    /// End the session whose memory grew, because purging and evicting others would not bring the
+    /// node back within its memory limit.
     EndSession,
 }
 

@@ -22,7 +22,8 @@ impl Measurement {
     }
 }
 
-/// The convergence state of one session.
+/// Follows one session's residual norms to compute its convergence rate, and to notify subscribers
+/// at most once that a system version is solved.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConvergenceTracker {
     residual_threshold: f64,
@@ -32,7 +33,8 @@ pub struct ConvergenceTracker {
     signaled: Option<SystemVersion>,
 }
 
-/// Convergence statistics after a measurement.
+/// The convergence rate after a residual measurement, and how many measurements in a row have met
+/// the threshold.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Observation {
     /// Mean factor by which the residual norm changed per iteration since the previous state.
@@ -54,7 +56,8 @@ impl ConvergenceTracker {
         self.residual_threshold = residual_threshold;
     }
 
-    /// Records the next state and returns the updated statistics.
+    /// Records the residual norm of the next published iterate. Returns the convergence rate and
+    /// how many iterates in a row have met the threshold.
     pub fn observe(&mut self, state: Measurement) -> Observation {
         let Measurement { iteration, residual_norm, settled } = state;
         let rate = self.last.and_then(|last| {

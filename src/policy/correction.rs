@@ -15,13 +15,15 @@ use crate::policy::residuals::MIN_DRIFT;
 const MINOR_DRIFT: f64 = 0.2;
 const MODERATE_DRIFT: f64 = 0.5;
 
-/// Maximum number of corrections in a burst (the size of the token bucket).
+/// Maximum number of drift corrections, such as solver restarts, that a session may apply in a
+/// burst (the size of the token bucket).
 const MAX_BURST: f64 = 4.0;
 
-/// Time for the token bucket to regain one correction.
+/// Time for a session's rate limiter (a token bucket) to allow one more drift correction.
 const REFILL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The way in which a session's state has drifted.
+/// The symptom that shows that a solve has gone wrong: a rising residual, a maintained residual
+/// that differs from the true one, or corrupted rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DriftKind {
     /// The smoothed residual norm has risen above its minimum so far.
@@ -35,7 +37,7 @@ pub enum DriftKind {
 }
 
 impl DriftKind {
-    /// Returns the name used in the API.
+    /// Returns the API name of this kind of drift, such as `residual_trend` or `corrupted_rows`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Trend => "residual_trend",
@@ -46,7 +48,8 @@ impl DriftKind {
     }
 }
 
-/// The reason for a correction.
+/// Why a session intervened in its solve, such as by a restart or a method switch: drift,
+/// stagnation or divergence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "&str", try_from = "String")]
 pub enum Cause {
@@ -65,7 +68,8 @@ impl Cause {
         Self::Divergence,
     ];
 
-    /// Returns the name used in the API.
+    /// Returns the API name of this reason for correcting a solve, such as `residual_gap` or
+    /// `stagnation`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Drift(kind) => kind.as_str(),
@@ -89,17 +93,19 @@ impl TryFrom<String> for Cause {
     }
 }
 
-/// A detected drift.
+/// A sign that a solve has gone wrong (a rising or wrongly tracked residual, or corrupted rows),
+/// with its severity.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Drift {
     pub kind: DriftKind,
-    /// Relative deviation from the expected value. For corrupted rows, the fraction of the sampled
-    /// rows that is affected.
+    /// Size of the drift, as the residual's relative deviation from its expected value. For
+    /// corrupted rows, the fraction of the sampled rows that is affected.
     pub severity: f64,
 }
 
 impl Drift {
-    /// Returns whether the drift is large enough to correct.
+    /// Returns whether the drift needs a correction: the residual has risen or is mistracked by
+    /// more than 10%, or any sampled row is faulty.
     pub fn is_significant(&self) -> bool {
         match self.kind {
             DriftKind::Trend | DriftKind::Gap => self.severity > MIN_DRIFT,
@@ -107,7 +113,8 @@ impl Drift {
         }
     }
 
-    /// Returns the correction suggested by kind and severity alone, ignoring the session's history.
+    /// Returns the correction (damp, remeasure, precondition, restart or repair) that the drift's
+    /// kind and severity suggest, ignoring the session's history.
     pub fn recommended(&self) -> Correction {
         match self.kind {
             DriftKind::Corrupted => Correction::Repair,
@@ -123,12 +130,15 @@ impl Drift {
     }
 }
 
-/// Escalation and rate limiting of one session's corrections.
+/// Chooses how to correct one session's drifting solve: picks a stronger action if the last one did
+/// not help, and limits how often corrections run.
 #[derive(Debug, Clone)]
 pub struct Corrector {
-    /// The strongest correction tried since the session was last solved.
+    /// The strongest drift correction, such as damping or a restart, tried since the session was
+    /// last solved.
     tried: Option<Correction>,
-    /// Number of corrections in the token bucket as of `refilled_at`.
+    /// Number of drift corrections that the rate limiter (a token bucket) still allowed at
+    /// `refilled_at`.
     tokens: f64,
     refilled_at: Duration,
 }
@@ -140,7 +150,8 @@ impl Default for Corrector {
 }
 
 impl Corrector {
-    /// Resets the escalation. Call this when the session meets its tolerance again.
+    /// Forgets which drift corrections were tried, so that the next one starts mild again. Call
+    /// this when the session meets its tolerance again.
     pub fn reset_escalation(&mut self) {
         self.tried = None;
     }

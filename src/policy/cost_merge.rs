@@ -6,10 +6,12 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use weir_solver::ParseNameError;
 
-/// The aggregation rule, set by a session's `cost_aggregation` option.
+/// How the values that several agents report for one entry of `b` are combined into one. Set by a
+/// session's `cost_aggregation` option.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CostAggregation {
-    /// The mean weighted by confidence, or the unweighted mean if all confidences are zero.
+    /// The mean of the agents' values for an entry of `b`, weighted by confidence, or unweighted if
+    /// all confidences are zero.
     #[default]
     WeightedAverage,
     Sum,
@@ -19,7 +21,7 @@ pub enum CostAggregation {
     /// The mean after dropping the `⌊n/3⌋` lowest and `⌊n/3⌋` highest values. Up to `⌊n/3⌋` agents
     /// cannot move it outside the range of the other values.
     TrimmedMean,
-    /// The most recently received value.
+    /// Of the values that agents report for an entry of `b`, use the most recently received.
     Last,
 }
 
@@ -27,7 +29,8 @@ pub enum CostAggregation {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct AgentValue {
     pub value: f64,
-    /// Weight of the value, from 0 to 1.
+    /// Weight of an agent's value, from 0 to 1, in the weighted average of all agents' values for
+    /// the same entry of `b`.
     pub confidence: f64,
 }
 

@@ -7,17 +7,20 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// When accepted updates are persisted.
+/// When accepted updates are written to the store: before they are acknowledged, or within a set
+/// interval afterward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// Before the update is acknowledged.
+    /// An update is written to the store before it is acknowledged to its sender.
     Sync,
-    /// At most this long after the update is acknowledged, unless the store fails.
+    /// An update is written to the store at most this long after it is acknowledged, unless the
+    /// store fails.
     Interval(Duration),
 }
 
 impl Durability {
-    /// Returns the name used in settings and status responses.
+    /// Returns the name of the durability mode in settings and status responses: `sync` or
+    /// `interval`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sync => "sync",
@@ -50,7 +53,8 @@ impl StoreActivity {
         self.0.store(0, Ordering::Relaxed);
     }
 
-    /// Returns whether the current operation has been running for longer than `limit`.
+    /// Returns whether the store has been busy with its current operation for longer than `limit`,
+    /// which indicates a stall.
     pub fn exceeds(&self, limit: Duration, now: Duration) -> bool {
         let since = self.0.load(Ordering::Relaxed);
         since > 0 && now.saturating_sub(Duration::from_nanos(since)) > limit

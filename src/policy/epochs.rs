@@ -19,15 +19,17 @@ const MAX_EPOCHS: usize = 1_024;
 /// an epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochHistory {
-    /// The last surviving versions, in ascending order. Epochs without a surviving update are
-    /// omitted.
+    /// For each past epoch (period between restores), the last system version that survived the
+    /// restore, in ascending order. Epochs without a surviving update are omitted.
     survivors: Vec<SystemVersion>,
-    /// Epochs before this one have been dropped from `survivors`.
+    /// The oldest epoch (period between restores) for which it is still known which updates
+    /// survived. Earlier ones have been dropped from `survivors`.
     oldest: u64,
     current: u64,
 }
 
-/// Why a session cannot serve a request that requires a version.
+/// Why a session cannot serve a request for a given system version: that update was lost in a
+/// restart or failover, is too old to tell, or has not been reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum VersionError {
     #[error(
@@ -46,7 +48,8 @@ pub enum VersionError {
 }
 
 impl EpochHistory {
-    /// Starts `epoch` from the persisted state, whose version is `restored`.
+    /// Starts `epoch` after a session is restored, and records `restored`, the persisted system
+    /// version, as the last one that survived.
     pub fn begin(&mut self, epoch: u64, restored: SystemVersion) {
         self.current = epoch;
         if !is_initial(restored) {

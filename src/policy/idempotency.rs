@@ -15,9 +15,11 @@ use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
 /// Number of most recent sequence numbers remembered, across all senders. Older ones are covered by
 /// watermarks.
 const MAX_SEQUENCES: usize = 65_536;
-/// Minimum number of update IDs remembered. The maximum is about twice this.
+/// Minimum number of recent update IDs that a session remembers to detect duplicates. The maximum
+/// is about twice this.
 pub const MIN_IDS: usize = 1 << 19;
-/// Minimum time for which an update ID is remembered.
+/// Minimum time for which a session remembers an update ID, so that a retry is recognized as a
+/// duplicate.
 pub const MIN_ID_RETENTION: Duration = Duration::from_secs(10);
 /// Maximum number of senders whose watermarks are retained for the lifetime of the session. Once it
 /// is reached, updates from unknown senders are rejected if they carry a sequence number or a
@@ -39,7 +41,8 @@ pub struct IdempotencyTable {
     newer_since: Option<Duration>,
     senders: BTreeMap<Arc<str>, SenderState>,
     order: VecDeque<(Arc<str>, u64)>,
-    /// Number of senders with at least one expired key.
+    /// Number of senders with at least one expired idempotency key, for which only an upper bound
+    /// (the watermark) is retained.
     senders_with_watermark: usize,
 }
 
@@ -53,20 +56,24 @@ pub struct RecentIds {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct IdGeneration {
-    /// Applied updates, keyed by [`id_digest`].
+    /// The version and content digest of each update applied with an ID, for detecting retries.
+    /// Keyed by [`id_digest`].
     applied: BTreeMap<u128, AppliedUpdate>,
-    /// Each sender's latest [`UpdateSource::sent_at`] in this generation.
+    /// Each sender's latest [`UpdateSource::sent_at`] among this generation of update IDs. Once the
+    /// IDs expire, updates sent no later than that are rejected as too old.
     latest: BTreeMap<Box<str>, i64>,
 }
 
-/// The recent sequence numbers and the watermark of one sender.
+/// What is remembered about one sender to detect duplicate updates: its recent sequence numbers,
+/// and the watermark up to which its keys have expired.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct SenderState {
     sequences: BTreeMap<u64, AppliedUpdate>,
     watermark: Watermark,
 }
 
-/// The record of an applied update.
+/// What is remembered about an applied update to recognize a retry: the system version that it
+/// produced and a digest of its content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedUpdate {
     pub version: SystemVersion,
@@ -79,11 +86,13 @@ pub struct AppliedUpdate {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watermark {
     pub sequence: Option<u64>,
-    /// Timestamp by the sender's clock, as in [`UpdateSource::sent_at`].
+    /// The latest send time among a sender's expired update IDs, in microseconds by the sender's
+    /// clock, as in [`UpdateSource::sent_at`].
     pub sent_at: Option<i64>,
 }
 
-/// The result of looking up an update's idempotency key.
+/// Whether an update's idempotency key is new, marks a duplicate, was used for a different update,
+/// or is too old to tell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyStatus {
     New,
@@ -91,12 +100,14 @@ pub enum KeyStatus {
     Duplicate(SystemVersion),
     /// A different update with the same key was applied, as this version.
     Conflict(SystemVersion),
-    /// The key is at or below this watermark, so it may have been applied already.
+    /// The update's sequence number or timestamp is at or below this watermark, up to which
+    /// idempotency keys have expired, so it may have been applied already.
     TooOld(Watermark),
 }
 
 impl AppliedUpdate {
-    /// Creates the record for `update`, applied as `version`. O(edits).
+    /// Creates the record by which a retry of `update` is recognized: a digest of its content and
+    /// the `version` that it produced. O(edits).
     pub fn new(update: &Update, version: SystemVersion) -> Self {
         Self { version, content_digest: digest(update) }
     }
@@ -199,7 +210,8 @@ impl IdempotencyTable {
         is_old
     }
 
-    /// Records the key of an applied update. O(log(table size)).
+    /// Remembers the idempotency key of an applied update, so that a retry is detected as a
+    /// duplicate. O(log(table size)).
     pub fn insert(&mut self, source: UpdateSource, applied: AppliedUpdate) {
         let UpdateSource { node, key, sent_at } = source;
         match key {
@@ -233,7 +245,8 @@ impl IdempotencyTable {
         }
     }
 
-    /// Expires the older generation of IDs and starts a new one.
+    /// Forgets the older of the two generations of update IDs used to detect duplicates, raises its
+    /// senders' watermarks, and starts a new generation.
     fn rotate_ids(&mut self) {
         let newer = std::mem::take(&mut self.ids.newer);
         let older = std::mem::replace(&mut self.ids.older, newer);
@@ -269,14 +282,15 @@ impl IdempotencyTable {
         })
     }
 
-    /// Returns the watermark of each sender that has expired keys.
+    /// Returns, for each sender with expired idempotency keys, the highest expired sequence number
+    /// and timestamp.
     pub fn watermarks(&self) -> impl Iterator<Item = (&str, Watermark)> {
         let all = self.senders.iter().map(|(node, sender)| (&**node, sender.watermark));
         all.filter(|(_, watermark)| *watermark != Watermark::default())
     }
 
-    /// Rebuilds a table from its [`sequences`](Self::sequences), [`watermarks`](Self::watermarks)
-    /// and [`ids`](Self::ids).
+    /// Rebuilds a table of idempotency keys from its saved [`sequences`](Self::sequences),
+    /// [`watermarks`](Self::watermarks) and [`ids`](Self::ids).
     pub fn from_parts<'a>(
         sequences: impl IntoIterator<Item = (&'a str, u64, AppliedUpdate)>,
         watermark: impl IntoIterator<Item = (&'a str, Watermark)>,
@@ -292,7 +306,7 @@ impl IdempotencyTable {
         table
     }
 
-    /// Returns the approximate memory usage in bytes.
+    /// Returns the approximate memory used by the remembered idempotency keys, in bytes.
     pub fn memory_bytes(&self) -> u64 {
         const SEQUENCE_BYTES: usize = 200;
         const ID_BYTES: usize = 50;
@@ -303,7 +317,8 @@ impl IdempotencyTable {
 }
 
 impl Watermark {
-    /// A watermark that covers every sequence number and timestamp.
+    /// A watermark that treats every sequence number and timestamp as expired, so that an update
+    /// carrying either is rejected as too old.
     pub const MAX: Self = Self { sequence: Some(u64::MAX), sent_at: Some(i64::MAX) };
 }
 

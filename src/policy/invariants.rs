@@ -59,7 +59,8 @@ impl Invariant {
         Self::ExpectationsAreMet,
     ];
 
-    /// Returns the identifier used in reports and scenarios.
+    /// Returns the invariant's identifier in simulation reports and scenarios, such as
+    /// `updates-apply-once`.
     pub fn code(self) -> &'static str {
         match self {
             Self::AcknowledgedUpdatesSurvive => "acknowledged-updates-survive",

@@ -12,11 +12,12 @@
 
 use std::time::Duration;
 
-/// A node's view of its own lease. Times are measured from any fixed origin on the node's clock.
+/// A node's view of its lease in the shared store, which decides when it may take over sessions and
+/// acknowledge writes as durable. Times are measured from any fixed origin on the node's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseState {
     lease: Duration,
-    /// Time at which the last successful renewal was sent.
+    /// Time at which the node sent its last successful lease renewal to the store.
     renewed_at: Duration,
     /// Time since which the lease has been held continuously, without expiring or being lost by the
     /// store.
@@ -100,7 +101,8 @@ impl LeaseState {
         !self.has_seen_peers || self.can_take_over(now)
     }
 
-    /// Returns whether other nodes held leases at the last renewal.
+    /// Returns whether other nodes held leases in the shared store when this node last renewed its
+    /// own.
     pub fn has_peers(&self) -> bool {
         self.has_peers
     }

@@ -5,13 +5,15 @@ use std::num::NonZeroU64;
 
 use weir_solver::advanced::Work;
 
-/// How often a session publishes its state.
+/// How often a session sends its current iterate and residual to subscribers: every k-th iteration,
+/// or as often as is cheap.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum UpdateEvery {
-    /// As often as possible while computing residuals costs at most a quarter of the solver's work.
+    /// Publish progress to subscribers as often as possible while computing residuals costs at most
+    /// a quarter of the solver's work.
     #[default]
     Auto,
-    /// Every k-th iteration, regardless of cost.
+    /// Publish progress to subscribers every k-th iteration, regardless of cost.
     Every(NonZeroU64),
 }
 
@@ -37,8 +39,8 @@ impl SincePublished {
 const AUTO_WORK_RATIO: u64 = 4;
 
 impl UpdateEvery {
-    /// Returns whether to publish now. `publish_work` is the cost of computing the current
-    /// residual.
+    /// Returns whether enough iterations or solver work have passed to send subscribers the current
+    /// iterate. `publish_work` is the cost of computing the current residual.
     pub fn is_due(self, since: SincePublished, publish_work: Work) -> bool {
         match self {
             Self::Auto => publish_work.nonzeros * AUTO_WORK_RATIO <= since.work.nonzeros,

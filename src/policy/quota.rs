@@ -42,7 +42,8 @@ pub struct Limit {
     pub streams: Option<u32>,
 }
 
-/// The per-user, per-address and server-wide limits.
+/// The limits on request rate and concurrent streams per user, per IP address and for the whole
+/// server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     pub user: Limit,
@@ -115,7 +116,8 @@ impl Subject {
     }
 }
 
-/// The remaining quota of one subject.
+/// How many more requests one user, IP address or the whole server may make under its rate limit,
+/// and when its quota is full again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuotaState {
     pub policy: &'static str,
@@ -132,12 +134,14 @@ pub struct QuotaExceeded {
     pub retry_after: Duration,
 }
 
-/// The request quotas and open streams of all subjects.
+/// Enforces the limits on request rate and concurrent streams by tracking the usage of each user,
+/// each IP address and the whole server.
 #[derive(Debug, Default)]
 pub struct RateLimiter {
-    /// Time at which each subject's quota is full again.
+    /// Time at which the request quota of each user, IP address or the whole server is completely
+    /// refilled.
     full_at: BTreeMap<Subject, Duration>,
-    /// Number of open streams per subject.
+    /// Number of open streams of each user, each IP address and the whole server.
     streams: BTreeMap<Subject, u32>,
 }
 

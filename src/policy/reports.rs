@@ -15,7 +15,8 @@ use crate::ids::{PublicKey, SystemVersion};
 use crate::policy::cost_merge::{AgentValue, CostAggregation};
 use crate::policy::roster::MAX_ROSTER_SIZE;
 
-/// Maximum number of agents with values in one session.
+/// Maximum number of agents that may have reported values for entries of `b` in one session at a
+/// time.
 pub const MAX_AGENTS: usize = 64;
 /// Maximum magnitude of a reported value. The sum over all agents is still a valid entry of `b`, so
 /// aggregation cannot fail.
@@ -36,34 +37,39 @@ pub struct CostReport {
     pub agent: String,
     /// Send time by the agent's clock, in microseconds.
     pub sent_at: Option<i64>,
-    /// Weight of the reported values, from 0 to 1.
+    /// Weight of this agent's values, from 0 to 1, when they are averaged with other agents' values
+    /// for the same entries of `b`.
     pub confidence: f64,
-    /// Whether all earlier values of the agent are withdrawn first.
+    /// Whether all values that the agent reported earlier for entries of `b` are removed before
+    /// this report is applied.
     pub withdraws: bool,
-    /// Pairs of row index and value.
+    /// The entries of `b` that the agent reports, as pairs of row index and value.
     pub costs: Vec<(u32, f64)>,
     pub signature: Option<ByteArray<64>>,
-    /// The authentication result. The session's owner always overwrites it, so a relaying node
-    /// cannot forge it.
+    /// The agent's public key if the report was authenticated, or why it was not. The session's
+    /// owner always overwrites it, so a relaying node cannot forge it.
     pub author: Author,
 }
 
-/// The result of authenticating a report.
+/// The result of authenticating an agent's report of entries of `b`: the agent's public key, or the
+/// reason for failure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Author {
-    /// The roster has not been read yet, or is unavailable.
+    /// The report's agent could not be authenticated, because the roster of registered agents has
+    /// not been read yet or is unavailable.
     #[default]
     Unchecked,
     /// The agent's name is not in the roster.
     UnknownAgent,
-    /// The signature is invalid, or is required but missing.
+    /// The signature on an agent's report is invalid, or is required but missing.
     BadSignature,
     Agent(PublicKey),
     /// The agent's clock is ahead by this much, which exceeds [`MAX_CLOCK_SKEW`].
     ClockSkew(Duration),
 }
 
-/// Why a report, or an update that conflicts with reports, was rejected. No part of it was applied.
+/// Why an agent's report of entries of `b`, or an update that edits such entries, was rejected. No
+/// part of it was applied.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ReportError {
     Unchecked,
@@ -88,13 +94,16 @@ pub enum ReportError {
     },
     ClockSkew(Duration),
     Confidence(f64),
-    /// Invalid entries, each with its index in the report.
+    /// The agent's report has entries of `b` that are out of range, repeated or too large. Each is
+    /// listed with its index in the report.
     Costs(Vec<(usize, CostError)>),
-    /// An update edits entries of `b` that agents report.
+    /// An ordinary update was rejected because it edits these entries of `b`, whose values come
+    /// from agents' reports.
     Reported(Vec<ReportedEntry>),
 }
 
-/// Why one entry of a report is invalid.
+/// Why one value for `b` in an agent's report is invalid: its row is out of range or repeated, or
+/// it is too large.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub enum CostError {
     OutOfRange { row: u32, order: usize },
@@ -105,7 +114,7 @@ pub enum CostError {
 /// An edit that targets an entry of `b` which agents report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportedEntry {
-    /// Index among the update's edits of `b`.
+    /// Index of the conflicting edit among the rejected update's edits of `b`.
     pub edit: usize,
     pub row: usize,
     pub agents: Vec<String>,
@@ -114,17 +123,19 @@ pub struct ReportedEntry {
 /// Each agent's latest value for each entry of `b`. An entry has at most [`MAX_AGENTS`] values.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Reports {
-    /// The values for each row, in arrival order. No list is empty.
+    /// The values that agents have reported for each row of `b`, in arrival order. No list is
+    /// empty.
     rows: BTreeMap<usize, Vec<StoredValue>>,
-    /// The agents that have values, by name.
+    /// For each agent with reported values, by name: its public key, its number of values, and the
+    /// small index that tags them.
     slots: BTreeMap<String, AgentSlot>,
     /// Each agent's latest timestamped report. It survives a withdrawal, so that a replayed report
     /// cannot restore a value.
     latest: BTreeMap<String, LatestReport>,
 }
 
-/// An agent's slot index, value and confidence. The fields are unnamed to keep stored records
-/// small.
+/// One agent's value for one entry of `b`, as the agent's index, the value and its confidence. The
+/// fields are unnamed to keep stored records small.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct StoredValue(u8, f64, f64);
 
@@ -135,7 +146,8 @@ struct AgentSlot {
     values: usize,
 }
 
-/// The most recent timestamped report of an agent.
+/// The timestamp, digest and resulting version of an agent's most recent timestamped report, for
+/// detecting duplicate and outdated reports.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct LatestReport {
     sent_at: i64,
@@ -295,7 +307,8 @@ impl Reports {
         update
     }
 
-    /// Returns the approximate memory usage in bytes. O(agents).
+    /// Returns the approximate memory used by the values that agents have reported, in bytes.
+    /// O(agents).
     pub fn memory_bytes(&self) -> u64 {
         const ROW_BYTES: usize = 80;
         const AGENT_BYTES: usize = 256;

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of residual norms in a session's history, one per published state.
 pub const HISTORY_LEN: usize = 1_000;
 
-/// Maximum number of states to which a trend is fitted.
+/// Maximum number of recent residual norms used to fit whether the residual is falling, flat or
+/// rising.
 const TREND_WINDOW: usize = 50;
 
 /// Relative change of the residual norm across the fitted states below which the trend is flat.
@@ -44,9 +45,10 @@ pub enum TrendDirection {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Trend {
     pub direction: TrendDirection,
-    /// Fitted factor by which the norm changes from one state to the next.
+    /// Fitted factor by which the residual norm changes from one published iterate to the next;
+    /// below 1 means that it is falling.
     pub factor: f64,
-    /// Number of states in the fit.
+    /// Number of recent residual norms to which the trend line was fitted.
     pub states: usize,
 }
 
@@ -62,7 +64,7 @@ impl ResidualHistory {
         self.0.push_back(observation);
     }
 
-    /// Iterates over the observations, oldest first.
+    /// Iterates over the recorded residual norms and their iteration numbers, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &Observation> {
         self.0.iter()
     }

@@ -14,7 +14,7 @@ pub const MAX_ROSTER_SIZE: usize = 1_024;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster(pub BTreeMap<String, PublicKey>);
 
-/// An idempotent modification of a roster.
+/// An idempotent addition to or removal from the list of agents that may report entries of `b`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RosterChange {
     /// Adds an agent, unless the name is already registered.

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use weir_solver::advanced::Work;
 
-/// A class of workers, for work of similar duration.
+/// Where a piece of solver work runs, by its expected duration: on the session's own thread, on a
+/// worker for short time slices, or on a worker for heavy jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// Runs that take less time than waking another thread. They execute one at a time on the
     /// session's thread, and overflow to the short lane if many are queued.
     Inline,
-    /// Quanta of about 0.5 ms, served in FIFO order.
+    /// The worker lane for solver time slices (quanta) of about 0.5 ms, served in FIFO order.
     Short,
     /// Setups and long single steps. The operating system shares the cores between the lanes, so
     /// heavy work slows short quanta down but does not block them. A heavy step needs a free heavy
@@ -24,7 +25,8 @@ pub enum Lane {
 /// Maximum number of nonzeros that a step in the short lane may touch: about 5 ms on one core.
 const MAX_SHORT_STEP_NONZEROS: u64 = 2_000_000;
 
-/// Returns the lane for a step with the given predicted work.
+/// Returns which workers should run a solver step with the given predicted work: the short lane, or
+/// the heavy lane if it touches more than 2 million nonzeros.
 pub fn lane_for_step(next_step: Work) -> Lane {
     if next_step.nonzeros <= MAX_SHORT_STEP_NONZEROS { Lane::Short } else { Lane::Heavy }
 }
@@ -47,17 +49,20 @@ pub fn max_inline_waiting(workers: u16) -> usize {
     MAX_INLINE_WAITING / usize::from(workers.max(1)).pow(2)
 }
 
-/// Time limit for an inline run that takes longer than predicted.
+/// Time limit for solver work that runs on the session's own thread (inline), in case it takes
+/// longer than predicted.
 pub const INLINE_QUANTUM: Duration = Duration::from_micros(200);
 
-/// Maximum predicted number of entries that one inline step may touch between two clock checks:
-/// about 130 µs of work.
+/// Maximum predicted number of matrix and vector entries that one solver step on the session's own
+/// thread may touch between two clock checks: about 130 µs of work.
 const MAX_INLINE_ENTRIES: u64 = 1 << 16;
 
-/// Cost of applying one edit, expressed as a number of entries touched.
+/// Estimated cost of applying one edit to `A` or `b`, as an equivalent number of matrix entries
+/// touched.
 const ENTRIES_PER_EDIT: u64 = 1_000;
 
-/// The kind of work in a quantum.
+/// Whether a session's next turn on a worker (a quantum) only applies updates to a solved system,
+/// and so may be cheap enough for the session's own thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
     /// Only applying `edits` edits to a live system that is already solved. `entries` is its size:
@@ -74,7 +79,8 @@ pub enum Workload {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RunCostEstimator {
     in_flight: bool,
-    /// Exponential moving average of the flops per run, or `None` before the first run.
+    /// Exponential moving average of the flops needed to solve the system again after updates, or
+    /// `None` before the first measurement.
     mean_flops: Option<u64>,
 }
 
@@ -109,16 +115,19 @@ impl RunCostEstimator {
 /// only cost two messages and the cache contents.
 const UNCONTENDED_FACTOR: u32 = 4;
 
-/// The time budget of a quantum.
+/// Decides when a session's turn on a worker (a quantum) must end, from its fair share of time and
+/// the work that is waiting.
 #[derive(Debug, Clone)]
 pub struct QuantumBudget {
-    /// Length of a quantum under contention.
+    /// How long a session's turn on a worker (a quantum) lasts when other work is waiting.
     pub fair_share: Duration,
-    /// Number of other jobs queued in the same lane.
+    /// Number of other jobs waiting for the same class of workers (lane). If there are any, the
+    /// running session yields after its fair share of time.
     pub queue: QueueLength,
-    /// Number of edits queued for this session.
+    /// Number of edits to `A` or `b` that are waiting at the session while a worker runs its
+    /// solver.
     pub edits: QueueLength,
-    /// The lane of the worker that runs the quantum.
+    /// The class of worker (inline, short or heavy) that runs this time slice of the solver.
     pub lane: Lane,
 }
 

@@ -15,14 +15,17 @@ use weir_solver::advanced::{RowProbe, row_limit};
 /// Maximum number of rows per probe, which is one random sample of rows.
 pub const PROBE_ROWS: usize = 100;
 
-/// Default number of probes per check. A client may request up to [`MAX_PROBES`].
+/// Default number of random row samples (probes) per verification of a solution. A client may
+/// request up to [`MAX_PROBES`].
 pub const DEFAULT_PROBES: usize = 10;
 pub const MAX_PROBES: usize = 100;
 
-/// Confidence level of statements about rows that were not sampled.
+/// Confidence level at which a verification by sampling bounds the number of faulty rows that it
+/// may have missed.
 pub const CONFIDENCE: f64 = 0.99;
 
-/// The properties claimed for a state, against which sampled rows are checked.
+/// What the solver asserts about its `x` (whether it solves `A x = b`, and to what tolerance),
+/// against which sampled rows are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Claim {
     /// Number of unknowns.
@@ -38,7 +41,8 @@ pub struct Claim {
     pub is_settled: bool,
 }
 
-/// The result of verifying a state.
+/// The result of checking `x` against sampled rows of `A x = b`: whether it passed, the residuals
+/// found, and the counts of faulty rows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
     /// Whether the state is claimed to solve the system and the sample does not contradict that
@@ -49,7 +53,7 @@ pub struct Verdict {
     pub score: f64,
     /// Number of distinct rows sampled.
     pub rows: usize,
-    /// The largest `|bᵢ − aᵢ·x|` in each probe.
+    /// The largest row residual `|bᵢ − aᵢ·x|` in each probe (sample of rows).
     pub components: Vec<f64>,
     /// `√Σ (bᵢ − aᵢ·x)²` over the sampled rows, a lower bound on `‖b − A x‖₂`.
     pub residual_norm_sampled: f64,
@@ -74,7 +78,7 @@ pub struct RowFaults {
     /// Rows that differ from the submitted system and its accepted updates, because an entry was
     /// corrupted or an update was lost.
     pub corrupted: usize,
-    /// Index of the first faulty row.
+    /// Index of the first row of `A x = b` that the verification found faulty, if any.
     pub first_row: Option<usize>,
 }
 
@@ -115,7 +119,8 @@ impl Verdict {
         Self { components, ..verdict }
     }
 
-    /// Verifies a state from distinct `rows`, treated as one probe. Uses O(1) memory.
+    /// Checks the solver's `claim` about `x` against the recomputed residuals of distinct `rows`,
+    /// treated as one sample. Uses O(1) memory.
     pub fn from_rows(claim: &Claim, rows: impl IntoIterator<Item = RowProbe>) -> Self {
         let (mut faults, mut count, mut valid) = (RowFaults::default(), 0, 0);
         // Scale the sum of squares by the largest residual to avoid overflow and harmful underflow.

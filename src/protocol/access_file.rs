@@ -52,7 +52,8 @@ pub struct ApiKeyEntry {
 pub struct Issuer {
     /// The `iss` claim of the issuer's tokens, and the base URL for discovery.
     pub url: String,
-    /// Required `aud` claim.
+    /// The value that a signed token's `aud` claim must contain for this server to accept the
+    /// token.
     pub audience: String,
     pub grant: Grant,
 }
@@ -154,7 +155,8 @@ struct RawLimits {
     all: RawLimit,
 }
 
-/// Limits as written in the file. Absent fields keep their defaults.
+/// The limits on request rate and concurrent streams as written in `access.yaml`, before
+/// validation. Absent fields keep their defaults.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawLimit {
@@ -193,7 +195,7 @@ impl<'de> Deserialize<'de> for RawScalar {
 }
 
 impl AccessSettings {
-    /// Parses the contents of an access file.
+    /// Parses the text of `access.yaml` into API keys, token issuers and rate limits.
     ///
     /// # Errors
     /// Returns the first error found, with its location. API keys in the message are redacted.

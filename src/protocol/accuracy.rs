@@ -6,7 +6,8 @@ use weir_solver::{Accuracy, BoundKind, ErrorBound, Undetermined};
 
 use crate::protocol::json::{finite, is_default};
 
-/// The accuracy fields of every response that carries a solution.
+/// The fields that say how accurate `x` is in every response that carries a solution: its error
+/// bound, warnings about lost precision, and any singular parts of the system.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AccuracyFields {
     /// Bound on the error `x* − x`, where `x*` is the exact solution of the stored system.
@@ -24,7 +25,8 @@ pub struct AccuracyFields {
     /// not unique or does not exist. At most 100 parts are listed, inconsistent ones first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undetermined: Vec<Undetermined>,
-    /// Number of parts omitted from `undetermined`, if any.
+    /// Number of singular parts of the system that are left out of the `undetermined` list because
+    /// it is full. Absent if there are none.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(range(min = 1))]
     pub undetermined_omitted: usize,

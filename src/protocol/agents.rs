@@ -17,7 +17,8 @@ use crate::protocol::warning::Warning;
 pub(super) const FIELDS: [&str; 4] = ["node_id", "public_key", "roles", "capacity"];
 const KEY_EXPECTED: &str = "an Ed25519 public key (64 hexadecimal digits)";
 
-/// An agent's request to join: its name and public key.
+/// A parsed request to register an agent (a client that reports values for entries of `b`) with its
+/// name and public key.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgentRegistration {
     pub name: String,
@@ -25,7 +26,8 @@ pub struct AgentRegistration {
     pub warnings: Vec<Warning>,
 }
 
-/// An agent's name and public key.
+/// The name and public key of an agent, a client that is registered to report values for entries of
+/// `b`.
 #[derive(Serialize, JsonSchema)]
 struct Agent<'a> {
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
@@ -34,7 +36,8 @@ struct Agent<'a> {
     public_key: Hex<32>,
 }
 
-/// The registered agent.
+/// The response to an agent's registration: its name and public key, and whether it must sign its
+/// cost reports.
 #[derive(Serialize, JsonSchema)]
 pub struct JoinResponse<'a> {
     #[serde(flatten)]
@@ -55,7 +58,7 @@ pub struct AgentList<'a> {
 }
 
 impl AgentRegistration {
-    /// Parses a join request in time linear in its size.
+    /// Parses an agent's request to register its name and public key, in time linear in its size.
     ///
     /// # Errors
     /// Returns a problem that lists the invalid fields by JSON pointer.
@@ -99,14 +102,16 @@ impl AgentRegistration {
         Ok(name.zip(key).map(|(name, key)| Self { name, key, warnings }))
     }
 
-    /// Returns the response to a successful join.
+    /// Returns the response that confirms an agent's registration by echoing its name and public
+    /// key.
     pub fn to_response(&self, signature_required: bool) -> JoinResponse<'_> {
         let agent = Agent { node_id: &self.name, public_key: Hex(self.key.0) };
         JoinResponse { agent, signature_required, warnings: &self.warnings }
     }
 }
 
-/// Parses the file passed to `--agents`. O(agents²).
+/// Parses the file passed to `--agents`: the names and public keys of the agents that may send cost
+/// reports. O(agents²).
 ///
 /// # Errors
 /// Returns a problem that lists the invalid fields by JSON pointer, including duplicate names and
@@ -137,7 +142,8 @@ pub fn roster_from_json(text: &[u8]) -> Result<Roster, Problem> {
     })
 }
 
-/// Returns the roster in the format that [`roster_from_json`] reads. O(agents).
+/// Returns the names and public keys of the registered agents, in the JSON format that
+/// [`roster_from_json`] reads. O(agents).
 pub fn roster_to_json(roster: &Roster, signature_required: bool) -> AgentList<'_> {
     let agents = roster.0.iter().map(|(name, key)| Agent { node_id: name, public_key: Hex(key.0) });
     AgentList { agents: agents.collect(), signature_required }

@@ -14,7 +14,8 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::keys::{Hex, Signature};
 use crate::protocol::validators::ValidatorSet;
 
-/// Maximum length of a nonce, in characters.
+/// Maximum length, in characters, of the nonce that a client can have validators sign to prove that
+/// a certificate is fresh.
 pub const MAX_NONCE_CHARS: usize = 128;
 /// Size of the chunks passed to the hasher. BLAKE3 is fast only on long inputs.
 const CHUNK_BYTES: usize = 1 << 16;
@@ -22,7 +23,8 @@ const CHUNK_BYTES: usize = 1 << 16;
 /// A BLAKE3 hash.
 pub type Digest = Hex<32>;
 
-/// A quorum certificate: a statement signed by more than two thirds of the validators.
+/// A quorum certificate: a statement that `x` solves `A x = b` within given residual bounds, signed
+/// by more than two thirds of the validators.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Certificate {
@@ -61,7 +63,8 @@ pub struct ValidatorSignature {
     pub signature: Signature,
 }
 
-/// A validator's signed vote on a statement.
+/// A validator's signed proposal, confirmation or refutation of the statement that `x` solves a
+/// system within given residual bounds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Vote {
     pub stance: VoteKind,
@@ -79,7 +82,8 @@ pub enum VoteKind {
     Refuted,
 }
 
-/// The reason why a certificate is invalid.
+/// Why a solution's quorum certificate is invalid: it is for another validator set, has an unknown
+/// or duplicate signer or a bad signature, or has too few signatures.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
     #[error(
@@ -133,8 +137,8 @@ impl Certificate {
 }
 
 impl Statement {
-    /// Returns the message that is signed: the domain tag for `kind`, then all fields in
-    /// declaration order.
+    /// Returns the bytes that a validator signs to vote on this statement: the domain tag for the
+    /// vote's `kind`, then all fields in declaration order.
     pub fn signed_bytes(&self, kind: VoteKind) -> Vec<u8> {
         let Self {
             validators_digest,

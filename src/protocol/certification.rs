@@ -8,11 +8,13 @@ use serde::{Deserialize, Serialize};
 use crate::ids::SystemVersion;
 use crate::protocol::certificate::{Certificate, Vote};
 
-/// Default time to wait for the validators.
+/// Default time that a certificate request waits for the system to be solved and for the validators
+/// to vote on the solution.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A request for a certificate.
+/// A client's request for a validator-signed certificate of a session's solution: how recent it
+/// must be, whether to include `x`, and how long to wait.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateRequest {
     pub freshness: Freshness,
@@ -21,32 +23,37 @@ pub struct CertificateRequest {
     pub timeout: Duration,
 }
 
-/// Which certificate satisfies a request.
+/// How recent a solution's certificate must be to satisfy a client: at least a given system
+/// version, or newly signed with the client's nonce.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Freshness {
     /// The latest certificate, once it covers this system version or a later one. `None` means the
     /// current version.
     AtLeast(Option<SystemVersion>),
-    /// A new certificate that includes this nonce.
+    /// Requires the validators to sign a new certificate that includes this client-chosen nonce, so
+    /// that an old one cannot be replayed.
     Fresh(String),
 }
 
-/// The result of the validators' vote on one statement.
+/// The result of the validators' vote on a session's solution: each validator's response, and the
+/// certificate if a quorum confirmed the solution.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Certification {
-    /// Whether a quorum of validators confirmed the statement.
+    /// Whether a quorum of validators confirmed that the solution meets its stated residual bounds.
     pub certified: bool,
-    /// Number of validators that confirmed the statement.
+    /// Number of validators that confirmed the solution's residual bounds with their signature.
     pub signed: usize,
     /// Number of confirmations required for a certificate.
     pub quorum: usize,
-    /// The outcome for each validator, in the order of the validator list.
+    /// How each validator responded to the request to confirm the solution, in the order of the
+    /// validator list.
     pub validators: Vec<ValidatorReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Certificate>,
 }
 
-/// One validator's outcome in a vote.
+/// How one validator responded when asked to confirm a solution, and whether it first had to be
+/// sent the whole system.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ValidatorReport {
     pub validator: String,
@@ -56,8 +63,9 @@ pub struct ValidatorReport {
     pub replica_fetched: bool,
 }
 
-/// A validator's response to a statement. See "Certificates" in the manual for the meaning of each
-/// value.
+/// A validator's response when asked to confirm a solution's residual bounds: it confirmed or
+/// refuted them, or gave no valid vote for the stated reason. See "Certificates" in the manual for
+/// the meaning of each value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ValidatorOutcome {
@@ -72,19 +80,21 @@ pub enum ValidatorOutcome {
     LedgerFailed,
 }
 
-/// The result of the validators' most recent vote.
+/// A summary of the validators' most recent vote on a session's solution: how many voted, what
+/// fraction confirmed it, and the latest certified version.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SwarmConsensus {
-    /// Number of validators that confirmed or refuted the statement.
+    /// Number of validators that confirmed or refuted the solution in the latest vote.
     pub participating_nodes: u32,
-    /// Fraction of all validators that confirmed the statement.
+    /// Fraction of all validators that confirmed the solution in the latest vote.
     pub agreement_level: f64,
     /// System version of the latest certificate, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certified_version: Option<SystemVersion>,
 }
 
-/// A validator, as seen by the responding server.
+/// The name and public key of a validator (a server that checks and signs solutions), and its
+/// address if the responding server knows it.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct ValidatorStatus {
     pub name: String,
@@ -116,7 +126,8 @@ impl Certification {
 }
 
 impl ValidatorOutcome {
-    /// Returns a human-readable phrase to follow the validator's name.
+    /// Returns a phrase that describes a validator's response in a vote and follows its name in a
+    /// message, such as "timed out".
     pub fn description(self) -> &'static str {
         match self {
             Self::Confirmed => "signed",

@@ -27,12 +27,13 @@ use crate::ids::SessionId;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// Maximum length of a line in a stream, in bytes, excluding the newline.
+/// Maximum length of one line in a client's NDJSON stream of updates, in bytes, excluding the
+/// newline.
 pub const MAX_LINE_BYTES: usize = 1 << 20;
 /// Maximum number of edits in one update, and in total in an array of updates. An edit changes one
 /// entry of `A` or `b`.
 pub const MAX_EDITS: usize = 1 << 20;
-/// Maximum number of updates in an array.
+/// Maximum number of updates to `A` or `b` that a client may send as one JSON array.
 pub const MAX_UPDATES: usize = 1 << 16;
 /// Maximum number of invalid updates in an array. Beyond it, the whole array is rejected.
 const MAX_INVALID_UPDATES: usize = 1 << 10;
@@ -41,7 +42,8 @@ const MAX_UPDATES_WITH_WARNINGS: usize = 1 << 10;
 /// Maximum length of `source_node` and `update_id`, in bytes.
 pub const MAX_NAME_BYTES: usize = 128;
 
-/// The result of parsing one update.
+/// A client's update to `A` or `b` after parsing: either valid, or invalid with the errors to send
+/// back.
 pub type ParsedUpdate = Result<CostUpdate, Box<InvalidUpdate>>;
 
 /// An update that failed validation, with the data needed to acknowledge it.
@@ -85,7 +87,8 @@ pub fn read_body(body: &[u8], session: Option<SessionId>) -> Result<CostBody, Pr
     batch.finish()
 }
 
-/// Accumulates the updates of an array and enforces its limits.
+/// Collects the updates in a request's JSON array as they are parsed, and enforces the limits on
+/// updates, total edits and invalid updates.
 #[derive(Default)]
 struct BatchReader {
     updates: Vec<ParsedUpdate>,
@@ -149,7 +152,7 @@ impl BatchReader {
     }
 }
 
-/// Parses one line of an update stream.
+/// Parses one line of a client's NDJSON stream as an update to `A` or `b`, or as a cost report.
 ///
 /// # Errors
 /// Returns the update's receipt and a problem that lists the errors found.

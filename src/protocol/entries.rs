@@ -22,31 +22,35 @@ use weir_solver::advanced::entries::{
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::warning::Warning;
 
-/// The computed entries, with the request parameters that the response echoes.
+/// The results of a request for individual entries of the solution `x`, with the work spent and the
+/// request parameters that the response echoes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ComputedEntries {
     pub unknowns: usize,
     pub nonzeros: usize,
     pub options: EntryOptions,
     pub source: EntriesSource,
-    /// The results in request order, each with its computation time.
+    /// The result for each requested entry of `x`, in request order, with its computation time.
     pub entries: Vec<(EntryResult, Duration)>,
     pub touched_entries: u64,
     pub elapsed: Duration,
     pub warnings: Vec<Warning>,
 }
 
-/// The system from which entries were computed.
+/// Where requested entries of `x` came from: a system supplied in the request, or a live session.
 #[derive(Debug, Clone, PartialEq)]
 pub enum EntriesSource {
-    /// A system supplied in the request, with the setup performed before the first entry.
+    /// The entries of `x` were computed for a system supplied in the request, after this one-time
+    /// setup.
     System { setup: EntrySetup, setup_elapsed: Duration },
-    /// A live session at `system_version`. `converged` is whether its `x` meets the tolerance.
+    /// The entries of `x` came from a live session at `system_version`. `converged` is whether its
+    /// `x` meets the tolerance.
     Session { session: SessionId, system_version: SystemVersion, converged: bool },
 }
 
 impl ComputedEntries {
-    /// Returns `true` if every entry reached the requested accuracy.
+    /// Returns `true` if the error bound of every requested entry of `x` meets the requested
+    /// accuracy.
     pub fn is_accuracy_reached(&self) -> bool {
         self.entries.iter().all(|(result, _)| result.outcome == EntryOutcome::Reached)
     }

@@ -7,12 +7,14 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{FeedName, FeedPosition};
 use crate::protocol::json::{JsonReader, SyntaxError};
 
-/// Maximum number of feeds that a session can follow.
+/// Maximum number of feeds (named logs of updates that several sessions share) that one session can
+/// follow.
 pub const MAX_FEEDS_PER_SESSION: usize = 8;
 /// Maximum number of edits in a feed update, which corresponds to about 1 MB in the feed's log.
 pub const MAX_FEED_EDITS: usize = 1 << 15;
 
-/// A session's read position in a feed.
+/// How far a session has read in a feed (a named log of updates that several sessions share), with
+/// counts of rejected updates and possible losses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FeedCursor {
     pub feed: FeedName,

@@ -25,7 +25,8 @@ use crate::protocol::timestamp::Timestamp;
 use crate::protocol::verification::VerificationResult;
 use crate::protocol::warning::Warning;
 
-/// One message in a session's stream.
+/// One numbered message that a solver session streams to its subscribers, such as a progress
+/// update, the solution or an error.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-variant-suffix" = "Frame"))]
 pub struct Frame {
@@ -71,7 +72,7 @@ pub enum FrameBody {
     /// A correction was applied after drift or corruption was detected.
     Correction(Box<CorrectionApplied>),
     ConvergenceSignal(ConvergenceSignal),
-    /// Residuals were recomputed to verify the current state.
+    /// Reports a check of the current `x` in which rows of the residual `b − A x` were recomputed.
     VerificationResult(Box<VerificationResult>),
     Solution(Solution),
     /// The current `x`, sent to a subscriber that joins late or has missed frames. Repeats the
@@ -88,12 +89,12 @@ pub enum FrameBody {
     Durability(DurabilityChanged),
     /// A keepalive, sent when the stream is otherwise idle.
     Heartbeat(Heartbeat),
-    /// An error occurred. The stream may continue.
+    /// Reports an error in the session to its subscribers. The stream may continue afterward.
     Error {
         /// The error, in the problem details format (RFC 9457).
         problem: StreamError,
     },
-    /// The last frame of a stream.
+    /// The last frame of a session's stream, with the reason why it ended and the final residual.
     End(End),
 }
 
@@ -131,7 +132,8 @@ impl FrameBody {
     }
 }
 
-/// The state from which a restored session resumes.
+/// Tells subscribers that the session was reloaded from the store: the last persisted version, from
+/// which it resumes, and how often it has been restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restored {
     /// The last system version that was persisted before the restore. The session resumes from that
@@ -152,12 +154,15 @@ pub struct DurabilityChanged {
     pub detail: Option<String>,
 }
 
-/// A range of frames that can no longer be replayed.
+/// The range of sequence numbers of frames that a reconnecting subscriber missed and that the
+/// server can no longer replay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Gap {
-    /// The first frame that the subscriber requested.
+    /// Sequence number from which the reconnecting subscriber asked to resume, but which can no
+    /// longer be replayed.
     pub from_sequence: FrameSequence,
-    /// The last frame of the range. The stream resumes after it.
+    /// Sequence number of the last missed frame that cannot be replayed. The stream resumes after
+    /// it.
     pub continues_after: FrameSequence,
 }
 
@@ -168,7 +173,8 @@ impl CostsAccepted {
         Self { skipped: self.skipped + 1, ..self }
     }
 
-    /// Returns the sum of the counts of `self` and `later`.
+    /// Combines two `costs_accepted` frames for a slow subscriber by adding their counts of
+    /// updates, edits and skipped frames.
     pub fn merge(self, later: Self) -> Self {
         Self {
             updates: self.updates + later.updates,
@@ -184,7 +190,7 @@ impl CostsAccepted {
 /// that choice.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionOpened {
-    /// The `method` option of the request.
+    /// The solver method that the client asked for in the `method` option, which may be `auto`.
     pub method_requested: MethodName,
     /// The method with which the solve starts.
     pub method: MethodName,
@@ -215,19 +221,20 @@ pub struct SessionOpened {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Prepared {
-    /// The method for which the setup was done.
+    /// The solver method for which a preconditioner or factorization was set up.
     pub method: MethodName,
     /// The preconditioner in use.
     pub preconditioner: PreconditionerName,
-    /// Human-readable summary of what was set up.
+    /// Human-readable summary of the preconditioner or factorization that was set up.
     pub description: String,
-    /// Duration of the setup, in milliseconds.
+    /// Time taken to set up the preconditioner or factorization, in milliseconds.
     pub preparation_time_ms: f64,
     /// Memory used by the session, in megabytes (10⁶ bytes).
     pub memory_usage_mb: f64,
 }
 
-/// The current state of the solve. The residual is computed from the `x` that this frame describes.
+/// A progress frame of a running solve: the iteration count, the residual and the most changed
+/// entries of `x`. The residual is computed from the `x` that this frame describes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IterationUpdate {
     /// Number of iterations completed since the session was opened or last restored.
@@ -255,18 +262,21 @@ pub struct IterationUpdate {
     pub withheld: u64,
     /// Time per iteration, memory usage and operation count.
     pub performance: Performance,
-    /// Additional fields for live sessions.
+    /// Convergence status, update strategy and error bound. Present only in live sessions, which
+    /// accept updates to `A` and `b`.
     #[serde(flatten)]
     pub live: Option<LiveStatus>,
     /// The result of the validators' latest vote. Present only in certified sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swarm_consensus: Option<SwarmConsensus>,
-    /// The result of the latest verification, if any.
+    /// The result of the latest check of `x` against recomputed rows of `b − A x`, if there has
+    /// been one.
     #[serde(flatten)]
     pub verification: Option<LastVerification>,
 }
 
-/// A summary of the latest verification.
+/// A summary of the latest check of `x` against recomputed rows of `b − A x`: whether it passed,
+/// its score, and the version and iteration that it checked.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LastVerification {
     /// Whether the latest verification passed and the current state also meets the tolerance.
@@ -275,9 +285,9 @@ pub struct LastVerification {
     /// tolerance.
     #[serde(rename = "verification_score")]
     pub score: f64,
-    /// System version of the state that the latest verification checked.
+    /// The version of the system at the time of the latest verification of `x`.
     pub checked_version: SystemVersion,
-    /// Iteration of the state that the latest verification checked.
+    /// The solver's iteration count at the time of the latest verification of `x`.
     pub checked_iteration: u64,
 }
 
@@ -315,24 +325,27 @@ pub struct SettledVersion {
 /// its cost.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StrategyStats {
-    /// The strategy that was used.
+    /// How the live session brought `x` up to date after updates: by local relaxation, a factor
+    /// update, or warm-started iteration.
     pub name: Strategy,
-    /// Predicted duration of the strategy's work, in milliseconds.
+    /// Predicted time for the chosen strategy to bring `x` up to date, in milliseconds.
     pub predicted_ms: f64,
-    /// Measured duration of the strategy's work, in milliseconds.
+    /// Measured time that the chosen strategy spent bringing `x` up to date, in milliseconds.
     pub elapsed_ms: f64,
     /// Number of matrix entries read or written.
     pub touched_entries: u64,
 }
 
-/// A run of consecutively accepted updates. The frame's `system_version` is that of the last one.
+/// Tells subscribers how many consecutive updates the session has applied, and how many edits to
+/// `A` and `b` they made. The frame's `system_version` is that of the last one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CostsAccepted {
-    /// Number of updates that were applied.
+    /// Number of client updates to `A` or `b` that the session applied and that this frame reports.
     pub updates: u64,
-    /// Number of edits to `b`.
+    /// Number of edits to entries of the right-hand side `b` in the updates that this frame
+    /// reports.
     pub costs: u64,
-    /// Number of edits to `A`.
+    /// Number of edits to entries of the matrix `A` in the updates that this frame reports.
     pub entries: u64,
     /// Number of edits to `A` that added a stored entry.
     pub new_entries: u64,
@@ -386,33 +399,37 @@ pub struct Performance {
 pub struct MethodChanged {
     /// The iteration at which the method changed.
     pub iteration: u64,
-    /// The previous method.
+    /// The solver method that was in use before the session switched methods.
     pub from: MethodName,
-    /// The new method.
+    /// The solver method that the session has switched to.
     pub to: MethodName,
-    /// The preconditioner of the new method.
+    /// The preconditioner used with the solver method that the session has switched to.
     pub preconditioner: PreconditionerName,
-    /// Human-readable reason for the change.
+    /// Human-readable reason why the session switched to another solver method.
     pub reason: String,
-    /// Residual norm of the last published state.
+    /// The residual norm `‖b − A x‖₂` last sent to subscribers before the solver method changed.
     #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
 }
 
-/// A correction of the solve: its cause, the action taken and the effect.
+/// Reports that a solve which drifted, stagnated or diverged was corrected automatically: the
+/// cause, the action taken and the effect.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CorrectionApplied {
     /// The iteration at which the correction was applied.
     pub iteration: u64,
-    /// The fault that was detected, and its severity.
+    /// The drift, corruption, stagnation or divergence that triggered the solve's correction, and
+    /// its severity.
     pub cause: CorrectionCause,
-    /// The correction that was applied.
+    /// What the solver did to recover from the detected drift, corruption, stagnation or
+    /// divergence.
     pub action: Correction,
-    /// The state of the solve after the correction.
+    /// The method, damping and residual norm of the solve after its automatic correction.
     pub effect: CorrectionEffect,
 }
 
-/// The reason for a correction.
+/// What triggered the automatic correction of a solve (drift, corruption, stagnation or
+/// divergence), and how severe it was.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CorrectionCause {
     #[schemars(with = "String", extend("enum" = Cause::ALL.map(Cause::as_str)))]
@@ -422,7 +439,8 @@ pub struct CorrectionCause {
     pub severity: Option<f64>,
 }
 
-/// The state of a solve after a correction.
+/// The result of automatically correcting a solve: the method and damping now in use, the residual
+/// norm before and after, and the number of repaired rows.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CorrectionEffect {
     /// The method in use after the correction.
@@ -443,9 +461,11 @@ pub struct CorrectionEffect {
 /// Whether the solve has converged, and by which criteria.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConvergenceSignal {
-    /// The thresholds for convergence.
+    /// What convergence requires: the residual threshold, and the number of consecutive iterations
+    /// that must meet it.
     pub criteria: ConvergenceCriteria,
-    /// The current values that are compared with `criteria`.
+    /// The current residual norm and number of iterations below the threshold, for comparison with
+    /// the convergence `criteria`.
     pub current_state: ConvergenceState,
     /// Whether the solve has converged.
     pub converged: bool,
@@ -454,12 +474,14 @@ pub struct ConvergenceSignal {
     /// none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<SystemVersion>,
-    /// Number of earlier signals that this one replaces because the subscriber was slow.
+    /// Number of earlier `convergence_signal` frames that this one replaces because the subscriber
+    /// was slow.
     #[serde(default, skip_serializing_if = "is_default")]
     pub skipped: u64,
 }
 
-/// The thresholds for convergence.
+/// What a solve must reach to converge: a residual norm threshold, met for a number of consecutive
+/// iterations.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConvergenceCriteria {
     #[serde(serialize_with = "finite")]
@@ -471,7 +493,8 @@ pub struct ConvergenceCriteria {
     pub swarm_agreement: Option<f64>,
 }
 
-/// The current values of the convergence criteria.
+/// A solve's progress toward convergence: its residual norm, and the number of iterations for which
+/// that has been below the threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConvergenceState {
     #[serde(serialize_with = "finite")]
@@ -537,11 +560,11 @@ pub struct StreamError {
 pub struct End {
     /// The reason why the stream ended.
     pub reason: EndReason,
-    /// Human-readable explanation of `reason`.
+    /// Human-readable explanation of why the session's stream ended.
     pub detail: String,
     /// Number of iterations completed since the session was opened or last restored.
     pub iterations: u64,
-    /// Residual norm of the last known state; `null` if there is none.
+    /// The last known residual norm `‖b − A x‖₂` when the stream ended; `null` if there is none.
     #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
     /// `residual_norm / ‖b‖₂`, or `residual_norm` if `b = 0`; `null` if there is no known state.
@@ -553,7 +576,8 @@ pub struct End {
     pub flops: u64,
 }
 
-/// The reason why a stream ended.
+/// Why a session's stream of frames ended: the solve converged or failed, a limit was reached, the
+/// session was moved or deleted, or the subscriber or server went away.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -600,8 +624,8 @@ pub enum EndReason {
 }
 
 impl EndReason {
-    /// Returns a human-readable description. Reasons that come from the solver get only a generic
-    /// one.
+    /// Returns a human-readable explanation of why a stream ended. Reasons that come from the
+    /// solver get only a generic one.
     pub fn description(self) -> String {
         let text = match self {
             Self::TimeBudget => "the time budget is exhausted; increase `time_budget_ms`",
@@ -651,7 +675,8 @@ impl EndReason {
         text.to_owned()
     }
 
-    /// Returns the reason's name in JSON.
+    /// Returns the snake-case name of the reason why a stream ended, as it appears in JSON, such as
+    /// `time_budget`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Converged => "converged",

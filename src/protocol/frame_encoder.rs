@@ -18,7 +18,8 @@ use crate::protocol::stream_format::StreamFormat;
 /// Typical length of an encoded frame, used to preallocate buffers.
 const TYPICAL_LINE_BYTES: usize = 600;
 
-/// An incremental encoder for one frame.
+/// Serializes one frame of a session's stream in chunks, so that a large solution need not be held
+/// in memory as text.
 #[derive(Debug)]
 pub struct FrameEncoder {
     frame: Arc<Frame>,
@@ -29,7 +30,8 @@ pub struct FrameEncoder {
 #[derive(Debug, Clone, Copy)]
 enum Stage {
     Head,
-    /// Writing the indices of an iteration update, from this position.
+    /// The encoder is writing the indices of an iteration update's entries of `x`, and continues at
+    /// this array position.
     Indices(usize),
     /// Writing the values of an iteration update or the `x` of a solution, from this position.
     Values(usize),

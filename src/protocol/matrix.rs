@@ -29,9 +29,10 @@ pub struct MatrixRequest {
 /// JSON pointers to the parts of a system in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MatrixPointers {
-    /// JSON pointer to the object that holds the arrays.
+    /// JSON pointer to the request's object that holds the matrix's index and value arrays, for
+    /// error messages.
     arrays: String,
-    /// JSON pointer to the values.
+    /// JSON pointer to the matrix's values in the request, for error messages.
     values: String,
     /// Row length, if the values were given as an array of dense rows.
     nested_cols: Option<usize>,
@@ -111,7 +112,7 @@ struct Fields {
     has_type_error: bool,
 }
 
-/// The values of a matrix, in the form in which they were sent.
+/// A matrix's values as the client sent them: one flat array of numbers, or an array of dense rows.
 enum Values {
     Flat {
         list: Vec<f64>,
@@ -135,7 +136,8 @@ struct DenseRows {
 }
 
 impl DenseRows {
-    /// Reads one row and returns its length, including zeros.
+    /// Parses one dense matrix row from JSON, stores its nonzeros, and returns its length,
+    /// including zeros.
     fn read_row(&mut self, reader: &mut JsonReader<'_>) -> Result<Option<usize>, SyntaxError> {
         let Self { ends, col_indices, values } = self;
         let count = reader.nonzeros(|col, value| {
@@ -224,7 +226,8 @@ impl Fields {
         Ok(())
     }
 
-    /// Reads the values: a flat array of numbers, or an array of rows of equal length.
+    /// Parses a matrix's values from JSON: a flat array of numbers, or an array of rows of equal
+    /// length.
     fn read_dense(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         let pointer = reader.pointer().to_owned();
         if reader.peek_first_item()? != Some(ValueKind::Array) {

@@ -16,7 +16,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, StreamOptions};
 use crate::protocol::warning::Warning;
 
-/// The names of all options.
+/// The names of all solver and stream options that a solve request accepts.
 pub(super) const OPTIONS: [&str; 22] = [
     "method",
     "tolerance",
@@ -63,7 +63,7 @@ impl Default for RequestOptions {
 }
 
 impl RequestOptions {
-    /// Reads the next value as an object of options.
+    /// Parses the next JSON value as an object of solver and stream options, and sets each of them.
     pub fn read_all(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         if reader.null()? {
             return Ok(());

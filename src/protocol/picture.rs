@@ -35,7 +35,8 @@ pub struct PictureResponse {
     pub couplings: Option<Vec<[f64; 2]>>,
 }
 
-/// The kind of layout.
+/// How a session's unknowns are laid out to visualize `x`: as a regular grid, as a graph, or as a
+/// plot against their index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PictureKind {

@@ -23,14 +23,14 @@ pub struct Problem {
     pub kind: ProblemKind,
     /// Human-readable explanation of this occurrence of the problem.
     pub detail: String,
-    /// The errors in individual fields.
+    /// The validation errors in individual fields of the rejected request, each with its location.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<ProblemEntry>,
     /// Number of further field errors that are not listed in `errors`.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1))]
     pub errors_omitted: u64,
-    /// A suggested fix.
+    /// A suggestion to the client for how to fix the error.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
     /// Seconds after which a retry may succeed. Also sent as the `Retry-After` header.
@@ -49,7 +49,8 @@ fn serialize_seconds<S: Serializer>(
     duration.map(|duration| duration.as_secs_f64()).serialize(serializer)
 }
 
-/// Fields that only some kinds of problems have.
+/// Extra fields of an RFC 9457 error response that only some errors have: the session's owner, the
+/// missing permission, or the exceeded rate limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct ProblemExtensions {
     /// URL of the node that owns the session, if that is not the responding node.

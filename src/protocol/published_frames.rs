@@ -8,7 +8,8 @@ use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, XPartial};
 use crate::protocol::stream_format::StreamFormat;
 use crate::protocol::verification::VerificationResult;
 
-/// Maximum number of frames in a batch, about 15 kB of text.
+/// Maximum number of stream frames that are rendered and shared among subscribers as one batch,
+/// about 15 kB of text.
 const MAX_BATCH_FRAMES: usize = 32;
 /// Maximum number of entries of `x` in a shared batch, about 50 kB of text. A larger iteration
 /// update gets its own batch, and is rendered in chunks for each subscriber separately.
@@ -26,7 +27,8 @@ pub struct PublishedFrames {
     cache: RenderCache,
 }
 
-/// Lazily computed forms of a batch.
+/// Lazily computed forms of a batch of frames that all subscribers share: its text in each wire
+/// format, and its iteration updates conflated into one.
 #[derive(Debug, Default)]
 struct RenderCache {
     texts: [OnceLock<Bytes>; StreamFormat::COUNT],

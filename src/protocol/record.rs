@@ -28,7 +28,8 @@ use crate::protocol::feeds::FeedCursor;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
 
-/// Everything needed to restore a session.
+/// Everything that is persisted to restore a session after a restart: its identity, its options,
+/// and a checkpoint of `A`, `b` and `x`.
 #[derive(Debug, Clone)]
 pub struct SessionRecord {
     pub session: SessionId,
@@ -42,7 +43,8 @@ pub struct SessionRecord {
     pub checkpoint: Checkpoint,
 }
 
-/// A system at one version, with the solution at that time.
+/// A snapshot of a session's `A`, `b` and `x` at one system version, with its idempotency keys and
+/// agents' reports, from which it can be restored.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Checkpoint {
     /// The matrix `A`, n × n.
@@ -57,7 +59,8 @@ pub struct Checkpoint {
     pub reports: Reports,
 }
 
-/// An accepted update, as stored in the log.
+/// An accepted update of `A` or `b`, as persisted in the session's log so that it can be replayed
+/// on top of a checkpoint.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UpdateRecord {
     /// The edits that were applied to the system.
@@ -69,7 +72,8 @@ pub struct UpdateRecord {
     pub version: SystemVersion,
 }
 
-/// An error in decoding a stored record.
+/// Why a binary record from the store could not be decoded: it is missing, truncated or corrupted,
+/// or has the wrong format version, kind or session.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     #[error("the next record is missing or corrupted")]
@@ -194,7 +198,8 @@ impl Checkpoint {
 }
 
 impl SessionRecord {
-    /// Encodes the session as a record. O(nnz).
+    /// Encodes the session's options and checkpoint as a checksummed binary record for the store.
+    /// O(nnz).
     pub fn to_bytes(&self) -> Vec<u8> {
         let Self { session, tenant, opened_at, is_attached, options, stream, epochs, checkpoint } =
             self;

@@ -14,10 +14,10 @@ use serde_json::{Map, Value, json};
 
 const PATH: &str = "#/components/schemas/";
 
-/// Schemas by name, or the keywords of one schema.
+/// A JSON object that holds either JSON schemas by name, or the keywords of one schema.
 type Object = Map<String, Value>;
 
-/// Returns a reference to a component.
+/// Returns a JSON `$ref` to the schema `name` in the OpenAPI document's components.
 pub fn reference(name: &str) -> Value {
     json!({ "$ref": format!("{PATH}{name}") })
 }
@@ -39,12 +39,14 @@ impl Default for Components {
 }
 
 impl Components {
-    /// Adds a type that clients send and returns a reference to it.
+    /// Adds the JSON schema of a type that clients send to the OpenAPI components, and returns a
+    /// `$ref` to it.
     pub fn request<T: JsonSchema>(&mut self) -> Value {
         self.requests.subschema_for::<T>().to_value()
     }
 
-    /// Adds a type that clients receive and returns a reference to it.
+    /// Adds the JSON schema of a type that clients receive to the OpenAPI components, and returns a
+    /// `$ref` to it.
     pub fn response<T: JsonSchema>(&mut self) -> Value {
         self.responses.subschema_for::<T>().to_value()
     }

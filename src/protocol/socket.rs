@@ -23,7 +23,8 @@ use crate::protocol::warning::Warning;
 /// Maximum length of `request_id`, in bytes.
 pub(super) const MAX_REQUEST_ID_BYTES: usize = 128;
 
-/// The `type` of a WebSocket request.
+/// What a WebSocket client asks for in a message's `type` field, such as a solve, a subscription,
+/// an update or a verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MessageKind {
@@ -84,7 +85,7 @@ pub enum RequestId {
 /// The type and ID of a request, which are echoed in its response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct RequestEnvelope {
-    /// The type of the request, if it could be parsed.
+    /// The `type` of the WebSocket request, such as `subscribe`, if it could be parsed.
     #[serde(rename = "in_reply_to", skip_serializing_if = "Option::is_none")]
     pub kind: Option<MessageKind>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -178,7 +179,8 @@ fn read_request_id(reader: &mut JsonReader<'_>) -> Result<Option<RequestId>, Syn
     Ok(Some(RequestId::Text(text.into_owned())))
 }
 
-/// A `subscribe`, `unsubscribe` or `cancel` request.
+/// A parsed WebSocket request to `subscribe` to a session's frames, `unsubscribe` from them, or
+/// `cancel` the session.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SessionRequest {
     pub session: SessionId,

@@ -13,7 +13,8 @@ use crate::protocol::frame::EndReason;
 use crate::protocol::json::finite;
 use crate::protocol::warning::Warning;
 
-/// The current solution of a session.
+/// The response to a request for a session's current `x`: the vector or selected entries, its
+/// residual and accuracy, and whether it meets the tolerance.
 #[derive(Serialize, JsonSchema)]
 pub struct SolutionResponse<'a> {
     pub session_id: SessionId,
@@ -45,7 +46,8 @@ pub struct SolutionResponse<'a> {
     pub x: Option<&'a [f64]>,
 }
 
-/// The residual of a solution.
+/// The absolute and relative norm of a solution's residual `b − A x`, and whether it meets the
+/// tolerance.
 #[derive(Serialize, JsonSchema)]
 pub struct Residual {
     /// The true residual norm `‖b − A x‖₂` of the current system.
@@ -57,7 +59,8 @@ pub struct Residual {
     pub converged: bool,
 }
 
-/// The outcome of a solve.
+/// The single JSON response to a solve request: whether it converged, why it ended, the final
+/// residual and accuracy, and `x`.
 #[derive(Serialize, JsonSchema)]
 pub struct SolveResponse<'a> {
     pub session_id: SessionId,

@@ -130,7 +130,8 @@ pub(super) fn read_session(reader: &mut JsonReader<'_>) -> Result<Option<Session
     Ok(session)
 }
 
-/// The `expected` text in errors about `vector`.
+/// The description of a valid right-hand side, shown as `expected` in errors about a request's
+/// `vector` field.
 pub(super) const VECTOR_EXPECTED: &str = "the right-hand side as an array of numbers";
 
 /// Returns the error for the missing field `name` of the object at `parent`.

@@ -12,7 +12,8 @@ use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
 use crate::protocol::timestamp::Timestamp;
 
-/// The current status of a session.
+/// A snapshot of one solver session for status requests: its state, system version, method,
+/// residual and resource usage.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionStatus {
     pub session_id: SessionId,
@@ -41,7 +42,7 @@ pub struct SessionStatus {
     /// may be stale, because another node may have taken over the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated_ms: Option<u32>,
-    /// The feeds that the session follows.
+    /// The feeds (shared logs of updates) that the session follows, with its read position in each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub feeds: Vec<FeedCursor>,
     /// Whether all accepted updates would survive a restart. Absent if the session is not
@@ -63,7 +64,8 @@ pub struct SessionStatus {
     pub relative_residual: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub convergence_rate: Option<f64>,
-    /// The trend of the residual norm over recent states.
+    /// Whether the residual norm has been falling, flat or rising over the session's recent
+    /// progress updates, and how fast.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub residual_trend: Option<ResidualTrend>,
     pub tolerance: f64,
@@ -72,12 +74,14 @@ pub struct SessionStatus {
     pub memory_usage_mb: f64,
 }
 
-/// The residual norms of a session's most recently published states, oldest first.
+/// The convergence history of a session: the iteration count and residual norm of its most recent
+/// progress updates, oldest first.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct ResidualHistoryResponse {
-    /// The iteration count of each state, summed over all methods.
+    /// The iteration count at each point of the residual history, summed over all methods.
     pub iterations: Vec<u64>,
-    /// The true residual norm `‖b − A x‖₂` of each state.
+    /// The true residual norm `‖b − A x‖₂` at each point of the session's recent history, oldest
+    /// first.
     pub residual_norms: Vec<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trend: Option<ResidualTrend>,
@@ -93,15 +97,16 @@ impl From<&ResidualHistory> for ResidualHistoryResponse {
     }
 }
 
-/// The recent trend of the residual norm.
+/// Whether a solve's residual norm has recently been falling, flat or rising, and by what factor
+/// per progress update.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ResidualTrend {
-    /// `falling`, `flat` or `rising`.
+    /// Whether the residual norm is `falling`, `flat` or `rising`.
     pub direction: TrendDirection,
     /// Fitted average factor by which the residual norm changes from one published state to the
     /// next.
     pub factor: f64,
-    /// Number of states from which the trend is computed.
+    /// Number of recently published residual norms from which the trend is computed.
     pub states: usize,
 }
 
@@ -159,7 +164,8 @@ pub struct NodeStatus {
     pub totals: Option<NodeTotals>,
 }
 
-/// The result of a health check.
+/// The response to a health check: whether the server is healthy, degraded or shutting down, with
+/// its software version and load.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct Health {
     pub status: HealthStatus,
@@ -190,7 +196,8 @@ impl From<NodeStatus> for Health {
     }
 }
 
-/// The status of the server and its sessions.
+/// A listing of the sessions on this server and the rest of its cluster, with the server's load and
+/// any nodes that did not respond.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct NodeOverview {
     /// The server's status. Present if the caller has the `metrics` permission.
@@ -217,10 +224,12 @@ pub struct SessionLink {
     pub expires_at: Option<Timestamp>,
 }
 
-/// The status of session persistence.
+/// The health of the store that persists a server's sessions: its durability mode, whether writes
+/// are failing, and how many sessions were restored or unreadable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct StoreStatus {
-    /// The durability mode: `sync` or `interval`.
+    /// When updates are persisted: before they are acknowledged (`sync`), or periodically
+    /// (`interval`).
     pub durability: &'static str,
     /// Whether the latest write to the store failed or the node's lease has expired.
     pub failing: bool,
@@ -239,7 +248,8 @@ pub struct SwarmStatus {
     /// The nodes of the cluster, starting with the responding node. Empty if the server has no
     /// shared store.
     pub nodes: Vec<SwarmNode>,
-    /// The validators. Present if the server was started with a validator list.
+    /// The validators, which check and sign solutions, with their keys and known addresses. Present
+    /// if the server was started with a validator list.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub validators: Vec<ValidatorStatus>,
     /// Validators that this node has caught signing contradictory votes since it started, each with
@@ -267,7 +277,8 @@ pub struct RejectedLinks {
     pub malformed_message: u64,
 }
 
-/// A cluster node that holds a lease.
+/// A server in the cluster, with its address, its number of sessions and the time left on the lease
+/// that makes it a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct SwarmNode {
     pub address: String,
@@ -282,7 +293,8 @@ pub struct SwarmNode {
     pub is_self: bool,
 }
 
-/// Event counters since the server started.
+/// Counts of a server's work and failures since it started, such as accepted updates, corrections
+/// and failed writes to the store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct NodeTotals {
     pub quanta_total: u64,
@@ -290,7 +302,8 @@ pub struct NodeTotals {
     /// Number of cost updates accepted.
     pub costs_accepted_total: u64,
     pub worker_failures_total: u64,
-    /// Number of corrections applied to sessions.
+    /// Number of automatic corrections of drifting, stagnating or diverging solves since the server
+    /// started.
     pub corrections_total: u64,
     /// Number of complete systems received as a validator. More than one per session indicates
     /// missed updates or insufficient memory.

@@ -1,6 +1,7 @@
 //! The wire formats of a frame stream.
 
-/// How the frames of a stream are delimited.
+/// How a session's JSON frames are delimited on the wire: as NDJSON lines, server-sent events or
+/// WebSocket messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamFormat {
     Ndjson,

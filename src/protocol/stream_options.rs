@@ -32,7 +32,7 @@ pub struct StreamOptions {
     pub live: bool,
     /// The feeds that a live session follows, with its position in each.
     pub feeds: Vec<FeedCursor>,
-    /// How the values reported by agents are merged.
+    /// How a session merges the values that several agents report for the same entry of `b`.
     pub cost_aggregation: CostAggregation,
     /// Whether validators certify the session's solutions. Implies `live`.
     pub swarm_enabled: bool,
@@ -64,5 +64,6 @@ impl Default for StreamOptions {
 
 /// Maximum time budget that a client may request.
 pub const MAX_TIME_BUDGET: Duration = Duration::from_secs(3_600);
-/// Maximum value of `flush_interval`.
+/// Longest time for which a client may ask the server to buffer frames before writing them
+/// (`flush_interval`).
 pub const MAX_FLUSH_INTERVAL: Duration = Duration::from_secs(1);

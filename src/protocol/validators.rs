@@ -25,7 +25,8 @@ pub struct ValidatorInfo {
     pub public_key: VerifyingKey,
 }
 
-/// An error in a validator list.
+/// Why a list of validators is invalid: malformed JSON, too few or too many validators, an invalid
+/// name, or a duplicate name or key.
 #[derive(Debug, thiserror::Error)]
 pub enum ValidatorSetError {
     #[error("{0}; the expected format is {{\"validators\": [{{\"name\": …, \"public_key\": …}}]}}")]

@@ -21,7 +21,7 @@ use crate::protocol::solve::{decode_utf8, missing_field, read_session};
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 
-/// Maximum length of `rows` in a request.
+/// Maximum number of row indices that a client may list in a request to verify a solution.
 pub const MAX_ROWS: usize = 10_000;
 
 pub(super) const FIELDS: [&str; 8] = [
@@ -35,22 +35,24 @@ pub(super) const FIELDS: [&str; 8] = [
     "include_solution",
 ];
 
-/// A parsed verification request.
+/// A parsed request to check a session's solution against sampled, given or all rows of `A x = b`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifyRequest {
     pub session: SessionId,
     pub selection: RowSelection,
-    /// The certificate that is requested in addition to the check, if any.
+    /// The client's request for a validator-signed certificate of the solution, in addition to the
+    /// residual check, if any.
     pub certificate: Option<CertificateRequest>,
     pub warnings: Vec<Warning>,
 }
 
-/// The rows to check.
+/// Which rows of `A x = b` a verification checks the solution against: random samples, given rows,
+/// or all of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowSelection {
-    /// This number of probes, each a random sample of rows.
+    /// Verifies the solution with this number of probes, each a random sample of the system's rows.
     Probes(usize),
-    /// The given rows, distinct and in ascending order.
+    /// Verifies the solution against these row indices, which are distinct and in ascending order.
     Rows(Vec<u32>),
     All,
 }
@@ -203,11 +205,11 @@ fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, SyntaxErro
 /// The result of verifying a session's `x` by recomputing rows of the residual `b − A x`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VerificationResult {
-    /// Unique ID of this check.
+    /// Unique ID of this verification of a session's solution.
     pub probe_id: String,
     /// The version of the system that was checked.
     pub checked_version: SystemVersion,
-    /// The iteration of the state that was checked.
+    /// The solver's iteration count at the time that `x` was verified.
     pub iteration: u64,
     /// Whether the solver reported that `x` meets the tolerance, and the checked rows do not
     /// contradict that.
@@ -234,20 +236,23 @@ pub struct VerificationResult {
     pub rows_probed: usize,
     /// Number of unknowns, which is also the number of rows.
     pub unknowns: usize,
-    /// Whether all rows were checked.
+    /// Whether the verification recomputed the residual of every row of the system instead of a
+    /// subset.
     pub exhaustive: bool,
     /// Whether the check was extended to all rows because the sampled or requested rows failed.
     pub escalated: bool,
-    /// The faults found in the checked rows.
+    /// How many of the verified rows exceed the tolerance, disagree with the solver's own residual
+    /// or are corrupted, and the first such row.
     pub faults: RowFaults,
     /// The probability that checking `rows_probed` random rows detects faulty rows.
     pub detection: Detection,
     /// Whether the residual that the solver maintains incrementally differs from the recomputed one
     /// in any checked row.
     pub drift_detected: bool,
-    /// Whether the session will apply a correction for the faults found.
+    /// Whether the session will automatically correct its solve because this verification found
+    /// faulty rows.
     pub correction_applied: bool,
-    /// Duration of the check, in milliseconds.
+    /// Time taken to verify the solution, in milliseconds.
     pub verification_time_ms: f64,
 }
 
@@ -307,7 +312,8 @@ impl VerificationResult {
     }
 }
 
-/// The result of a verification that a client requested.
+/// The response to a client's request to verify a session's `x`: the result of recomputing rows of
+/// `b − A x`, and the validators' vote if a certificate was requested.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct VerifyResponse {
     #[schemars(extend("const" = Self::TYPE))]

@@ -10,8 +10,8 @@ use futures_util::future::LocalBoxFuture;
 
 use crate::runtime::tasks::race;
 
-/// The result of a handler that may have to wait. A message sent with `do_send` has no caller and
-/// runs to completion.
+/// An actor's asynchronous response whose future is dropped as soon as the caller stops waiting for
+/// it. A message sent with `do_send` has no caller and runs to completion.
 pub struct Cancellable<T>(LocalBoxFuture<'static, T>);
 
 impl<T> Cancellable<T> {

@@ -11,7 +11,8 @@ use crate::policy::roster::Roster;
 pub struct NodeConfig {
     /// Number of worker threads for ordinary time slices of a solve (see `quantum`).
     pub workers: u16,
-    /// Number of worker threads for setups and for single steps longer than a quantum.
+    /// Number of worker threads for long jobs: setups such as factorizations, and single solver
+    /// steps that take longer than a time slice (`quantum`).
     pub heavy_workers: u16,
     /// Number of threads that run session actors. With 1,000 sessions updated ten times per second
     /// on two cores, a single thread was saturated while the other core was idle a third of the
@@ -19,13 +20,15 @@ pub struct NodeConfig {
     pub session_threads: u16,
     /// Maximum number of concurrently running sessions.
     pub max_running_sessions: usize,
-    /// Maximum number of concurrent streams, across all connections.
+    /// Maximum number of subscriber streams of session output that may be open on a node at once,
+    /// across all connections.
     pub max_streams: usize,
     /// Maximum number of ended sessions retained so that their solutions can be read.
     pub max_ended_sessions: usize,
     /// Memory limit for all sessions combined.
     pub max_memory_bytes: u64,
-    /// Memory limit for a validator's replicas, in addition to `max_memory_bytes`.
+    /// Memory limit for the copies of sessions' `A` and `b` that a validator holds to check
+    /// solutions, in addition to `max_memory_bytes`.
     pub max_replica_bytes: u64,
     /// Time slice for which a worker runs a solve before yielding. At least one iteration always
     /// runs.
@@ -39,7 +42,7 @@ pub struct NodeConfig {
     pub stall_timeout: Duration,
     /// Maximum lifetime of a session.
     pub max_session_duration: Duration,
-    /// Idle timeout for live sessions.
+    /// Time without activity after which a live session (one that stays open for updates) is ended.
     pub session_idle_timeout: Duration,
     /// Idle time after which a durable live session may be evicted to the store to free capacity.
     /// It is restored on the next request.
@@ -52,7 +55,8 @@ pub struct NodeConfig {
     /// A fixed list of agents and their public keys. If set, only these agents may send reports,
     /// and the reports must be signed.
     pub agents: Option<Arc<Roster>>,
-    /// When accepted updates are persisted, if a store is configured.
+    /// Whether accepted updates are written to the store before they are acknowledged, or within a
+    /// fixed interval afterward. It has no effect without a store.
     pub durability: Durability,
     /// Time allowed for subscribers to receive their end frames during shutdown.
     pub drain_timeout: Duration,

@@ -14,12 +14,13 @@ pub struct Entropy {
 }
 
 impl Entropy {
-    /// Creates a reproducible source. The same seed gives the same streams on every machine.
+    /// Derives a node's source of randomness from `seed`. The same seed gives the same random
+    /// number streams on every machine.
     pub fn seeded(seed: u64, node: NodeId) -> Self {
         Self { root: *blake3::hash(&seed.to_le_bytes()).as_bytes(), node }
     }
 
-    /// Creates a source seeded by the operating system.
+    /// Creates a node's source of randomness with an unpredictable seed from the operating system.
     #[allow(
         clippy::disallowed_methods,
         reason = "seeds all random number streams of a production node"
@@ -28,8 +29,8 @@ impl Entropy {
         Self { root: rand::random(), node }
     }
 
-    /// Derives the source for a node after `restarts` restarts, so that each run draws different
-    /// numbers.
+    /// Derives a new random seed for a simulated node that has restarted `restarts` times, so that
+    /// it draws different numbers after each restart.
     pub fn for_restart(self, restarts: u64) -> Self {
         match restarts {
             0 => self,

@@ -24,20 +24,23 @@ pub trait FaultInjector: fmt::Debug + Send + Sync {
     /// Returns the corruptions of the session's memory that are due at `now`.
     fn memory_faults(&self, session: SessionId, now: Moment) -> Vec<MemoryFault>;
 
-    /// Returns the factor by which work is slowed down at `now`.
+    /// Returns the factor by which an injected fault multiplies the simulated duration of solver
+    /// work at `now`; 1 means normal speed.
     fn slowdown(&self, now: Moment) -> u32;
 
-    /// Returns whether a worker failure is due at `now`.
+    /// Returns whether the simulation makes a solver worker panic at `now`.
     fn should_fail_worker(&self, now: Moment) -> bool;
 
     /// Returns whether every session's update queue should be treated as full at `now`.
     fn should_fill_queues(&self, now: Moment) -> bool;
 
-    /// Returns the bug that this run enables to test the invariant checker, if any.
+    /// Returns the deliberate bug, if any, that this simulation enables to test that the invariant
+    /// checker detects it.
     fn seeded_bug(&self) -> Option<SeededBug>;
 }
 
-/// A node's access to the outside world. Cheap to clone.
+/// A node's clock, randomness, event recorder, network and keys, which are real in the server and
+/// simulated in the simulator. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Environment {
     pub node: NodeId,
@@ -54,7 +57,8 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Starts a stopwatch that includes any injected slowdown.
+    /// Starts a stopwatch for timing solver work. In a simulation, the time that it charges is
+    /// multiplied by any injected slowdown.
     pub fn stopwatch(&self) -> Stopwatch {
         let mut slowdown =
             self.fault_injector.as_ref().map_or(1, |injector| injector.slowdown(self.clock.now()));
@@ -89,14 +93,16 @@ impl Environment {
         injector.is_some_and(|injector| injector.should_fail_worker(self.clock.now()))
     }
 
-    /// Returns whether an injected fault makes the caller's queue count as full.
+    /// Returns whether a simulated fault requires a session to treat its queue of pending updates
+    /// as full now.
     pub fn should_fill_queues(&self) -> bool {
         self.fault_injector
             .as_ref()
             .is_some_and(|injector| injector.should_fill_queues(self.clock.now()))
     }
 
-    /// Returns whether `bug` is enabled. Always false without the `seeded-bugs` feature.
+    /// Returns whether the simulation has enabled the deliberate bug `bug` to test its invariant
+    /// checker. Always false without the `seeded-bugs` feature.
     #[inline(always)]
     pub fn has_seeded_bug(&self, bug: SeededBug) -> bool {
         cfg!(feature = "seeded-bugs")

@@ -13,7 +13,8 @@ use crate::ids::{SessionId, SubscriptionId, SystemVersion, WorkerId};
 use crate::policy::correction::DriftKind;
 use crate::protocol::frame::EndReason;
 
-/// An action or observation recorded by an actor.
+/// Something that happened on a node, such as a session opening, a time slice finishing or a peer
+/// being lost. Logs, metrics, traces and the simulator's checks are built from these.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     SessionOpened {
@@ -45,7 +46,8 @@ pub enum Event {
         iteration: u64,
         updates: u64,
         elapsed: Duration,
-        /// The last state that the quantum published.
+        /// The system version and residual norm of the last solver state published during this time
+        /// slice of the solve, if any.
         state: Option<PublishedState>,
     },
     QuantumFailed {
@@ -53,21 +55,22 @@ pub enum Event {
         worker: WorkerId,
         message: String,
     },
-    /// A background setup for a live session has started.
+    /// A worker has started a background setup, such as a factorization, for a live session.
     SetupStarted {
         session: SessionId,
         worker: WorkerId,
         strategy: Strategy,
         waited: Duration,
     },
-    /// A background setup has completed and is being returned to its session.
+    /// A worker has completed a background setup, such as a factorization, and is returning the
+    /// result to its session.
     SetupDone {
         session: SessionId,
         worker: WorkerId,
         strategy: Strategy,
         elapsed: Duration,
     },
-    /// A background setup was lost because its worker failed.
+    /// A session's background setup, such as a factorization, was lost because its worker panicked.
     SetupFailed {
         session: SessionId,
         worker: WorkerId,
@@ -84,7 +87,8 @@ pub enum Event {
         from: MethodName,
         to: MethodName,
     },
-    /// A session's residual has drifted, or faulty rows were found.
+    /// A session's residual has risen or departed from the true `b − A x`, or verification found
+    /// faulty rows.
     DriftDetected {
         session: SessionId,
         kind: DriftKind,
@@ -98,10 +102,12 @@ pub enum Event {
     },
     CostsAccepted {
         session: SessionId,
-        /// Version produced by the last update of the batch.
+        /// The version of the session's system `A x = b` after the last of the updates that were
+        /// just accepted.
         system_version: SystemVersion,
         updates: u64,
-        /// Time since the first update of the batch arrived.
+        /// Time from the arrival of the first of a group of updates until the session accepted the
+        /// group.
         waited: Duration,
     },
     FramesConflated {
@@ -159,19 +165,20 @@ pub enum Event {
         session: SessionId,
         hops: u8,
     },
-    /// A link to a peer or an unidentified node was closed because of its key or an invalid
-    /// message.
+    /// A connection with another node was closed because of an unknown key, an incompatible
+    /// protocol version or an invalid message.
     LinkRejected {
         peer: Option<SocketAddr>,
         error: String,
     },
-    /// This validator received a full copy of a system.
+    /// This validator received a full copy of a session's `A` and `b`, against which it checks
+    /// proposed solutions.
     ReplicaFetched {
         session: SessionId,
         version: SystemVersion,
     },
-    /// A replica differs from the owner's system, although it has applied every update up to
-    /// `version`.
+    /// A copy of a session's `A` and `b` that is used for certification differs from the session's
+    /// own system, although it has applied every update up to `version`.
     ReplicaMismatch {
         session: SessionId,
         version: SystemVersion,
@@ -182,8 +189,8 @@ pub enum Event {
         session: SessionId,
         validator: String,
     },
-    /// Too few validators confirmed a state. Not reported again until a certificate has been
-    /// issued.
+    /// Too few validators signed a session's proposed solution for a certificate to be issued. Not
+    /// reported again until a certificate has been issued.
     QuorumMissed {
         session: SessionId,
         signed: usize,
@@ -194,7 +201,8 @@ pub enum Event {
     ValidatorUnverified {
         peer: SocketAddr,
     },
-    /// This validator could not write to its ledger, so it cannot sign.
+    /// This validator could not write to its ledger, the on-disk record of what it has signed, so
+    /// it cannot sign solutions.
     LedgerFailed {
         error: String,
     },
@@ -247,17 +255,19 @@ impl Event {
     }
 }
 
-/// A summary of a published solver state.
+/// A summary of a solver state that a session published: its system version, its residual norm and
+/// the latest version solved.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct PublishedState {
     pub version: SystemVersion,
     /// True residual norm `‖b − A x‖₂`.
     pub residual_norm: f64,
-    /// The latest system version that the state is known to solve.
+    /// The latest version of the system `A x = b` that the published `x` is known to solve, if any.
     pub solved: Option<SystemVersion>,
 }
 
-/// Why a subscription ended.
+/// Why a subscriber stopped receiving a session's stream: it completed, disconnected, lost the
+/// relaying node, or stalled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaveReason {
     /// The subscriber received its end frame.
@@ -270,7 +280,8 @@ pub enum LeaveReason {
     Stalled,
 }
 
-/// Why a session was removed from the directory.
+/// Why a node removed a session: it was deleted, it expired, or it had ended and was purged to free
+/// capacity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemovalReason {
     Deleted,

@@ -13,14 +13,18 @@ use crate::policy::access::Tenant;
 /// Maximum number of feeds per tenant. A feed expires if nothing is appended for longer than the
 /// maximum session duration.
 pub const MAX_FEEDS: usize = 32;
-/// Maximum size of a feed. The oldest entries are dropped beyond it.
+/// Maximum size of one feed (a stored log of updates that sessions follow). Its oldest updates are
+/// dropped beyond this size.
 pub const MAX_FEED_BYTES: usize = 16 << 20;
-/// Bytes that each entry counts toward the feed and page size limits, in addition to its record.
+/// Fixed number of bytes that each update in a feed counts toward the feed's size limit and the
+/// read page size, in addition to its encoded size.
 pub const ENTRY_OVERHEAD_BYTES: usize = 192;
-/// Size at which a page of entries is complete. The last entry may exceed it.
+/// Size at which one read from a feed stops collecting updates. The last update may take the total
+/// past it.
 pub const PAGE_BYTES: usize = 256 << 10;
 
-/// Storage for the feeds of all tenants. Calls block on disk or network I/O.
+/// Storage for all tenants' feeds: named, append-only logs of updates that sessions follow. Calls
+/// block on disk or network I/O.
 pub trait FeedLog: Send {
     /// Appends `entries` in order, skipping those whose idempotency key is still in the feed.
     /// Creates the feed if necessary.
@@ -46,7 +50,8 @@ pub struct FeedId {
     pub name: FeedName,
 }
 
-/// An entry to append, with its idempotency key.
+/// An encoded update to append to a feed, with the idempotency key and content digest that detect
+/// duplicates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewEntry {
     pub key: u128,
@@ -56,26 +61,32 @@ pub struct NewEntry {
     pub record: Vec<u8>,
 }
 
-/// The result of appending a batch of entries.
+/// The result of appending updates to a feed: the feed's new latest position, and whether each
+/// update was accepted, a duplicate or a key conflict.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendResult {
     /// The feed's latest position, which the next entry will follow.
     pub head: FeedPosition,
-    /// The outcome of each entry, in input order.
+    /// For each update submitted to the feed, in input order, whether it was accepted, a duplicate
+    /// or a key conflict.
     pub outcomes: Vec<AppendOutcome>,
 }
 
-/// The result of appending one entry.
+/// Whether an update submitted to a feed was appended, was a duplicate, or reused an idempotency
+/// key with different content, with the relevant position in the feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendOutcome {
     Accepted(FeedPosition),
-    /// An entry with the same key and content was already appended at this position.
+    /// The update was not appended again, because the feed already has one with the same
+    /// idempotency key and content at this position.
     Duplicate(FeedPosition),
-    /// The entry at this position has the same key but different content.
+    /// The update was not appended, because the feed has one with the same idempotency key but
+    /// different content at this position.
     Conflict(FeedPosition),
 }
 
-/// A batch of entries read from a feed, in order.
+/// The consecutive updates returned by one size-limited read from a feed, with the feed's latest
+/// position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
     /// The feed's latest position, which the next appended entry will follow.
@@ -83,7 +94,8 @@ pub struct Page {
     pub entries: Vec<Entry>,
 }
 
-/// One stored update of a feed.
+/// One encoded update read from a feed, with its position and that of its predecessor, which lets
+/// readers detect gaps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub previous: FeedPosition,
@@ -97,7 +109,8 @@ pub enum FeedError {
     /// The tenant has reached [`MAX_FEEDS`]. Nothing was appended.
     #[error("cannot create feed `{0}`: the tenant has reached its limit of {MAX_FEEDS} feeds")]
     TooMany(FeedName),
-    /// The store failed. Either all entries were appended or none.
+    /// The store that holds the feed could not be read or written. If updates were being appended,
+    /// either all were appended or none.
     #[error("cannot access the feed in the store: {0}")]
     Store(String),
 }

@@ -7,22 +7,25 @@ use crate::protocol::keys::SigningKey;
 use crate::protocol::validators::ValidatorSet;
 use crate::runtime::ledger::Ledger;
 
-/// The validator list and this node's optional validator identity.
+/// The names and public keys of the validators (nodes that check and sign solutions), and this
+/// node's signing key if it is one of them.
 #[derive(Debug)]
 pub struct Keyring {
     pub validators: ValidatorSet,
-    /// `None` if this node is not a validator. Its sessions can still be certified by others.
+    /// The name, private key and ledger with which this node signs votes on solutions; `None` if it
+    /// is not a validator. Its sessions can still be certified by others.
     pub signer: Option<Arc<Signer>>,
 }
 
-/// A validator's name, signing key and ledger.
+/// What a validator needs to sign votes on solutions: its name, its private key, and the ledger
+/// that records what it has already signed.
 #[derive(Debug)]
 pub struct Signer {
     /// The validator's name in the validator list.
     pub name: String,
     key: SigningKey,
-    /// The record of signed statements. The lock is never contended, because only the validator
-    /// actor uses it.
+    /// The durable record of the latest system version that this validator has signed for each
+    /// session. The lock is never contended, because only the validator actor uses it.
     ledger: Mutex<Ledger>,
 }
 

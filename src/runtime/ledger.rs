@@ -20,10 +20,12 @@ use crate::protocol::keys::Hex;
 use crate::protocol::timestamp::Timestamp;
 
 const SLOT_BYTES: usize = 128;
-/// Maximum number of slots, which limits the file to 32 MiB.
+/// Maximum number of sessions in a validator's ledger of signed versions. Each takes one fixed-size
+/// slot, so this limits the file to 32 MiB.
 const MAX_SLOTS: usize = 1 << 18;
 
-/// The ledger's backing storage: a file or a simulated disk.
+/// The file or simulated disk that holds a validator's ledger, the durable record of what it has
+/// signed.
 pub trait Disk: fmt::Debug + Send {
     /// Writes `bytes` at `offset`.
     ///
@@ -38,16 +40,20 @@ pub trait Disk: fmt::Debug + Send {
     fn sync(&mut self) -> io::Result<()>;
 }
 
-/// The latest statement that a validator has signed for each session.
+/// A validator's on-disk record of the latest system version and digests that it has signed for
+/// each session. It prevents signing an earlier version or a conflicting system, even after a
+/// restart.
 #[derive(Debug)]
 pub struct Ledger {
     disk: Box<dyn Disk>,
-    /// The slot index and entry of each session.
+    /// For each session, its slot index in the ledger file and the latest version and digests that
+    /// the validator has signed.
     entries: BTreeMap<SessionId, (usize, Entry)>,
     by_age: BTreeSet<(i64, SessionId)>,
     slots: usize,
     max_slots: usize,
-    /// Sessions whose entries may not be durable yet.
+    /// Sessions whose latest signed version has been recorded in memory but may not be synced to
+    /// the ledger file yet.
     dirty: BTreeSet<SessionId>,
 }
 
@@ -59,7 +65,8 @@ struct Entry {
     signed_at: Timestamp,
 }
 
-/// The error returned when no slot is free and every session in the ledger may still be running.
+/// The error returned when a validator's ledger of signed versions has no free slot for a new
+/// session, and every session in it may still be running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the ledger is full and none of its sessions has expired; retry later")]
 pub struct LedgerFull;
@@ -193,7 +200,8 @@ impl Entry {
         (self.version, self.system) == (statement.system_version, statement.system_digests())
     }
 
-    /// Serializes the fields, followed by their BLAKE3 hash.
+    /// Encodes one slot of the validator's ledger file: the session ID, version, system digests and
+    /// signing time, followed by their BLAKE3 hash.
     fn to_bytes(self) -> Vec<u8> {
         let Self { session, version, system: [matrix, vector], signed_at } = self;
         let (version, signed_at) =

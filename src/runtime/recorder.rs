@@ -8,7 +8,8 @@ use crate::runtime::clock::Clock;
 use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
 
-/// An event with its time and node.
+/// An event emitted by an actor, stamped with the monotonic time and the ID of the node on which it
+/// happened.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
     pub at: Moment,
@@ -20,13 +21,15 @@ pub struct Record {
 pub trait EventSink: Send + Sync {
     fn accept(&self, record: Record);
 
-    /// Returns whether all accepted records have been processed.
+    /// Returns whether the sink has finished processing every event that it has accepted, so that
+    /// none would be lost if the process exited.
     fn is_drained(&self) -> bool {
         true
     }
 }
 
-/// A node's handle to its event sink. Cheap to clone.
+/// The handle through which actors emit events. It stamps each with the time and node ID and passes
+/// it to the sink for logs, metrics or traces. Cheap to clone.
 #[derive(Clone)]
 pub struct Recorder {
     node: NodeId,

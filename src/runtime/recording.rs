@@ -14,7 +14,8 @@ use crate::runtime::event::{Event, PublishedState};
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Record;
 
-/// Maximum size of a recording: several hours of typical load, or half an hour of a cost storm.
+/// Maximum size of the event file that `weir serve --record` writes: several hours of typical load,
+/// or half an hour of a cost storm (a flood of updates to `b`).
 const MAX_BYTES: u64 = 1 << 30;
 
 /// One line of a recording: an event and its time in nanoseconds since the server started.
@@ -25,11 +26,13 @@ pub struct RecordedLine {
     pub event: RecordedEvent,
 }
 
-/// The subset of events that reports use.
+/// A session event as written to the JSON lines file of `weir serve --record`. Only the events that
+/// reports are generated from are included.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum RecordedEvent {
-    /// The first line of every recording.
+    /// The first line of every `--record` event file, with the version of weir and the wall clock
+    /// time at which recording began.
     RecordingStarted {
         weir: String,
         wall: String,
@@ -76,7 +79,8 @@ pub enum RecordedEvent {
 }
 
 impl RecordedEvent {
-    /// Converts `event`, or returns `None` if reports do not use it.
+    /// Converts a node's event to the form written to the `--record` file, or returns `None` if the
+    /// reports generated from that file do not use it.
     pub fn from_event(event: &Event) -> Option<Self> {
         Some(match event {
             Event::SessionOpened { session, unknowns, nonzeros, method } => Self::SessionOpened {

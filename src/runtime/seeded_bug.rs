@@ -4,12 +4,14 @@
 //! The checker must detect each bug in a bundled scenario within a few hundred seeds, through the
 //! invariant that the bug violates.
 
-/// A deliberate bug that a simulation can enable.
+/// A deliberate bug that a simulation can enable, to test that the simulator's invariant checker
+/// detects it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SeededBug {
     /// An update is acknowledged as durable before it is persisted.
     AcknowledgesTooEarly,
-    /// A retried update is applied again.
+    /// Deliberate bug: a retried update is applied a second time instead of being recognized by its
+    /// idempotency key.
     SkipsDeduplication,
     /// A reconnecting subscriber does not receive the first frame that it missed.
     ResumesOneTooLate,
@@ -22,18 +24,21 @@ pub enum SeededBug {
     LeaksRecords,
     /// The relative residual is reported as the absolute residual.
     ReportsRelativeResidual,
-    /// A state that meets its tolerance is reported as proven exact.
+    /// Deliberate bug: a solution that only meets its tolerance is reported as proven exact.
     ReportsSolvedAsExact,
-    /// The duration of work depends on state that the seed does not determine.
+    /// Deliberate bug: the simulated duration of solver work depends on a global counter, so the
+    /// same seed can give different traces.
     NondeterministicTiming,
-    /// A state is reported with the preceding version.
+    /// Deliberate bug: a session labels a solver state with the system version before the one that
+    /// it belongs to.
     ReportsStaleVersion,
     /// An update that arrives while a worker is running the session's solve is applied but never
     /// acknowledged.
     DropsReply,
     /// A subscriber that was slow once receives no further frames.
     StarvesSlowSubscribers,
-    /// Verification ignores faulty rows.
+    /// Deliberate bug: verification of a solution ignores the rows of `A x = b` that it finds
+    /// faulty.
     IgnoresCorruption,
     /// Verification compares rows with the initial system instead of the current one.
     VerifiesAgainstInitialSystem,
@@ -50,17 +55,20 @@ pub enum SeededBug {
     RetriesUnkeyedUpdates,
     /// A relayed stream skips one frame when it resumes.
     RelaysOneTooLate,
-    /// A relayed request is relayed again.
+    /// Deliberate bug: a node that receives a request forwarded by another node may forward it
+    /// again, instead of serving only its own sessions.
     RelaysTwice,
     /// A draining node sends its shutdown frame to subscribers on other nodes.
     PropagatesDrain,
-    /// A validator signs a claim without checking it against its replica.
+    /// Deliberate bug: a validator confirms a proposed solution without checking it against its own
+    /// copy of `A` and `b`.
     SignsWithoutChecking,
     /// A vote is counted again when another validator presents it as its own.
     CountsSignerTwice,
     /// A certificate is issued with one signature fewer than a quorum.
     QuorumOffByOne,
-    /// A validator signs without consulting its ledger.
+    /// Deliberate bug: a validator signs without consulting its record of earlier signatures, so it
+    /// can sign conflicting systems for one version.
     SkipsLedger,
     /// A validator sums the increments to an entry before applying them, which changes the
     /// rounding.

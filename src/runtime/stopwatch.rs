@@ -8,7 +8,8 @@ use weir_solver::advanced::{Timer, Work};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 
-/// How the duration of work is determined.
+/// Whether the duration of solver work is measured on the real clock or, in a simulation, computed
+/// from a fixed cost per nonzero processed.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum WorkCost {
     Measured,
@@ -39,7 +40,8 @@ impl WorkCost {
     }
 }
 
-/// A lap timer for one quantum of work.
+/// Times the steps of solver work within one time slice or setup, by the real clock or by a
+/// simulated cost per nonzero.
 #[derive(Debug)]
 pub struct Stopwatch {
     clock: Clock,
@@ -55,7 +57,8 @@ impl Stopwatch {
         Self { clock: clock.clone(), cost, started: now, lap_started: now, charged: Duration::ZERO }
     }
 
-    /// Ends the lap in which `work` was done and returns its duration.
+    /// Returns the real or simulated time taken by `work`, the solver work done since the previous
+    /// call, and starts timing the next step.
     pub fn lap(&mut self, work: Work) -> Duration {
         let now = self.clock.now();
         let measured = now.since(self.lap_started);
@@ -65,7 +68,8 @@ impl Stopwatch {
         measured + charged
     }
 
-    /// Returns the time from the start to the end of the last lap.
+    /// Returns the real or simulated time from the stopwatch's start to the end of the last
+    /// completed step of solver work (lap).
     pub fn elapsed(&self) -> Duration {
         self.lap_started.since(self.started) + self.charged
     }
@@ -76,8 +80,8 @@ impl Stopwatch {
         self.clock.now().since(self.started) + self.charged
     }
 
-    /// Returns the simulated time charged so far. The caller must sleep for this long before
-    /// replying.
+    /// Returns the simulated duration of the solver work timed so far, or zero with a real clock.
+    /// The worker must sleep for this long before delivering its result.
     pub fn charged_time(&self) -> Duration {
         self.charged
     }

@@ -18,12 +18,14 @@ use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::{FeedError, FeedLog};
 
-/// A write to the stored records of one session.
+/// A change to one session's data in the store: replacing it with a checkpoint, appending updates,
+/// or deleting it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StorageWrite {
     /// Replaces all records of the session with a full snapshot, written in `epoch`.
     Checkpoint { session: SessionId, epoch: u64, record: Vec<u8> },
-    /// Appends a record of updates. `number` must increase from record to record.
+    /// Appends an encoded group of updates to a session's stored data, after its checkpoint.
+    /// `number` must increase from record to record.
     Updates { session: SessionId, number: u64, record: Vec<u8> },
     /// Deletes all records of the session.
     Delete(SessionId),
@@ -39,20 +41,23 @@ impl StorageWrite {
     }
 }
 
-/// The stored records of one session.
+/// A session as read from the store for restoring: its encoded checkpoint, the updates written
+/// after it, and its new epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredSession {
     /// The session's new epoch: the number of times that it has been acquired, including this time.
     pub epoch: u64,
     pub checkpoint: Vec<u8>,
-    /// The update records after the checkpoint, ordered by number.
+    /// The encoded updates that were stored after the session's checkpoint, in the order in which
+    /// they must be replayed.
     pub updates: Vec<Vec<u8>>,
     /// Whether the last record was incomplete. If a crash interrupted the write, the record was
     /// never acknowledged as durable.
     pub is_truncated: bool,
 }
 
-/// The result of trying to acquire ownership of a stored session.
+/// The result of trying to take ownership of a stored session: its records, or that it is missing,
+/// is owned by another node, or cannot be taken over yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AcquireOutcome {
     /// This node now owns the session and can restore it from these records.
@@ -101,7 +106,8 @@ pub struct Peer {
     pub sessions: usize,
     /// Time until the lease expires unless it is renewed.
     pub lease_remaining: Duration,
-    /// The node's link key, or `None` if it runs a version of weir that predates cluster links.
+    /// The public key that authenticates connections to this node from other nodes, or `None` if it
+    /// runs a version of weir that predates such connections.
     pub key: Option<PublicKey>,
 }
 
@@ -122,7 +128,8 @@ pub struct Contact {
 /// The cluster membership returned by a lease renewal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseRenewal {
-    /// This node, as its peers see it.
+    /// This node's own entry in the cluster's node list (address, host name, session count, lease
+    /// and key), as other nodes see it.
     pub local: Peer,
     pub peers: Vec<Peer>,
     /// Whether the store may have lost data, because the lease was missing or the connection was
@@ -255,7 +262,8 @@ pub trait Storage: Send {
     }
 }
 
-/// Why a store operation failed.
+/// Why a session's records could not be read or written: the store failed, lost the records, or
+/// another node now owns the session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum StorageError {
     /// The store could not be read or written.

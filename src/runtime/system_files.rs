@@ -24,13 +24,15 @@ pub enum FileError {
     InvalidSystem { path: PathBuf, errors: Vec<SystemError> },
 }
 
-/// The origin of the right-hand side `b`.
+/// Where the right-hand side `b` of a loaded system came from: a given file, a file next to the
+/// matrix, the matrix file itself, current injections, or the default of all ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RhsSource {
     Explicit(PathBuf),
-    /// A file next to the matrix: `NAME_b.mtx` for `NAME.mtx`, or `NAME_b.npy` for `NAME.npz`.
+    /// `b` was read from a file next to the matrix: `NAME_b.mtx` for `NAME.mtx`, or `NAME_b.npy`
+    /// for `NAME.npz`.
     Sibling(PathBuf),
-    /// The matrix file itself.
+    /// The right-hand side `b` was stored in the same file as the matrix.
     Embedded,
     /// `b` consists of the currents injected into an electrical network. The value is the number of
     /// injections.

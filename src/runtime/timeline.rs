@@ -32,7 +32,8 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Sleepers {
-    /// Wakers ordered by deadline, then by registration order.
+    /// The wakers of tasks that are sleeping in virtual time, ordered by deadline, then by
+    /// registration order.
     waiting: BTreeMap<(Moment, u64), Waker>,
     last_id: u64,
     /// Waker of a dummy task that keeps the runtime from parking after time advances. The other
@@ -99,7 +100,8 @@ impl Timeline {
 pub struct VirtualSleep {
     timeline: Timeline,
     until: Moment,
-    /// The timer ID and waker, once registered.
+    /// The ID under which this sleep is registered with the virtual clock, and the waker to call at
+    /// its deadline; `None` until it is first polled.
     waiting: Option<(u64, Waker)>,
 }
 

@@ -39,7 +39,8 @@ use crate::stream::publisher::{CatchUp, Publisher};
 
 /// A session's connections to the other actors of its node.
 pub struct SessionLinks {
-    /// Runs inline quanta on the session's own thread.
+    /// Runs solver time slices that are too short to be worth a thread switch on the session's own
+    /// thread.
     pub inline: InlineDispatcher,
     pub queue: Recipient<RunQuantum>,
     pub setups: Recipient<RunSetup>,
@@ -48,16 +49,19 @@ pub struct SessionLinks {
     pub idle_changed: Recipient<SessionIdleChanged>,
     pub verify: Recipient<Verify>,
     pub observe: Recipient<Observe>,
-    /// `None` if the session is not persisted.
+    /// Where the session sends its checkpoints and updates to be persisted; `None` if it is not
+    /// persisted.
     pub store: Option<StoreLink>,
-    /// `None` if the session is not certified.
+    /// The actor that gets the session's solutions signed by a quorum of validators; `None` if the
+    /// session is not certified.
     pub coordinator: Option<Recipient<ToCoordinator>>,
-    /// The flag shared with the session's
-    /// [`SessionHandle`](crate::session::messages::SessionHandle).
+    /// Set when the session leaves this node by eviction or takeover, so that lookups stop
+    /// returning it. Shared with its [`SessionHandle`](crate::session::messages::SessionHandle).
     pub has_departed: Arc<AtomicBool>,
 }
 
-/// A session's connection to the store.
+/// The mailboxes through which a session persists and deletes its records, with the durability
+/// setting and a way to detect a stalled store.
 pub struct StoreLink {
     pub persist: Recipient<Persist>,
     pub delete: Recipient<DeleteStored>,
@@ -140,7 +144,8 @@ impl Session {
         }
     }
 
-    /// Performs one effect. Returns a follow-up input, if any, to be handled after the remaining
+    /// Carries out one action that the session's state machine requested, such as publishing frames
+    /// or setting a timer. Returns a follow-up input, if any, to be handled after the remaining
     /// effects.
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) -> Option<Input> {
         let session = self.id;
@@ -264,8 +269,8 @@ impl Session {
         None
     }
 
-    /// Submits a query and returns its future result. `extract` selects the expected variant of
-    /// `QueryResult`.
+    /// Submits a query for entries of `x`, a row check or a copy of `A` to the session, and returns
+    /// its future result. `extract` selects the expected variant of `QueryResult`.
     fn query<T: 'static>(
         &mut self,
         query: Query,

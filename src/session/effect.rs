@@ -23,10 +23,11 @@ use crate::session::solve::{
     FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, WorkerFailure,
 };
 
-/// An event that the session state machine handles.
+/// An event that a session's state machine handles: a client request, a result from a worker, the
+/// store or another actor, or an expired timer.
 pub enum Input {
     Started,
-    /// Updates to apply, each one atomically.
+    /// A client's batch of updates to `A` or `b`, each to be applied atomically.
     Updates {
         updates: Vec<SourcedUpdate>,
         reply_to: oneshot::Sender<UpdateReply>,
@@ -35,24 +36,26 @@ pub enum Input {
         query: Query,
         reply_to: oneshot::Sender<QueryReply>,
     },
-    /// Updates read from a feed.
+    /// Updates to `A` or `b` read from a feed, a shared log of updates that the session follows.
     Feed(ApplyFeed),
     /// A request to read `x`. With `min_version`, it waits until that version is solved.
     Read {
         min_version: Option<SystemVersion>,
         reply_to: oneshot::Sender<ReadReply>,
     },
-    /// A worker returned the solve, or lost it in a panic.
+    /// A worker finished its time slice and returned the session's solver with the results, or lost
+    /// the solver in a panic.
     QuantumDone(Result<(Box<Solve>, QuantumReport), WorkerFailure>),
     /// The results of a quantum have been published. The session now continues, or ends if that was
     /// requested during the quantum.
     QuantumPublished {
         outcome: Option<Outcome>,
         end_reason: Option<EndReason>,
-        /// Duration of the quantum.
+        /// How long the worker spent on the solver time slice (quantum) that just ended.
         elapsed: Duration,
     },
-    /// A background setup completed; `None` if it was cancelled.
+    /// A background setup, such as a factorization, completed on a worker; `None` if it was
+    /// cancelled.
     SetupDone(Option<FinishedSetup>),
     /// The result of all store writes up to and including `ticket`, the write's sequence number
     /// within the session.
@@ -80,11 +83,13 @@ pub enum Input {
     /// For how many milliseconds another node may have owned the session; `None` once ownership is
     /// confirmed again. See [`Outdated`](crate::session::messages::Outdated).
     Outdated(Option<u32>),
-    /// A timer expired.
+    /// One of the session's timers expired: its deadline, heartbeat, idle check, wait for a
+    /// subscriber, or store retry.
     TimerFired(Timer),
 }
 
-/// An action that the state machine asks the actor to perform.
+/// An action that a session's I/O-free state machine asks its actor to perform, such as publishing
+/// frames, writing to the store or replying to a client.
 pub enum Effect {
     /// Sends frames to all subscribers, with the next sequence numbers.
     Publish {
@@ -105,25 +110,31 @@ pub enum Effect {
         is_late: bool,
     },
     Unsubscribe(SubscriptionId),
-    /// Sends the solve to a worker, which returns it in [`Input::QuantumDone`].
+    /// Sends the session's solver to a worker for one time slice. It comes back in
+    /// [`Input::QuantumDone`].
     RunQuantum(Box<Quantum>),
-    /// Runs a setup in the background. [`Input::SetupDone`] follows.
+    /// Runs a solver setup, such as a factorization, on a background worker. [`Input::SetupDone`]
+    /// follows.
     RunSetup(Box<SetupJob>, CancelToken),
-    /// Writes a record to the store. [`Input::PersistDone`] follows.
+    /// Writes a session's checkpoint, accepted updates or close marker to the store.
+    /// [`Input::PersistDone`] follows.
     Persist {
         ticket: u64,
         record: StoreWrite,
     },
     /// Deletes the session from the store.
     DeleteStored,
-    /// Requests a verification of the session's current state. [`Input::Verified`] follows.
+    /// Requests a check of the session's current `x` against sampled or all rows of `A x = b`.
+    /// [`Input::Verified`] follows.
     Verify {
         challenge: Challenge,
         unknowns: usize,
     },
-    /// Sends residual samples to the drift detector.
+    /// Sends the latest residual norms to the drift detector, which watches for a rising or wrongly
+    /// tracked residual.
     Observe(ResidualSamples),
-    /// Sends a message to the session's consensus coordinator.
+    /// Sends a message to the session's consensus coordinator, the actor that gets its solutions
+    /// signed by a quorum of validators.
     Certify(ToCoordinator),
     /// Reports the session's memory usage to the directory, in bytes.
     MemoryChanged(u64),
@@ -149,14 +160,16 @@ pub enum Effect {
     Enqueue(Box<Input>),
 }
 
-/// The reply to a batch of updates.
+/// A session's reply to a batch of updates: whether each was applied and whether they are durable,
+/// or why the whole batch failed.
 pub type UpdateReply = Result<UpdateVerdicts, SessionError>;
 /// The reply to a query for entries, row probes or the matrix.
 pub type QueryReply = Result<QueryResult, QueryError>;
-/// The reply to a read of the solution.
+/// A session's reply to a request for its solution: its status and `x`, or why they cannot be read.
 pub type ReadReply = Result<ReadResult, SolutionError>;
 
-/// The kinds of session timer. At most one of each kind is pending.
+/// What a session's timer is for: its deadline, a heartbeat, an idle check, the wait for a
+/// subscriber, or a store retry. At most one of each kind is pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// The session's time budget or maximum duration has elapsed.
@@ -184,7 +197,8 @@ pub struct ResidualSamples {
     pub states: Vec<Observation>,
     /// Whether a growing residual norm indicates divergence for the current method.
     pub growth_means_divergence: bool,
-    /// Largest relative gap between the tracked and the measured residual.
+    /// Largest relative gap between the residual that the solver maintains incrementally and the
+    /// recomputed `b − A x`.
     pub residual_gap: f64,
     /// Whether the method was switched or a correction was applied since the previous samples,
     /// which makes them irrelevant.

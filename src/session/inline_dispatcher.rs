@@ -9,14 +9,15 @@ use actix::Recipient;
 use crate::policy::scheduling::{QueueLength, max_inline_waiting};
 use crate::session::messages::RunQuantum;
 
-/// Routes the inline quanta of a thread's sessions to the worker on that thread, in whose mailbox
-/// they wait.
+/// Routes very short solver time slices (inline quanta) to the worker on the session's own thread,
+/// in whose mailbox they wait, to avoid a thread switch.
 #[derive(Clone)]
 pub struct InlineDispatcher {
     worker: Recipient<RunQuantum>,
     waiting: QueueLength,
     max_waiting: usize,
-    /// The shared work queue, which takes the overflow.
+    /// The node's shared work queue, which takes solver time slices when too many are waiting for
+    /// this thread's own worker.
     queue: Recipient<RunQuantum>,
 }
 
@@ -94,7 +95,8 @@ pub(crate) mod tests {
         fn handle(&mut self, _: QuantumDone, _: &mut Self::Context) {}
     }
 
-    /// Builds an inline quantum for a small system.
+    /// Builds a test request to run the solver of a small Poisson system for 200 µs on the
+    /// session's own thread.
     pub fn small_quantum(session: u128, reply_to: Recipient<QuantumDone>) -> RunQuantum {
         let (a, b) = gallery::poisson_2d(4, 1).expect("the size is in range").into_parts();
         let solver = Solver::new(a, b, Options::default());

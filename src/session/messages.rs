@@ -47,7 +47,8 @@ use crate::stream::frame_channel::FrameSender;
 pub struct RestoredState {
     pub session: SessionId,
     pub tenant: Tenant,
-    /// The session's new epoch, which is 1 after the first restore.
+    /// The session's new epoch, which counts its restores from the store: 1 after the first
+    /// restore.
     pub epoch: u64,
     /// The last persisted system version, in the numbering of the previous epoch.
     pub durable_version: SystemVersion,
@@ -58,12 +59,12 @@ pub struct RestoredState {
     /// resume without a gap.
     pub final_sequence: Option<FrameSequence>,
     pub opened_at: Timestamp,
-    /// Time elapsed since `opened_at`.
+    /// Wall-clock time since the session was first opened (`opened_at`), as of its restore.
     pub age: Duration,
     pub is_attached: bool,
 }
 
-/// The reason why a session could not be opened.
+/// Why a session could not be opened: the server is overloaded or shutting down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OpenError {
     #[error(transparent)]
@@ -91,11 +92,12 @@ pub struct SessionHandle {
     pub certificate: Recipient<RequestCertificate>,
     pub residuals: Recipient<GetResiduals>,
     pub clear_residuals: Recipient<ClearResiduals>,
-    /// The order n of the system.
+    /// The number of unknowns n in the session's system `A x = b`.
     pub unknowns: usize,
     pub stop: Recipient<StopSession>,
     pub evict: Recipient<Evict>,
-    /// The session's progress in its feeds; `None` if it follows no feed.
+    /// How far the session has processed each feed (shared log of updates) that it follows; `None`
+    /// if it follows no feed.
     pub feeds: Option<watch::Receiver<FeedProgress>>,
     /// Whether the session is leaving this node because it is evicting itself or was taken over.
     /// Set before the departure becomes visible, so that lookups fall back to the directory.
@@ -156,8 +158,8 @@ pub struct ReadSolution {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ReadResult {
     pub status: SessionStatus,
-    /// `None` while a worker holds the solve for a long setup, or if the session ended without a
-    /// solution.
+    /// The current `x` with its residual. `None` while a worker holds the solver for a long setup,
+    /// or if the session ended without a solution.
     pub state: Option<SolutionState>,
 }
 
@@ -183,7 +185,8 @@ pub struct SolutionState {
     pub x: Arc<Vec<f64>>,
 }
 
-/// The reason why a session's solution cannot be read.
+/// Why a session's solution cannot be read: none is available, too many readers are waiting, or the
+/// session is being evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SolutionError {
     #[error(
@@ -234,18 +237,20 @@ impl ApplyUpdates {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ApplyFeed {
-    /// Index of the feed in the session's list of feeds.
+    /// Index of the feed that these updates come from, in the list of feeds that the session
+    /// follows.
     pub cursor: usize,
     pub steps: Vec<FeedStep>,
     pub reply_to: oneshot::Sender<Result<UpdateVerdicts, SessionError>>,
 }
 
-/// One entry of a feed, with the positions before and after it.
+/// One update read from a feed (a shared log of updates), with the feed positions before and after
+/// it, which reveal gaps.
 #[derive(Debug, Clone)]
 pub struct FeedStep {
     pub previous: FeedPosition,
     pub position: FeedPosition,
-    /// `None` if the entry was lost or is corrupt.
+    /// The update to `A` or `b` at this position of the feed; `None` if it was lost or is corrupt.
     pub update: Option<SourcedUpdate>,
 }
 
@@ -258,7 +263,8 @@ pub struct FeedProgress {
     pub stopped: Option<SessionError>,
 }
 
-/// The verdicts on a batch of updates, in request order.
+/// Whether each update of a batch was applied, a duplicate or rejected, in request order, and
+/// whether the applied ones are durable.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct UpdateVerdicts {
     pub verdicts: Vec<UpdateVerdict>,
@@ -294,30 +300,34 @@ pub struct Verify {
     pub challenge: Challenge,
 }
 
-/// The rows that a verification checks.
+/// Which rows of `A x = b` a verification checks the solution against: random samples, rows given
+/// by the caller, or all.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Challenge {
-    /// The given number of probes, each on rows sampled by the node.
+    /// Verify the solution against `probes` random samples of rows, drawn by the node.
     Random {
         probes: usize,
     },
-    /// Distinct rows chosen by the caller.
+    /// Verify the solution against these distinct rows of `A x = b`, chosen by the caller.
     Rows(Vec<u32>),
     Exhaustive,
 }
 
-/// The result of a verification.
+/// The result of checking a session's solution against rows of `A x = b`, with the check's ID and
+/// whether it covered every row.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verification {
     pub probe_id: ProbeId,
     pub probe: ProbeResult,
-    /// Whether every row was checked.
+    /// Whether the solution was checked against every row of `A x = b` rather than a sample.
     pub is_exhaustive: bool,
-    /// Whether a sampled check was escalated to all rows.
+    /// Whether the sampled rows looked suspicious, so that the solution was then checked against
+    /// all rows.
     pub escalated: bool,
 }
 
-/// The reason why a query or a certificate request failed.
+/// Why a session could not return entries of `x`, a row check, a copy of `A` or a certificate, such
+/// as an index out of range or too many waiting queries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum QueryError {
     /// An error that is not specific to queries, such as an unknown or ended session.
@@ -338,7 +348,8 @@ pub enum QueryError {
     NotCertifiedYet,
 }
 
-/// The reason why a session cannot accept a request.
+/// Why a request to a session failed, such as an unknown or ended session, a missing permission,
+/// another owning node, or an unavailable store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SessionError {
     #[error("session {0} not found; check the session ID, or open a new session")]
@@ -429,7 +440,8 @@ pub struct EvictedSession {
 pub struct SessionEnded {
     pub session: SessionId,
     pub memory_bytes: u64,
-    /// Whether no quantum or setup is still in flight.
+    /// Whether all of the ended session's work (solver time slices and background setups) has
+    /// returned from the workers.
     pub is_released: bool,
     /// Set if the session was evicted and can be restored from the store.
     pub evicted: Option<Box<EvictedSession>>,
@@ -455,18 +467,22 @@ pub struct SessionMemoryChanged {
 pub struct Persist {
     pub session: SessionId,
     pub record: StoreWrite,
-    /// Sequence number of this write within the session.
+    /// Sequence number of this store write within the session, by which the store acknowledges it.
     pub ticket: u64,
     pub reply_to: Recipient<PersistDone>,
 }
 
-/// A record to persist.
+/// What a session writes to the store: a full checkpoint, accepted updates, or a marker that it
+/// closed cleanly.
 pub enum StoreWrite {
-    /// A checkpoint, which replaces all earlier records.
+    /// A full copy of the session's system, `x` and options, which replaces all of its earlier
+    /// records in the store.
     Checkpoint(Box<SessionRecord>),
-    /// Accepted updates, followed by all feed cursors if any of them moved.
+    /// Accepted updates to append to the session's stored log, followed by its positions in all
+    /// feeds if any of them moved.
     Updates(Vec<UpdateRecord>, Vec<FeedCursor>),
-    /// A marker that the epoch ended cleanly with the given frame.
+    /// A stored marker that the session stopped cleanly after the frame with this sequence number,
+    /// so that subscribers can resume without a gap after a restore.
     Close(FrameSequence),
 }
 
@@ -501,11 +517,13 @@ pub struct RequestCertificate {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub enum ToCoordinator {
-    /// The initial system and its version.
+    /// Gives the consensus coordinator the session's initial `A` and `b`, and their version.
     Opened(SystemVersion, Replica),
-    /// Accepted updates, each of which produced one version.
+    /// Gives the consensus coordinator the updates that the session has applied, each of which
+    /// produced one system version.
     Accepted(Vec<Update>),
-    /// An `x` that solves the current version.
+    /// Gives the consensus coordinator an `x` that solves the current system version, for the
+    /// validators to certify.
     Settled(Arc<Vec<f64>>),
     /// A certificate request. While the coordinator holds the `Arc`, the session counts a waiting
     /// client and does not become idle.
@@ -518,7 +536,8 @@ pub enum ToCoordinator {
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub enum FromCoordinator {
-    /// Requests [`ToCoordinator::Settled`] as soon as the system is solved.
+    /// Asks the session to send its `x` for certification, in [`ToCoordinator::Settled`], as soon
+    /// as the system is solved.
     WantsState,
     /// Requests [`ToCoordinator::Settled`] once the system is solved. Unlike `WantsState`, it waits
     /// for another quantum if the current state was already sent.
@@ -540,7 +559,8 @@ pub struct Observe {
     pub states: Vec<Observation>,
     /// Whether a growing residual norm indicates divergence for the current method.
     pub growth_means_divergence: bool,
-    /// Largest relative gap between the tracked and the measured residual.
+    /// Largest relative gap between the residual that the solver maintains incrementally and the
+    /// recomputed `b − A x`.
     pub residual_gap: f64,
     /// Whether the method was switched or a correction was applied since the previous samples,
     /// which makes them irrelevant.
@@ -548,7 +568,8 @@ pub struct Observe {
     pub reply_to: Recipient<DriftDetected>,
 }
 
-/// DriftDetector → Session: the session's residual is drifting.
+/// DriftDetector → Session: the residual is rising, or its maintained value has diverged from the
+/// true one, so the solve needs a correction.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct DriftDetected(pub Drift);
@@ -566,8 +587,8 @@ pub struct ClearResiduals(pub SessionId);
 
 // ---- solving ----------------------------------------------------------------------------------
 
-/// Session → WorkQueue → SolverWorker: runs one quantum. Inline quanta bypass the queue. The reply
-/// is [`QuantumDone`].
+/// Session → WorkQueue → SolverWorker: runs a session's solver for one time slice (quantum). Inline
+/// quanta bypass the queue. The reply is [`QuantumDone`].
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct RunQuantum {
@@ -575,7 +596,8 @@ pub struct RunQuantum {
     pub reply_to: Recipient<QuantumDone>,
 }
 
-/// SolverWorker → Session: returns the solve and its report, unless the worker panicked.
+/// SolverWorker → Session: hands the solver back after a time slice, with that slice's results,
+/// unless the worker panicked.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct QuantumDone {
@@ -599,7 +621,7 @@ pub struct RunSetup {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SetupDone {
-    /// `None` if the setup was cancelled.
+    /// The result of the background setup, such as a factorization; `None` if it was cancelled.
     pub finished: Option<FinishedSetup>,
 }
 

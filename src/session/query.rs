@@ -11,12 +11,12 @@ use crate::layout::picture::Picture;
 use crate::policy::verification::{Claim, Verdict};
 use crate::protocol::entries::EntriesOptions;
 
-/// A query on a session's current state.
+/// A request to a session for selected entries of `x`, a check of sampled rows, or a copy of `A`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Query {
     Entries(EntriesQuery),
     Probes(RowSample),
-    /// A copy of `A`.
+    /// Requests a copy of the session's current matrix `A`.
     Matrix,
 }
 
@@ -27,15 +27,18 @@ pub struct EntriesQuery {
     pub options: EntriesOptions,
 }
 
-/// The rows that a verification checks.
+/// The rows of `A x = b` whose residuals are recomputed to verify a solution: lists of sampled
+/// rows, or all rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowSample {
-    /// One list of distinct rows per probe.
+    /// The sampled rows to verify the solution against, as one list of distinct row indices per
+    /// sample (probe).
     Probes(Vec<Vec<u32>>),
     All,
 }
 
-/// The result of a [`Query`], in the matching variant.
+/// A session's reply to a [`Query`], in the matching variant: entries of `x`, the result of a row
+/// check, or a copy of `A`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum QueryResult {
     Entries(EntriesResult),
@@ -51,7 +54,7 @@ pub struct EntriesResult {
     pub nonzeros: usize,
     /// Whether the session's current `x` meets its tolerance.
     pub converged: bool,
-    /// The results in request order, each with its computation time.
+    /// The requested entries of `x` in request order, each with its computation time.
     pub entries: Vec<(EntryResult, Duration)>,
     pub touched_entries: u64,
     pub elapsed: Duration,
@@ -64,7 +67,8 @@ pub struct MatrixSnapshot {
     pub matrix: CsrMatrix,
 }
 
-/// The result of checking a sample of rows.
+/// The result of checking a session's `x` against sampled or all rows of `A x = b`, with the system
+/// version and iteration that were checked.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ProbeResult {
     pub system_version: SystemVersion,
@@ -81,6 +85,7 @@ pub struct ProbeResult {
 pub struct SessionPicture {
     pub system_version: SystemVersion,
     pub unknowns: usize,
-    /// `None` if the structure of the matrix gives no useful layout.
+    /// The layout for drawing `x` as an image; `None` if the structure of the matrix gives no
+    /// useful layout.
     pub picture: Option<Picture>,
 }

@@ -28,7 +28,8 @@ pub struct RestoredSession {
     pub checkpoint: Box<Checkpoint>,
 }
 
-/// The reason why a stored session cannot be restored.
+/// Why a stored session cannot be restored: its records are corrupt or have a gap, or its system is
+/// invalid or unsolvable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryError {
     #[error("invalid checkpoint: {0}")]

@@ -14,10 +14,11 @@ use crate::session::effect::{Effect, Input};
 use crate::session::messages::{SolutionState, StoreWrite};
 use crate::session::query::{ProbeResult, QueryResult};
 
-/// Injects at most one seeded bug into a session.
+/// Injects at most one deliberate bug into a session by tampering with its inputs and effects, to
+/// test that the simulator detects it.
 pub struct SeededBugs {
     bug: Option<SeededBug>,
-    /// Whether a worker has the solve.
+    /// Whether the session's solver is currently out on a worker for a time slice.
     is_on_worker: bool,
     /// Requests held back until the next one arrives, to simulate a lost wakeup.
     delayed: Vec<Input>,
@@ -31,7 +32,8 @@ impl SeededBugs {
         Self { bug, is_on_worker: false, delayed: vec![], premature: vec![] }
     }
 
-    /// Returns the inputs that the session receives instead of `input`.
+    /// Applies the deliberately injected bug, if any, to an event bound for the session. Returns
+    /// the events to deliver instead: `input` may be altered or held back.
     pub fn filter_input(&mut self, mut input: Input) -> Vec<Input> {
         let Some(bug) = self.bug else { return vec![input] };
         match (&mut input, bug) {
@@ -65,7 +67,8 @@ impl SeededBugs {
         self.premature.pop()
     }
 
-    /// Returns the effects to perform instead of `effects`.
+    /// Applies the deliberately injected bug, if any, to the actions that a session requested,
+    /// altering or dropping some. Returns those to perform.
     pub fn filter_effects(&mut self, mut effects: Vec<Effect>) -> Vec<Effect> {
         let Some(bug) = self.bug else { return effects };
         effects.retain_mut(|effect| {
@@ -96,7 +99,8 @@ impl SeededBugs {
     }
 }
 
-/// Hides faulty rows in a probe result, or invents one.
+/// As a deliberate bug for the simulator to detect, hides the faulty rows that a verification
+/// found, or invents one.
 fn corrupt_query_result(result: &mut QueryResult, bug: SeededBug) {
     let QueryResult::Probes(ProbeResult { verdict, system_version, .. }) = result else { return };
     match bug {

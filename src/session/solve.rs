@@ -39,7 +39,7 @@ pub struct Solve {
     /// The idempotency keys of the updates that have been applied.
     accepted: IdempotencyTable,
     reports: Reports,
-    /// Whether every row of the final state is verified before it is published.
+    /// Whether the final `x` is checked against every row of `A x = b` before it is published.
     verifies_result: bool,
     changes: ChangeTracker,
     update_every: UpdateEvery,
@@ -54,11 +54,12 @@ pub struct Solve {
     setup_job: Option<Box<SetupJob>>,
     /// The error with which the solve ended, if it found no solution.
     error: Option<Error>,
-    /// Whether the solve only serves queries and takes no more steps.
+    /// Whether the session has ended and its solver is retained only to serve queries, taking no
+    /// more steps.
     is_retired: bool,
 }
 
-/// The kind of a solve's next step.
+/// Whether a solver's next step is a setup, such as a factorization, or an iteration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// A setup, such as a factorization, whose duration is bounded only by the size of the system.
@@ -66,7 +67,8 @@ pub enum Stage {
     Iterating,
 }
 
-/// The result of one solver step.
+/// What follows one solver step: keep stepping, publish an `x` that now solves the system, or stop
+/// because the solve has ended.
 #[derive(Debug, Clone, PartialEq)]
 enum StepOutcome {
     Continue,
@@ -75,7 +77,8 @@ enum StepOutcome {
     Ended(Outcome),
 }
 
-/// Number of reports at which a quantum ends, so that its frames fit in a subscriber's queue.
+/// Number of events for subscribers, such as published iterates, at which a solver's time slice
+/// ends, so that its frames fit in a subscriber's queue.
 const MAX_REPORTS: usize = 128;
 
 impl Solve {
@@ -190,7 +193,8 @@ impl Solve {
         }
     }
 
-    /// Returns whether any work remains before the next update.
+    /// Returns whether the solver has a step to take or a changed `x` to publish, even if no
+    /// further update arrives.
     pub fn has_work(&self) -> bool {
         self.has_unpublished_state && self.solver.is_live() || self.solver.next().is_some()
     }
@@ -201,7 +205,8 @@ impl Solve {
         self.flops
     }
 
-    /// Returns the scheduling lane for the next quantum.
+    /// Returns which workers, short or heavy, should run the solver's next time slice, from the
+    /// predicted work of its next step.
     pub fn lane(&self) -> Lane {
         self.solver.next().map_or(Lane::Short, |next| scheduling::lane_for_step(next.work))
     }
@@ -306,7 +311,8 @@ impl Solve {
         }
     }
 
-    /// Returns whether the next step is short enough for the current worker.
+    /// Returns whether the current worker may run the solver's next step. An inline worker runs no
+    /// setups or large steps.
     fn fits_budget(&self, budget: &QuantumBudget) -> bool {
         self.solver.next().is_none_or(|next| budget.allows(next.work, next.is_setup))
     }
@@ -364,7 +370,8 @@ impl Solve {
         self.record_step(step, stopwatch, reports)
     }
 
-    /// Accounts for one step and appends its reports. Returns the outcome if the solve has ended.
+    /// Adds one solver step's work to the counters, and appends the resulting events for
+    /// subscribers to `reports`. Returns the outcome if the solve has ended.
     fn record_step(
         &mut self,
         step: StepReport,

@@ -67,14 +67,16 @@ const MAX_UNREPORTED_FREED_BYTES: u64 = 1 << 20;
 /// their criterion.
 const CONSECUTIVE_STATES: u64 = 1;
 
-/// The state machine of one session.
+/// All logic and data of one session, as a state machine without I/O: it turns requests, worker
+/// results and timers into actions for its actor to perform.
 pub struct State {
     id: SessionId,
     tenant: Tenant,
     epochs: EpochHistory,
     limits: Limits,
     stream: StreamOptions,
-    /// The time of the input being handled.
+    /// The time of the event that the session is handling. It is passed in, because the state
+    /// machine reads no clock.
     now: Moment,
     opened: Moment,
     opened_at: Timestamp,
@@ -152,7 +154,8 @@ struct Progress {
     flops: u64,
 }
 
-/// Data that is consumed when the session starts.
+/// What a session needs only once, at startup: warnings to publish, its first subscriber, its
+/// initial checkpoint and any restored state.
 struct InitialState {
     warnings: Vec<Warning>,
     subscriber: Option<Subscribe>,
@@ -166,10 +169,12 @@ pub struct SessionContext<'a> {
     pub now: Moment,
     pub wall: Timestamp,
     pub config: &'a NodeConfig,
-    /// The durability setting for live sessions; `None` if there is no store.
+    /// Whether live sessions persist updates before acknowledging them or within an interval;
+    /// `None` if there is no store.
     pub durability: Option<Durability>,
     pub store_activity: StoreActivity,
-    /// Number of validators; `None` if the session has no coordinator.
+    /// Number of validator nodes that vote on the session's solutions; `None` if the session is not
+    /// certified.
     pub validators: Option<usize>,
     /// The source of randomness for the session's verifications.
     pub rng: ChaCha8Rng,
@@ -272,7 +277,8 @@ impl State {
         }
     }
 
-    /// Handles one input and returns the effects to perform, in order.
+    /// Advances the session's state machine by one event, such as a request or a timer, and returns
+    /// the actions that the actor must perform, in order.
     pub fn handle(&mut self, input: Input, now: Moment) -> Vec<Effect> {
         self.now = now;
         match input {
@@ -340,7 +346,8 @@ impl State {
         self.request_quantum();
     }
 
-    /// Takes the solve back from a worker and publishes the results of the quantum.
+    /// Takes the solver back from a worker after a time slice, and persists, acknowledges and
+    /// publishes that slice's results.
     fn on_quantum_done(&mut self, result: Result<(Box<Solve>, QuantumReport), WorkerFailure>) {
         if self.has_ended() {
             return self.on_quantum_done_after_end(result);
@@ -487,7 +494,8 @@ impl State {
         })));
     }
 
-    /// Serves waiting readers and requests another quantum if any work remains.
+    /// Replies to clients that are waiting for the solution, and sends the solver to a worker for
+    /// another time slice if any work remains.
     fn advance(&mut self) {
         self.serve_readers();
         self.advance_certification();
@@ -559,7 +567,9 @@ impl State {
     }
 }
 
-/// Classifies the workload of a quantum whose only input is `updates`.
+/// Classifies a time slice whose only input is `updates`, to decide whether it can run inline:
+/// `Updates` with its size if the solver has no other work and no agent withdraws values, otherwise
+/// `Other`.
 fn update_workload(solve: &Solve, updates: &[SourcedUpdate]) -> Workload {
     // The number of entries that a withdrawal changes is not known in advance.
     let withdraws = |update: &SourcedUpdate| update.report.as_ref().is_some_and(|it| it.withdraws);

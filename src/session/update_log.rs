@@ -33,10 +33,12 @@ use crate::session::effect::{Effect, UpdateReply};
 use crate::session::messages::{SessionError, StoreWrite, UpdateVerdicts};
 use crate::session::solve::{RecordOptions, SourcedUpdate, UpdateVerdict};
 
-/// Maximum number of pending edits per session (about 50 MB).
+/// Maximum number of edits to `A` or `b` that may wait in one session's queue (about 50 MB).
+/// Further batches are rejected.
 pub const MAX_PENDING_EDITS: usize = 1 << 20;
 
-/// Maximum number of edits per quantum, unless a single batch is larger.
+/// Maximum number of edits to `A` or `b` handed to a worker for one time slice, unless a single
+/// batch is larger.
 const MAX_QUANTUM_EDITS: usize = 1 << 17;
 
 /// Maximum number of edits that may be acknowledged but not yet persisted under interval
@@ -51,16 +53,20 @@ const STORE_WAIT_TIMEOUT: Duration = Duration::from_secs(4);
 pub struct UpdateLog {
     pending: VecDeque<Batch>,
     pending_edits: usize,
-    /// A copy of `pending_edits` that the worker holding the solve can read.
+    /// The number of queued edits to `A` or `b` (`pending_edits`), shared so that the worker
+    /// running the solver can read it.
     pending_edits_gauge: QueueLength,
-    /// Number of batches received since the session was opened or last restored.
+    /// Number of batches of updates queued since the session was opened or last restored.
     received: u64,
     dispatched: u64,
-    /// The update count and reply channel of each batch in flight, in order.
+    /// The update count and reply channel of each batch of updates that a worker is applying now,
+    /// in order.
     in_flight: Vec<(usize, oneshot::Sender<UpdateReply>)>,
-    /// Arrival time of the oldest batch in flight.
+    /// Arrival time of the oldest batch of updates that a worker is applying now, for measuring
+    /// update latency.
     in_flight_since: Moment,
-    /// Replies that are waiting for a store acknowledgement.
+    /// Replies to senders of applied updates, held back until the store confirms that the updates
+    /// are persisted.
     awaiting_store: VecDeque<DeferredReply>,
     store: StoreState,
 }
@@ -81,7 +87,8 @@ struct DeferredReply {
 
 /// The progress of a session's writes to the store.
 struct StoreState {
-    /// `None` if the session is not persisted.
+    /// Whether updates are persisted before they are acknowledged or within an interval; `None` if
+    /// the session is not persisted.
     durability: Option<Durability>,
     store_activity: StoreActivity,
     /// The solver options as the client requested them, without this node's memory limit.
@@ -120,7 +127,8 @@ struct PendingWrite {
 }
 
 impl UpdateLog {
-    /// Creates an empty log. If `durability` is `None`, nothing is persisted.
+    /// Creates an empty log for queuing, persisting and acknowledging a session's updates. If
+    /// `durability` is `None`, nothing is persisted.
     pub fn new(
         durability: Option<Durability>,
         store_activity: StoreActivity,
@@ -273,7 +281,8 @@ impl UpdateLog {
         }
     }
 
-    /// Sends the deferred replies up to and including `ticket`.
+    /// Sends the update replies that were waiting for store writes with sequence numbers up to and
+    /// including `ticket`.
     fn reply_through(&mut self, ticket: u64, persistence: Persistence, effects: &mut Vec<Effect>) {
         while let Some(deferred) =
             self.awaiting_store.pop_front_if(|deferred| deferred.ticket <= ticket)
@@ -282,7 +291,8 @@ impl UpdateLog {
         }
     }
 
-    /// Fails the deferred replies that have waited for at least `timeout` with `InDoubt`.
+    /// Fails the update requests that have waited at least `timeout` for the store with `InDoubt`,
+    /// which means that their updates may or may not survive.
     fn fail_in_doubt(&mut self, timeout: Duration, now: Moment, effects: &mut Vec<Effect>) {
         let has_timed_out = |deferred: &mut DeferredReply| now.since(deferred.since) >= timeout;
         while let Some(deferred) = self.awaiting_store.pop_front_if(has_timed_out) {
@@ -291,7 +301,7 @@ impl UpdateLog {
         }
     }
 
-    /// Fails all pending and in-flight batches with `error`.
+    /// Replies with `error` to the sender of every batch of updates that is queued or on a worker.
     pub fn reject_all(&mut self, error: SessionError, effects: &mut Vec<Effect>) {
         let pending = self.pending.drain(..).map(|batch| batch.reply_to);
         let undecided = self.in_flight.drain(..).map(|(_, reply_to)| reply_to).chain(pending);
@@ -300,7 +310,7 @@ impl UpdateLog {
         self.pending_edits_gauge.set(0);
     }
 
-    /// Returns the arrival time of the oldest batch in the last dispatch.
+    /// Returns the arrival time of the oldest batch of updates among those last handed to a worker.
     pub fn in_flight_since(&self) -> Moment {
         self.in_flight_since
     }
@@ -312,12 +322,14 @@ impl UpdateLog {
         RecordOptions { updates: checkpoint_ticket.is_some(), checkpoint: *wants_checkpoint }
     }
 
-    /// Returns whether a quantum is needed to take a checkpoint.
+    /// Returns whether a checkpoint of the session has been requested, so that the solver must go
+    /// to a worker to take it.
     pub fn needs_checkpoint(&self) -> bool {
         self.store.wants_checkpoint
     }
 
-    /// Makes the next quantum take a checkpoint.
+    /// Makes the worker copy the system and `x` for the store (a checkpoint) in the solver's next
+    /// time slice.
     pub fn request_checkpoint(&mut self) {
         self.store.wants_checkpoint = true;
     }
@@ -547,7 +559,8 @@ impl UpdateLog {
     }
 }
 
-/// A change in the store's state that the session must act on.
+/// What the result of a store write means for the session: nothing new, the store failed or
+/// recovered, it lost the session, or another node took over.
 pub enum StoreEvent {
     None,
     /// The store has recovered from a failure and has the entire session again.

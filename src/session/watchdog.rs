@@ -13,7 +13,8 @@ use crate::runtime::event::{Event, LeaveReason};
 use crate::session::messages::SubscriberGone;
 use crate::stream::frame_channel::SubscriberMonitor;
 
-/// Monitors one subscriber on behalf of its session.
+/// Watches one subscriber's stream, disconnects it if it stalls, and notifies the session when the
+/// subscriber is gone.
 pub struct SubscriberWatchdog {
     pub session: SessionId,
     pub subscription: SubscriptionId,

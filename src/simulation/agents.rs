@@ -23,14 +23,17 @@ use crate::simulation::findings::{CheckFailure, SharedFindings};
 use crate::simulation::pool::MachinePool;
 use crate::simulation::trace::Trace;
 
-/// Number of leading entries of `b` that the agents report.
+/// Number of entries of `b`, counted from row 0, for which each simulated agent reports a value.
 const REPORTED_ROWS: usize = 3;
-/// Delay before an agent retries a report that got no verdict.
+/// Delay before a simulated agent resends its values for `b` if the session has neither applied nor
+/// rejected them.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
-/// How long the checker waits for a report's version to be solved.
+/// How long the simulator waits for a session to solve the system that includes an agent's latest
+/// report, before it skips the check of that report.
 const SOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The simulated agents of one session, and the checker of their aggregated reports.
+/// Simulates honest and Byzantine agents that report values for entries of `b` to one session, and
+/// checks that the aggregated values stay within the range of the honest ones.
 pub struct Agents {
     pub label: String,
     pub rng: ChaCha8Rng,
@@ -44,7 +47,8 @@ pub struct Agents {
     pub findings: SharedFindings,
 }
 
-/// A report that the session has applied.
+/// An agent's values for `b` that the session has applied, with the resulting system version and
+/// whether they are durable.
 struct AppliedReport {
     costs: Vec<(u32, f64)>,
     version: SystemVersion,
@@ -52,7 +56,8 @@ struct AppliedReport {
 }
 
 impl Agents {
-    /// Sends all planned reports, stopping early if the session disappears.
+    /// Has each simulated agent report values for `b` once per round, in random order, and checks
+    /// the aggregated values after each report. Stops early if the session disappears.
     pub async fn run(mut self, plan: AgentsPlan) {
         // Set the model's `b` to 0 in the reported rows, so that its residual there is `−A x`.
         let mut zero_rows = Update::default();

@@ -7,25 +7,29 @@ use crate::policy::cost_merge::CostAggregation;
 use crate::policy::reports::MAX_AGENTS;
 use crate::simulation::duration::ScenarioDuration;
 
-/// Agents that report the first three entries of `b`, one agent at a time.
+/// Scenario settings for simulated agents, honest and Byzantine, that report values for the first
+/// three entries of `b` to a session, one agent at a time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AgentsPlan {
-    /// Number of honest agents.
+    /// Number of simulated agents that report values for `b` close to the true ones.
     pub honest: u8,
     /// Number of Byzantine agents. They send false reports with full confidence, and collude: in
     /// each round they all report nearly the same value.
     pub byzantine: u8,
     /// How the session combines the agents' reports (its `cost_aggregation`), such as `median`.
     pub aggregation: String,
-    /// Number of rounds. Each agent reports once per round.
+    /// Number of times that each simulated agent reports its values for `b`: once per round, in
+    /// random order.
     pub rounds: u16,
-    /// Delay between a response and the next report.
+    /// Simulated delay between the session's response to one agent's report and the next agent's
+    /// report.
     pub every: ScenarioDuration,
 }
 
 impl AgentsPlan {
-    /// Describes the first requirement that the plan does not meet, for an error message.
+    /// Describes, for an error message, the first requirement that a scenario's `agents` section
+    /// does not meet: an honest agent and a round, at most 64 agents, and a known `aggregation`.
     pub(super) fn unmet_requirement(&self) -> Option<&'static str> {
         match () {
             () if self.honest == 0 || self.rounds == 0 => {

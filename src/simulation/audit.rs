@@ -32,8 +32,9 @@ use crate::simulation::trace::{TraceEntry, TraceLog};
 
 use self::history::SystemHistory;
 
-/// Collects and checks the validators' votes. Clones share state. The lock is never contended,
-/// because a run is single-threaded.
+/// Collects the votes that validators sign during a simulation, and checks at the end that no false
+/// or conflicting statement about a solution could have been certified. Clones share state. The
+/// lock is never contended, because a run is single-threaded.
 #[derive(Debug, Clone)]
 pub struct Auditor(Arc<Mutex<AuditState>>);
 
@@ -43,7 +44,8 @@ type VersionKey = (SessionId, SystemVersion);
 struct AuditState {
     validators: ValidatorSet,
     byzantine: BTreeSet<String>,
-    /// The client's label and the system history of each session.
+    /// For each session, its client's name in the trace, and the record of updates from which `A`
+    /// and `b` can be rebuilt at any version.
     histories: BTreeMap<SessionId, (String, SystemHistory)>,
     confirmed: BTreeMap<VersionKey, Vec<Confirmation>>,
     solutions: BTreeMap<Digest, Arc<Vec<f64>>>,
@@ -54,7 +56,8 @@ struct AuditState {
     last_owner_fault: BTreeMap<(SessionId, u64), Moment>,
 }
 
-/// A statement and the honest validators that have confirmed it.
+/// A claim that an `x` solves one version of a session's system, and the honest validators that
+/// have signed it as true.
 #[derive(Debug)]
 struct Confirmation {
     statement: Statement,
@@ -82,7 +85,8 @@ impl Auditor {
         self.state().histories.insert(session, (label.to_owned(), SystemHistory::new(initial)));
     }
 
-    /// Calls `write` on the history of a registered session.
+    /// Calls `write` on the record of a registered session's sent and applied updates, from which
+    /// its system is rebuilt when certificates are checked.
     pub fn with_history(&self, session: SessionId, write: impl FnOnce(&mut SystemHistory)) {
         write(
             &mut self
@@ -275,8 +279,8 @@ impl AuditState {
         self.is_quorum(confirmed.signers.len() + self.byzantine.len())
     }
 
-    /// Returns whether the owner sent a forged replica at or before this version, in the same
-    /// epoch.
+    /// Returns whether a session's Byzantine owner sent a validator a forged copy of the system at
+    /// or before this version, in the same epoch.
     fn has_forged(&self, (session, version): VersionKey) -> bool {
         let last = self.forged.range(..=(session, version)).next_back();
         last.is_some_and(|((last_session, last_version), _)| {
@@ -307,7 +311,8 @@ impl AuditState {
             })
     }
 
-    /// Describes why `statement` is false for `system`, or returns `None` if it holds.
+    /// Recomputes the residual of a certified `x` in `system`, and describes why `statement` is
+    /// false: the residual exceeds a claimed bound, or `x` is unknown. Returns `None` if it holds.
     fn check_claim(&self, statement: &Statement, system: &ReferenceModel) -> Option<String> {
         let Some(x) = self.solutions.get(&statement.solution_digest) else {
             return Some("an unknown x was certified".to_owned());

@@ -37,10 +37,12 @@ use crate::swarm::validator_message::{Proposal, ValidatorReply, ValidatorRequest
 
 use self::stream::ByzantineStream;
 
-/// Error added to one entry of a falsified `x`.
+/// Amount that a simulated Byzantine node adds to `x[0]` before it asks validators to certify the
+/// falsified solution.
 const SOLUTION_ERROR: f64 = 1e-4;
 
-/// Controls all Byzantine nodes of a run.
+/// Makes the Byzantine nodes of a simulation misbehave: holds their signing keys and scheduled
+/// faults, and wraps their connections to rewrite votes and proposals.
 #[derive(Debug)]
 pub struct Adversary {
     keys: BTreeMap<NodeId, SigningKey>,
@@ -68,7 +70,8 @@ struct Interceptor {
     /// ID of the last injected request. These IDs count down from `u64::MAX`, so the node ignores
     /// the replies.
     last_call: CallId,
-    /// Versions for which requests have already been injected.
+    /// The sessions and system versions for which a forged proposal has already been sent on this
+    /// connection, so that each is tried only once.
     attempted: BTreeSet<(SessionId, SystemVersion)>,
     /// The peer's most recent proposal, as a signed vote that the `replayed_vote` fault can replay.
     last_proposal: Option<Vote>,
@@ -85,13 +88,14 @@ impl Adversary {
         Arc::new(Self { keys, faults, auditor, clock, trace, fault_counts: Mutex::default() })
     }
 
-    /// Wraps the outgoing connections of `node`. The wrapper has no effect on an honest node.
+    /// Wraps the connections that `node` opens to other nodes, so that Byzantine faults can rewrite
+    /// its messages. The wrapper has no effect on an honest node.
     pub fn wrap_links(self: &Arc<Self>, node: NodeId, inner: Arc<dyn Links>) -> Arc<dyn Links> {
         Arc::new(ByzantineLinks { inner, adversary: Arc::clone(self), node })
     }
 
-    /// Wraps a connection of `node` if that node is Byzantine. `peer` is `None` for an accepted
-    /// connection.
+    /// Wraps a connection of `node` in an interceptor that rewrites its votes and proposals, if
+    /// that node is Byzantine. `peer` is `None` for an accepted connection.
     pub fn wrap_stream(
         self: &Arc<Self>,
         node: NodeId,
@@ -162,7 +166,8 @@ impl Interceptor {
         }
     }
 
-    /// Returns the messages to send in place of `message`.
+    /// Returns the messages that a Byzantine node sends in place of `message`: a falsified or
+    /// withheld vote, forged proposals, or the original if no fault is active.
     fn rewrite_outgoing(&mut self, message: Message) -> Vec<Message> {
         match message {
             Message::Reply(id, Ok(Response::Validator(validator_reply))) => {
@@ -195,7 +200,9 @@ impl Interceptor {
         }
     }
 
-    /// Applies the active validator fault to a reply. Returns `None` to withhold the vote.
+    /// Falsifies the vote in a Byzantine validator's reply according to the active fault, for
+    /// example by inverting its verdict or corrupting its signature. Returns `None` to withhold the
+    /// vote.
     fn rewrite_reply(&self, reply: ValidatorReply) -> Option<ValidatorReply> {
         use FaultKind::{
             FalseVerdict, InvalidSignature, MismatchedVote, ReplayedVote, WithheldVotes,
@@ -234,8 +241,9 @@ impl Interceptor {
         Some(ValidatorReply::Voted(Box::new(vote)))
     }
 
-    /// Applies the active owner fault to a proposal. The last operation returned replaces the
-    /// proposal in the original request.
+    /// Returns the requests that a Byzantine session owner sends to the validator `peer` in place
+    /// of `proposal`: a wrong `x`, a forged system, or the original if no fault is active. The last
+    /// one replaces the proposal in the original request.
     fn rewrite_proposal(&mut self, peer: NodeId, proposal: Arc<Proposal>) -> Vec<Operation> {
         use FaultKind::{DoubleProposal, Equivocation, FalseSolution};
         let (statement, auditor) = (&proposal.statement, self.adversary.auditor.clone());
@@ -315,7 +323,8 @@ impl Interceptor {
         ]
     }
 
-    /// Returns a signed proposal that `statement` holds for `x`.
+    /// Builds a request, signed by this Byzantine node, that asks a validator to confirm
+    /// `statement` for the solution `x`.
     fn validate_operation(&self, statement: Statement, x: Vec<f64>) -> Operation {
         let (statement, x) =
             (Statement { solution_digest: vector_digest(&x), ..statement }, Arc::new(x));

@@ -15,14 +15,15 @@ use crate::simulation::findings::{CheckFailure, SharedFindings};
 use crate::simulation::pool::MachinePool;
 use crate::simulation::trace::Trace;
 
-/// Timeout of one request, and the delay before a retry.
+/// Timeout of a simulated client's request for a certificate, and the delay before a retry.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
 /// Longest wait for a certificate that the session produces on its own, without a request for a
 /// fresh one. Covers a ballot that times out, a pause and the next ballot.
 const MAX_ROUTINE_WAIT: Duration = Duration::from_secs(7);
 const MAX_FRESH_WAIT: Duration = Duration::from_millis(400);
 
-/// Requests and checks the certificates of one session.
+/// The part of a simulated client that requests certificates of one session's solution, and checks
+/// that they arrive in time and are signed by a quorum of validators.
 #[derive(Clone)]
 pub struct CertificateClient {
     pub label: String,

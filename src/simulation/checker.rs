@@ -46,7 +46,7 @@ impl ReferenceModel {
         Self { entries, rhs: system.rhs().to_vec(), tolerance }
     }
 
-    /// Applies an update that the session has accepted.
+    /// Applies an accepted update's set and add operations to this reference copy of `A` and `b`.
     pub fn apply(&mut self, update: &Update) {
         let new_value = |change: Change, current: f64| match change {
             Change::Set(value) => value,
@@ -96,7 +96,9 @@ impl ReferenceModel {
         [Hex(hasher.finalize().into()), vector_digest(&self.rhs)]
     }
 
-    /// Returns the invariants that [`check`](Self::check) tests for `state`.
+    /// Returns the invariants that [`check`](Self::check) tests for a session's solution `state`:
+    /// no update is lost or applied twice, the reported residual is true, and the error bound holds
+    /// if it is proven.
     pub fn checked_invariants(state: &SolutionState) -> &'static [Invariant] {
         const ALL: [Invariant; 4] = [
             Invariant::AcknowledgedUpdatesSurvive,
@@ -193,12 +195,14 @@ pub fn corruption_claim(frame: &Frame) -> Option<String> {
     }
 }
 
-/// Returns whether `frame` reports corruption or a correction.
+/// Returns whether `frame` tells the client that the session has found corrupted memory or has
+/// corrected its solve.
 pub fn is_warning(frame: &Frame) -> bool {
     corruption_claim(frame).is_some() || matches!(frame.body, FrameBody::Correction(_))
 }
 
-/// Returns the digest of a vector as defined for certificates.
+/// Returns the BLAKE3 hash of a vector's little-endian values, with −0 treated as 0, which is how
+/// certificates identify `b` and `x`.
 pub fn vector_digest(values: &[f64]) -> Digest {
     let bytes: Vec<_> = values.iter().map(|value| (value + 0.0).to_le_bytes()).collect();
     Hex(blake3::hash(bytes.as_flattened()).into())
@@ -219,7 +223,8 @@ pub struct SequenceChecker {
 }
 
 impl SequenceChecker {
-    /// Checks the sequence number of the next frame.
+    /// Checks that a received frame's sequence number is higher than the previous frame's, and
+    /// counts any numbers that were skipped.
     pub fn check_frame(&mut self, frame: &Frame) -> Option<CheckFailure> {
         let number = frame.sequence.0;
         self.gap_reported |= matches!(

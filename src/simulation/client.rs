@@ -35,11 +35,13 @@ use crate::simulation::unkeyed::UnkeyedUpdates;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 use crate::stream::outbound_queue::FrameBatch;
 
-/// The simulated client of one session.
+/// A simulated client that opens one session, sends its updates, reads its stream and checks every
+/// frame against the invariants.
 pub struct Client {
     pub label: String,
     pub plan: SessionPlan,
-    /// Builds the session to open. Called once per attempt.
+    /// Builds a fresh solver and stream options for the simulated client's request to open a
+    /// session. Called once per attempt.
     pub prepare: Box<dyn Fn() -> PreparedSession>,
     pub rng: ChaCha8Rng,
     pub cost_rng: ChaCha8Rng,
@@ -57,14 +59,17 @@ pub struct Client {
     pub was_warned: bool,
     /// Whether the client has requested the deletion of its session.
     pub is_deleting: bool,
-    /// The socket of the most recent stream.
+    /// The socket of the simulated client's latest subscription, which shows whether the node has
+    /// aborted the connection.
     pub socket: ClientSocket,
 }
 
-/// The outcome of one attempt to open and follow a session.
+/// How a simulated client's attempt to open a session and read its stream ended: it finished as
+/// planned, gave up, or lost the session and must start over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ClientOutcome {
-    /// The client finished as planned.
+    /// The simulated client read its session's stream to the end, or until the scenario told it to
+    /// leave.
     Completed,
     Failed,
     /// The session was lost, for example because its node crashed before persisting it.
@@ -198,7 +203,8 @@ impl Client {
         self.consume_stream_during(sender.run(costs), process, session, frames, &model).await
     }
 
-    /// Reads the stream while `sending` sends updates or reports.
+    /// Reads and checks a session's frames, concurrently with the future `sending`, which sends the
+    /// simulated client's updates or agent reports.
     async fn consume_stream_during(
         &mut self,
         sending: impl Future<Output = ()>,
@@ -414,7 +420,8 @@ impl Client {
         }
     }
 
-    /// Records a batch of frames and its latencies in the report data.
+    /// Adds the frames that a simulated client has just received, and their delivery latencies, to
+    /// the data for the HTML report.
     fn record_batch(&mut self, batch: &FrameBatch) {
         let (now, wall) = (self.clock.now(), self.clock.wall());
         let requested_at = self.requested_at.take();
@@ -487,7 +494,8 @@ impl Client {
         ClientOutcome::Failed
     }
 
-    /// Waits for the time that a message takes to cross the link.
+    /// Sleeps for a random one-way latency between the simulated client and its node, plus the
+    /// delay of any slow-link fault.
     async fn simulate_latency(&mut self) {
         let latency = self.link.sample(self.rng.random());
         self.clock.sleep(latency + self.machines.message_delay()).await;
@@ -498,7 +506,8 @@ impl Client {
     }
 }
 
-/// The outcome of reading from one connection.
+/// Why a simulated client stopped reading frames from a connection: it is done, it has sent its
+/// last update, the connection broke, or the node is shutting down.
 enum ReadOutcome {
     Done,
     /// The client has finished sending updates or reports, but the stream is still open.

@@ -17,13 +17,15 @@ use crate::runtime::watched::Watched;
 /// Extra latency of each message on a slow link.
 const SLOW_LINK_DELAY: Duration = Duration::from_millis(20);
 
-/// The link between one node and all of its clients. Clones share state.
+/// The simulated network path between one node and all of its clients, which faults can cut, slow
+/// down or make drop responses. Clones share state.
 #[derive(Clone)]
 pub struct ClientLink(Rc<State>);
 
 struct State {
     clock: Clock,
-    /// Incremented each time all connections are broken.
+    /// Number of times that a simulated partition has broken all of a node's client connections.
+    /// Requests in flight fail when it increases.
     cut_count: Watched<u64>,
     cut_until: Cell<Moment>,
     drop_replies_until: Cell<Moment>,
@@ -66,7 +68,8 @@ impl ClientLink {
         self.0.extend(&self.0.slow_until, duration);
     }
 
-    /// Returns the extra latency that currently applies to a message.
+    /// Returns the extra latency of a message between a simulated node and a client: 20 ms during a
+    /// slow-link fault, and zero otherwise.
     pub fn delay(&self) -> Duration {
         match self.0.clock.now() < self.0.slow_until.get() {
             true => SLOW_LINK_DELAY,
@@ -74,8 +77,8 @@ impl ClientLink {
         }
     }
 
-    /// Runs a request over the link. Returns `None` if the connection breaks before the response
-    /// arrives.
+    /// Awaits the response to a simulated client's request, subject to the network faults between
+    /// client and node. Returns `None` if the connection breaks before the response arrives.
     pub async fn round_trip<T>(&self, exchange: impl Future<Output = T>) -> Option<T> {
         let State { clock, cut_count, cut_until, drop_replies_until, .. } = &*self.0;
         if clock.now() < cut_until.get() {

@@ -50,14 +50,16 @@ pub struct CostSender {
     pub model: ReferenceModel,
     pub sent: Vec<SentUpdate>,
     pub unkeyed: UnkeyedUpdates,
-    /// The latest epoch observed. No update may be acknowledged as durable in an earlier one.
+    /// The session's highest epoch (which increases with each restore or takeover) that the client
+    /// has observed. No update may be acknowledged as durable in an earlier one.
     pub latest_epoch: u64,
     pub findings: SharedFindings,
     /// The client that requests certificates, present if the nodes are validators.
     pub certificates: Option<CertificateClient>,
 }
 
-/// A sent update and what is known about its outcome.
+/// An update to `A` or `b` that a simulated client has sent, with whether it is known to be durable
+/// and the epoch in which it was last confirmed as applied.
 pub struct SentUpdate {
     update: Update,
     /// The epoch in which the final check last confirmed that the update was applied.
@@ -66,7 +68,8 @@ pub struct SentUpdate {
     is_durable: bool,
 }
 
-/// Why an update got no verdict.
+/// Why a simulated client gave up on an update: the session no longer exists, or the request failed
+/// or got no response.
 enum SendError {
     /// The session no longer exists.
     SessionGone,
@@ -241,7 +244,8 @@ impl CostSender {
         Some(Ok(()))
     }
 
-    /// Records the request and its verdicts in the report data.
+    /// Adds an update request and the session's response to it (applied, duplicate or rejected) to
+    /// the data for the HTML report.
     fn record_verdicts(&self, index: usize, sent_at: Moment, response: &UpdateVerdicts) {
         let now = self.clock.now();
         self.trace.with_report(|report| {

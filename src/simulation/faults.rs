@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::simulation::duration::ScenarioDuration;
 
-/// One injected fault.
+/// A fault that the simulator injects into one node, such as a crash, a partition or a store
+/// outage, with its start time and duration.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NodeFault {
-    /// Index of the affected node.
+    /// Zero-based index of the simulated node into which the fault is injected.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub node: u16,
     /// Simulated time at which the fault starts.
@@ -65,7 +66,7 @@ pub enum FaultKind {
     SlowLink,
     /// The node cannot reach its store.
     StoreDown,
-    /// Every commit of the node takes 50 ms longer.
+    /// Every write of the node to its session store takes 50 ms longer to commit.
     StoreSlow,
     /// The shared store loses its most recent writes, like Redis after failing over to a replica.
     StoreLosesLatest,
@@ -239,9 +240,9 @@ pub const SLOW_COMMIT_DELAY: Duration = Duration::from_millis(50);
 pub struct RandomFaults {
     /// Maximum number of faults to generate, of all kinds together; 1 to 1,000.
     pub max_count: u32,
-    /// Latest start time of a fault.
+    /// Latest simulated time at which a randomly generated fault may start.
     pub within: ScenarioDuration,
-    /// Maximum duration of a fault.
+    /// Upper limit on how long each randomly generated fault lasts.
     pub duration: ScenarioDuration,
 }
 

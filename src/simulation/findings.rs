@@ -7,11 +7,13 @@ use std::rc::Rc;
 
 use crate::policy::invariants::Invariant;
 
-/// A violation of an invariant.
+/// A failed correctness check in a simulation: the invariant that was violated, the client or node
+/// concerned, and a description.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub invariant: Invariant,
-    /// The client or node concerned, as named in the trace.
+    /// The simulated client or node at which an invariant was violated, as named in the trace, such
+    /// as `client/grid` or `node-0`.
     pub source: String,
     pub detail: String,
 }
@@ -19,7 +21,8 @@ pub struct Violation {
 /// A violated invariant and a description, not yet attributed to a source.
 pub type CheckFailure = (Invariant, String);
 
-/// The check counts and violations of a run.
+/// The results of a simulation's correctness checks: how often each invariant was checked, and the
+/// violations found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
     /// Number of times that each invariant was checked.
@@ -27,7 +30,8 @@ pub struct Findings {
     pub violations: Vec<Violation>,
 }
 
-/// The findings shared by all clients of a run.
+/// A shared handle through which all simulated clients count their invariant checks and record
+/// violations.
 pub type SharedFindings = Rc<RefCell<Findings>>;
 
 impl Findings {

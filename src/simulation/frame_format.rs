@@ -3,7 +3,8 @@
 use crate::ids::SystemVersion;
 use crate::protocol::frame::{CorrectionApplied, Frame, FrameBody};
 
-/// Returns a suffix that names the settled version if it is older than the frame's version.
+/// Returns text such as `, settled version 3` for a frame's trace line if the latest solved system
+/// version is older than the frame's version, and an empty string otherwise.
 fn settled_suffix(frame: &Frame, settled: Option<SystemVersion>) -> String {
     match settled.filter(|version| *version < frame.system_version) {
         Some(version) => format!(", settled version {}", version.0),

@@ -17,7 +17,8 @@ use crate::simulation::trace::Trace;
 /// Factor by which work takes longer on a slow node.
 const SLOWDOWN_FACTOR: u32 = 20;
 
-/// The fault injector of one simulated node. Holds the faults that are pending or active.
+/// Holds the pending and active faults inside one simulated node (memory corruption, worker panics,
+/// slowdowns and full queues), and tells the node's actors when each applies.
 #[derive(Debug)]
 pub struct PlannedInjector {
     trace: Trace,
@@ -30,7 +31,7 @@ struct Pending {
     memory: Vec<(SessionId, MemoryFaultPlan)>,
     /// Time at which each session's memory was first corrupted.
     corrupted_at: BTreeMap<SessionId, Moment>,
-    /// Number of pending worker panics.
+    /// Number of injected worker panics that have been requested but have not happened yet.
     worker_failures: u32,
     slow_until: Moment,
     queues_full_until: Moment,
@@ -41,7 +42,8 @@ impl PlannedInjector {
         Self { trace, bug, pending: Mutex::default() }
     }
 
-    /// Schedules memory faults for a session.
+    /// Schedules corruptions of values of `x`, `A` or `b` in a simulated session's memory, each at
+    /// its planned time.
     pub fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
         self.pending().memory.extend(faults.iter().map(|fault| (session, *fault)));
     }

@@ -79,7 +79,8 @@ impl FaultStats {
     }
 }
 
-/// The components from which a [`Machine`] is built.
+/// The inputs for starting a simulated [`Machine`]: its node's configuration, environment and fault
+/// injector, and the trace, store, network and validators that all machines share.
 pub struct MachineParts {
     pub config: NodeConfig,
     pub environment: Environment,
@@ -134,7 +135,8 @@ impl Process {
     }
 }
 
-/// The reason why a node's tasks are no longer polled.
+/// Why polling of a simulated node's tasks stopped: the node is frozen until a given time, or all
+/// its tasks have finished.
 enum RunState {
     FrozenUntil(Moment),
     Finished,
@@ -157,7 +159,8 @@ impl EventSink for ProcessSink {
 }
 
 impl Machine {
-    /// Creates the machine and boots its first process.
+    /// Creates a simulated machine, boots its first node process and, in a cluster, starts
+    /// accepting connections from other nodes.
     pub fn start(parts: MachineParts) -> Self {
         let MachineParts {
             config,
@@ -256,13 +259,14 @@ impl Machine {
         }
     }
 
-    /// Returns the running process, waiting for a restart if necessary.
+    /// Returns the node process that is running on this simulated machine, waiting for a restart if
+    /// the machine is down.
     pub async fn process(&self) -> Process {
         self.0.running.wait_for(Option::clone).await
     }
 
-    /// Runs `request` over the client link. Returns `None` if the process exits or the connection
-    /// breaks first.
+    /// Awaits a simulated client's `request` to a node process, subject to network faults. Returns
+    /// `None` if the process exits or the connection breaks first.
     pub async fn call<T>(&self, process: &Process, request: impl Future<Output = T>) -> Option<T> {
         let exchange = self.0.link.round_trip(request);
         match select(pin!(self.wait_for_exit(process)), pin!(exchange)).await {
@@ -271,7 +275,8 @@ impl Machine {
         }
     }
 
-    /// Returns the running process, if there is one.
+    /// Returns the simulated machine's current node process, or `None` between a crash or shutdown
+    /// and the restart.
     pub fn running(&self) -> Option<Process> {
         self.0.running.borrow().clone()
     }
@@ -291,7 +296,8 @@ impl Machine {
         self.0.environment.node.to_string()
     }
 
-    /// Schedules memory faults for a session.
+    /// Schedules corruptions of values of `x`, `A` or `b` in the memory of a session on this
+    /// simulated machine.
     pub fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
         self.0.injector.plan_memory_faults(session, faults);
     }
@@ -340,7 +346,8 @@ impl Machine {
         self.clock().now().since(start.max(self.0.healthy_from.get()))
     }
 
-    /// Returns statistics on the faults injected so far.
+    /// Returns, for each kind of fault, how often it was injected into this simulated machine and
+    /// what its sessions were doing at the time.
     pub fn fault_stats(&self) -> BTreeMap<FaultKind, FaultStats> {
         self.0.fault_stats.borrow().clone()
     }

@@ -15,10 +15,11 @@ use crate::simulation::findings::Violation;
 use crate::simulation::runner::{self, RunError};
 use crate::simulation::scenario::Scenario;
 
-/// Maximum number of runs per minimization.
+/// Maximum number of simulation runs spent on shrinking one failing scenario.
 const MAX_RUNS: usize = 400;
 
-/// Shorter time limits to try, in order.
+/// The simulated time limits to try, shortest first, when shrinking a failing scenario. The first
+/// that still reproduces the violation is used.
 const TIME_LIMITS: [Duration; 3] =
     [Duration::from_secs(1), Duration::from_secs(10), Duration::from_secs(60)];
 
@@ -28,15 +29,16 @@ pub struct MinimalCase {
     /// The minimized scenario, with a fixed node count and no random faults.
     pub scenario: Scenario,
     pub violation: Violation,
-    /// Number of runs that the minimization took.
+    /// Number of simulation runs that were spent on shrinking the failing scenario.
     pub runs: usize,
-    /// Number of faults in the original run.
+    /// Number of injected faults in the failing scenario before it was shrunk.
     faults_before: usize,
     clients_before: usize,
 }
 
 impl MinimalCase {
-    /// Describes the faults and the violation in a few sentences.
+    /// Describes a minimized failing scenario in a few sentences: the faults that remain, the
+    /// invariant that was violated, and how many of the original faults and clients reproduce it.
     pub fn summary(&self) -> String {
         let Self { scenario, violation, faults_before, clients_before, .. } = self;
         let prefix = match scenario.faults.as_slice() {
@@ -73,8 +75,9 @@ fn describe_fault(fault: &NodeFault) -> String {
     }
 }
 
-/// Minimizes the run of `scenario` with `seed`, or returns `None` if it has no violation. Takes up
-/// to a few hundred runs.
+/// Shrinks a failing simulation of `scenario` with `seed` by removing faults, clients and updates
+/// while the same invariant is still violated. Returns `None` if there is no violation. Takes up to
+/// a few hundred runs.
 ///
 /// # Errors
 /// Same as [`runner::run`].
@@ -152,7 +155,8 @@ impl Minimizer {
         Ok(())
     }
 
-    /// Tries to remove all faults, then halves, quarters and so on down to single faults.
+    /// Removes the faults that a failing scenario does not need to reproduce its violation: tries
+    /// all of them, then halves, quarters and so on down to single faults.
     fn remove_faults(&mut self) -> Result<(), RunError> {
         let mut length = self.scenario.faults.len();
         while length > 0 {

@@ -22,7 +22,8 @@ use crate::runtime::links::{ByteStream, Links};
 use crate::runtime::moment::Moment;
 use crate::simulation::store::node_at;
 
-/// The network that connects the nodes of a run. Clones share state.
+/// The simulated TCP-like network between the nodes of a cluster, with a fixed latency and
+/// injectable partitions, lost replies and slow readers. Clones share state.
 #[derive(Debug, Clone)]
 pub struct Network {
     clock: Clock,
@@ -38,14 +39,16 @@ struct State {
     cuts: BTreeMap<(NodeId, NodeId), Moment>,
     /// Time until which each node reads slowly.
     slow_readers: BTreeMap<NodeId, Moment>,
-    /// The key of each node's running process.
+    /// The public key that identifies each simulated node's running process. A connection attempt
+    /// that expects another key fails.
     live_keys: BTreeMap<NodeId, PublicKey>,
     listeners: BTreeMap<NodeId, mpsc::UnboundedSender<PendingConnection>>,
     connections: BTreeMap<u64, Connection>,
     connection_count: u64,
 }
 
-/// One process's attachment to the network.
+/// The handle through which one node process opens and accepts connections on the simulated
+/// network.
 #[derive(Debug, Clone)]
 pub struct Port {
     network: Network,
@@ -66,13 +69,15 @@ impl Network {
         Self { clock, state: Arc::new(Mutex::new(State { nodes, latency, ..State::default() })) }
     }
 
-    /// Attaches a new process. Its port refuses connections until it listens.
+    /// Registers a newly booted process of `node` on the simulated network, and returns its handle
+    /// for connections. It refuses connections until it listens.
     pub fn attach(&self, node: NodeId, key: PublicKey) -> Port {
         self.state().live_keys.insert(node, key);
         Port { network: self.clone(), node, key }
     }
 
-    /// Detaches a node's process. The machine resets its connections and refuses new ones.
+    /// Removes a node's exited process from the simulated network, which resets its connections and
+    /// refuses new ones.
     pub fn detach(&self, node: NodeId) {
         let mut state = self.state();
         state.live_keys.remove(&node);

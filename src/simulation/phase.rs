@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ids::SessionId;
 use crate::runtime::event::Event;
 
-/// The activity of a session when a fault is injected.
+/// What a session was doing when the simulator injected a fault: opening, solving, running a
+/// background setup or idling. Used for coverage statistics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     /// The node has no sessions.
@@ -37,7 +38,8 @@ impl Phase {
     }
 }
 
-/// Tracks the activity of a node's running sessions.
+/// Follows a simulated node's events to know whether each of its sessions is opening, solving,
+/// setting up or idle when a fault is injected.
 #[derive(Debug, Default)]
 pub struct PhaseTracker(BTreeMap<SessionId, Activity>);
 
@@ -74,7 +76,8 @@ impl PhaseTracker {
         self.0.entry(*session).or_default()
     }
 
-    /// Returns the set of phases that the node's sessions are in.
+    /// Returns the distinct activities (opening, working, setting up, idle) of the node's sessions,
+    /// or only `Empty` if it has none.
     pub fn current(&self) -> BTreeSet<Phase> {
         if self.0.is_empty() {
             return BTreeSet::from([Phase::Empty]);

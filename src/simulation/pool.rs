@@ -16,7 +16,8 @@ use crate::simulation::machine::{Machine, Process};
 /// Delay before polling again when no machine has a running process.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Selects the machine for a client's next request. Clones share the selection.
+/// Selects the simulated machine that gets a client's next request: the same one until it fails and
+/// then the next, or a random one if load-balanced. Clones share the selection.
 #[derive(Clone)]
 pub struct MachinePool {
     machines: Rc<[Machine]>,
@@ -27,7 +28,8 @@ pub struct MachinePool {
 }
 
 impl MachinePool {
-    /// Creates a pool that starts at machine `first`.
+    /// Creates a simulated client's list of machines to fail over between, with requests going to
+    /// the one at index `first` initially.
     pub fn new(machines: &[Machine], first: u16, clock: Clock) -> Self {
         Self {
             machines: machines.into(),
@@ -67,7 +69,8 @@ impl MachinePool {
         }
     }
 
-    /// Returns a running process, waiting for one if necessary.
+    /// Returns the node process to which a simulated client sends its next request, skipping
+    /// machines that are down and waiting if all are.
     pub async fn process(&self) -> Process {
         if !self.is_cluster() {
             return self.machines[0].process().await;
@@ -96,7 +99,7 @@ impl MachinePool {
         reply
     }
 
-    /// Switches to the next machine.
+    /// Directs the simulated client's further requests to the next machine, in round-robin order.
     pub fn rotate(&self) {
         self.current.set((self.current.get() + 1) % self.machines.len());
     }

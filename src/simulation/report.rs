@@ -14,7 +14,8 @@ use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Record;
 use crate::runtime::recording::{RecordedEvent, RecordedLine};
 
-/// A client-visible operation that has a latency objective.
+/// What a client latency in the report measures: opening a session, delivering a frame, or getting
+/// an update solved. Each has a latency objective.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
     /// Opening a session, measured from the open request to the first frame.
@@ -58,13 +59,15 @@ const PERCENTILES: [f64; 13] =
 const MAX_MESSAGES: usize = 20_000;
 const MAX_POINTS: usize = 4_000;
 
-/// Collects report data from a simulation run or a recording.
+/// Collects activity spans, messages, residual curves and latencies from a simulation run or a
+/// recording, for the HTML report.
 #[derive(Debug, Default)]
 pub struct ReportBuilder {
     spans: Vec<Span>,
     open_spans: BTreeMap<(SessionId, &'static str), Moment>,
     messages: Vec<Message>,
-    /// Number of messages dropped because of the limit.
+    /// Number of messages between clients, sessions and workers that were not recorded because the
+    /// HTML report already has too many.
     omitted_messages: usize,
     samples: BTreeMap<SessionId, Vec<Sample>>,
     latencies: BTreeMap<Operation, Vec<Duration>>,
@@ -74,7 +77,8 @@ pub struct ReportBuilder {
     solved: BTreeMap<SessionId, u64>,
 }
 
-/// A time interval of a session's activity or of a fault.
+/// A bar on the HTML report's timeline: the interval of a session's lifetime, one of its turns on a
+/// worker, a background setup or an injected fault.
 #[derive(Debug)]
 struct Span {
     session: Option<SessionId>,
@@ -91,7 +95,7 @@ struct Message {
     text: String,
 }
 
-/// The sender or receiver of a message.
+/// The sender or receiver of a message shown in the HTML report: a client, a session or a worker.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Participant {
     Client(String),
@@ -107,12 +111,14 @@ struct Sample {
     solved: Option<u64>,
 }
 
-/// The data that the report page reads. Times are in microseconds since the start of the run.
+/// The data that the HTML report of a simulation or recording displays: activity spans, messages,
+/// residual curves and latencies. Times are in microseconds since the start of the run.
 #[derive(Debug, Serialize)]
 pub struct ReportData {
     spans: Vec<SpanData>,
     messages: Vec<MessageData>,
-    /// Number of messages omitted at the end because of the limit.
+    /// Number of messages between clients, sessions and workers that the HTML report leaves out,
+    /// because it shows only the first `MAX_MESSAGES`.
     omitted_messages: usize,
     curves: BTreeMap<String, Vec<SampleData>>,
     pub latencies: Vec<LatencySummary>,
@@ -142,7 +148,8 @@ struct SampleData {
     solved: Option<u64>,
 }
 
-/// The latency distribution of one operation and its objective, in microseconds.
+/// The measured latency percentiles of one client operation, such as opening a session, with its
+/// target and maximum latency, in microseconds.
 #[derive(Debug, Serialize)]
 pub struct LatencySummary {
     pub operation: &'static str,
@@ -167,7 +174,8 @@ impl LatencySummary {
 }
 
 impl ReportBuilder {
-    /// Records an event from one of the node's actors.
+    /// Adds a node's event, such as a session opening or a worker starting on it, to the HTML
+    /// report's activity spans and messages.
     pub fn record_event(&mut self, record: &Record) {
         if let Some(event) = RecordedEvent::from_event(&record.event) {
             self.apply(record.at, &event);
@@ -222,8 +230,8 @@ impl ReportBuilder {
         }
     }
 
-    /// Records a line of a recording. A recording has no client side, so states and updates are
-    /// taken from its events too.
+    /// Adds one event from a server's recording file to the HTML report. A recording has no client
+    /// side, so residuals and update latencies are taken from its events too.
     pub fn record_line(&mut self, line: &RecordedLine) {
         let at = line.at();
         self.apply(at, &line.event);
@@ -247,12 +255,14 @@ impl ReportBuilder {
         }
     }
 
-    /// Records an injected fault.
+    /// Adds an injected fault to the HTML report's timeline, as a span that starts at `from` and
+    /// lasts for `duration`.
     pub fn record_fault(&mut self, kind: &'static str, from: Moment, duration: Duration) {
         self.spans.push(Span { session: None, kind, from, to: from.after(duration) });
     }
 
-    /// Records a message between two participants.
+    /// Adds a message between clients, sessions or workers to the HTML report, or only counts it if
+    /// the report has too many.
     pub fn record_message(&mut self, at: Moment, from: Participant, to: Participant, text: String) {
         // Store more than the limit, because messages are sorted by time before truncation.
         match self.messages.len() < 2 * MAX_MESSAGES {
@@ -261,7 +271,8 @@ impl ReportBuilder {
         }
     }
 
-    /// Records a frame that a client has read.
+    /// Adds the residual and system version in a frame that a client has read to the session's
+    /// curve in the HTML report. Only iteration and convergence frames are used.
     pub fn record_frame(&mut self, at: Moment, session: SessionId, frame: &Frame) {
         let version = frame.system_version.0;
         let (residual, solved) = match &frame.body {
@@ -278,7 +289,8 @@ impl ReportBuilder {
         self.record_sample(at, session, residual, version, solved);
     }
 
-    /// Records a state that a client has read or, in a recording, that the session has published.
+    /// Adds a point (residual, system version and solved version) to a session's curve in the HTML
+    /// report, and records the propagation latency of the updates that are now solved.
     fn record_sample(
         &mut self,
         at: Moment,
@@ -298,7 +310,8 @@ impl ReportBuilder {
         }
     }
 
-    /// Records that the update sent at `sent_at` produced `version`.
+    /// Records that the update sent at `sent_at` produced system version `version`, in order to
+    /// measure the time until that version is solved.
     pub fn record_update(&mut self, at: Moment, session: SessionId, version: u64, sent_at: Moment) {
         match self.solved.get(&session).is_some_and(|solved| *solved >= version) {
             true => self.record_latency(Operation::Propagation, at.since(sent_at)),

@@ -49,10 +49,12 @@ use crate::simulation::validators::SimulatedValidators;
 /// Wall-clock time at the start of every run: 2025-01-01T00:00:00Z.
 const START_TIME: Timestamp = Timestamp { unix_microseconds: 1_735_689_600_000_000 };
 
-/// How long a run continues after its last client has finished.
+/// Simulated time for which a simulation continues after its last client has finished, so that the
+/// trace includes the events that the last disconnect triggers.
 const GRACE_PERIOD: Duration = Duration::from_millis(5);
 
-/// The result of a simulation run.
+/// The result of a simulation run: its trace, the simulated time that it took, how many clients
+/// finished, any invariant violations, and fault statistics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunOutcome {
     /// Every event and everything that the clients saw. It is byte-identical for the same scenario
@@ -70,7 +72,8 @@ pub struct RunOutcome {
     pub faults: BTreeMap<FaultKind, FaultStats>,
 }
 
-/// The error returned when a run cannot be set up.
+/// Why a simulation cannot start: the scenario is invalid, or a session's linear system cannot be
+/// built or is rejected by the solver.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     #[error(transparent)]
@@ -102,7 +105,8 @@ pub fn run_with_bug(
     Ok(run_with(scenario, seed, bug, Trace::default())?.0)
 }
 
-/// Runs a scenario and also collects its report data.
+/// Simulates a scenario, and also collects the activity spans, messages, residual curves and
+/// latencies for the HTML report.
 ///
 /// # Errors
 /// Same as [`run`].
@@ -189,7 +193,8 @@ fn first_difference(trace: &str, rerun: &str) -> Option<CheckFailure> {
     Some((Invariant::RunsAreDeterministic, detail))
 }
 
-/// The inputs from which a client builds its session on each attempt to open it.
+/// The linear system, its analysis and the options from which a simulated client builds its session
+/// on each attempt to open it.
 struct SessionTemplate {
     plan: SessionPlan,
     system: LinearSystem,
@@ -228,7 +233,8 @@ fn build_templates(scenario: &Scenario, seed: u64) -> Result<Vec<SessionTemplate
     Ok(templates)
 }
 
-/// The state shared by all nodes and clients of a run.
+/// One run of a scenario: the seed, virtual timeline, trace and validators that all its simulated
+/// nodes and clients share.
 struct Simulation {
     scenario: Scenario,
     seed: u64,

@@ -19,7 +19,8 @@ use crate::simulation::serde_defaults::serialize_non_default;
 use crate::simulation::session_plan::SessionPlan;
 use crate::simulation::system_plan::SystemPlan;
 
-/// A simulation scenario.
+/// The description of a simulation, as written in a YAML file: its nodes, network latencies,
+/// sessions and clients, the faults to inject and the events to expect.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
@@ -38,12 +39,13 @@ pub struct Scenario {
     /// request certificates.
     #[serde(default, skip_serializing_if = "is_default")]
     pub validators: bool,
-    /// Settings that apply to every node.
+    /// The workers, CPU speed, timeouts, memory limit and store of every simulated node.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub node: NodePlan,
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub link: LinkPlan,
-    /// The sessions and their clients. May be omitted if `expect` is not empty.
+    /// The sessions to simulate, each with its linear system and the client that opens it. May be
+    /// omitted if `expect` is not empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sessions: Vec<SessionPlan>,
     /// Faults to inject at fixed times.
@@ -73,7 +75,8 @@ pub struct Expectation {
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
     pub after: ScenarioDuration,
     pub by: ScenarioDuration,
-    /// If true, the event must not occur.
+    /// If true, the expectation is inverted: no matching line may appear in the trace between
+    /// `after` and `by`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub never: bool,
 }
@@ -106,7 +109,8 @@ pub struct NodePlan {
     pub store: Option<StorePlan>,
 }
 
-/// A node's store, shared by all nodes if there are several.
+/// Settings of the simulated store that persists sessions: when updates become durable, the write
+/// latency and the lease duration. All nodes share the store if there are several.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct StorePlan {
@@ -413,7 +417,7 @@ sessions:
 
     #[test]
     fn errors_name_the_invalid_field() {
-        check(("method: cg", "method: newton"), "session `grid`: expected one of jacobi");
+        check(("method: cg", "method: newton"), "session `grid`: `method`: expected one of jacobi");
         check(
             ("method: cg", "tolerance: 2"),
             "session `grid`: `tolerance` must be greater than 0 and less than 1",

@@ -62,8 +62,8 @@ pub enum ScenarioError {
     UnknownVersions { session: String },
     #[error("`link.latency_min` must not exceed `link.latency_max`")]
     Latency,
-    #[error("session `{session}`: {error}")]
-    Name { session: String, error: ParseNameError },
+    #[error("session `{session}`: `{field}`: {error}")]
+    Name { session: String, field: &'static str, error: ParseNameError },
     #[error("session `{session}`: {error}")]
     Option { session: String, error: OptionError },
 }

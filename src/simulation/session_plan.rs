@@ -17,7 +17,8 @@ use crate::simulation::scenario_error::ScenarioError;
 use crate::simulation::serde_defaults::{is_default, serialize_non_default};
 use crate::simulation::system_plan::SystemPlan;
 
-/// A session and the client that opens it and subscribes to it.
+/// A scenario's description of one session: its linear system, solver options, updates and memory
+/// faults, and the simulated client that opens it and subscribes to it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SessionPlan {
@@ -75,7 +76,7 @@ pub struct MemoryFaultPlan {
     pub target: FaultTargetPlan,
     #[serde(default)]
     pub row: usize,
-    /// Amount added to the value.
+    /// Amount that the memory fault adds to the corrupted entry of `x`, `A` or `b`.
     pub delta: f64,
 }
 
@@ -83,11 +84,12 @@ pub struct MemoryFaultPlan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultTargetPlan {
-    /// The row's entry of `x`.
+    /// The memory fault corrupts the given row's entry of `x`.
     Solution,
-    /// The row's first stored entry of `A`.
+    /// The memory fault corrupts the first stored entry of `A` in the given row.
     Matrix,
-    /// The row's entry of `b`, as if an accepted update had been lost.
+    /// The memory fault corrupts the given row's entry of `b`, as if an accepted update had been
+    /// lost.
     Cost,
 }
 
@@ -102,7 +104,8 @@ impl From<MemoryFaultPlan> for MemoryFault {
     }
 }
 
-/// The updates that a client sends, one at a time.
+/// The number, timing and size of the random updates to `A` and `b` that a simulated client sends
+/// to its session, one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CostsPlan {
@@ -143,8 +146,9 @@ pub struct CostsPlan {
 }
 
 impl CostsPlan {
-    /// Returns a random variant of this plan. Changes to `A` keep their magnitude, so that a system
-    /// becomes unsolvable only if the scenario asks for it.
+    /// Returns a copy of a simulated client's update settings with a random pace, burst length, hot
+    /// rows, stale updates and range of sizes. Changes to `A` keep their magnitude, so that a
+    /// system becomes unsolvable only if the scenario asks for it.
     pub(super) fn randomize(self, rng: &mut ChaCha8Rng) -> Self {
         let pace = 2_f64.powi(rng.random_range(-3..=1));
         let burst = if rng.random() { rng.random_range(2..=16) } else { self.burst };
@@ -199,11 +203,13 @@ pub struct ClientPlan {
 /// How long a session waits for its client to reconnect.
 const LINGER: std::time::Duration = std::time::Duration::from_secs(600);
 
-/// Maximum value of `costs.costs` and of `costs.entries`.
+/// Maximum number of changes to `b` (`costs.costs`), and of changes to `A` (`costs.entries`), that
+/// a scenario may put in one update.
 const MAX_EDITS: u32 = 100_000;
 const MAX_UPDATES: u64 = 1_000_000;
 
-/// Maximum value of `costs.decades`. A wider range could overflow.
+/// Maximum number of powers of ten over which a scenario may vary the size of its random changes
+/// (`costs.decades`). A wider range could overflow.
 const MAX_DECADES: f64 = 100.0;
 
 impl SessionPlan {
@@ -264,12 +270,17 @@ impl SessionPlan {
     /// # Errors
     /// Returns an error for the first invalid name or value.
     pub fn solve_options(&self) -> Result<Options, ScenarioError> {
-        let name_error = |error| ScenarioError::Name { session: self.name.clone(), error };
-        let preconditioner: Option<PreconditionerName> =
-            self.preconditioner.as_deref().map(str::parse).transpose().map_err(name_error)?;
+        let name_error =
+            |field, error| ScenarioError::Name { session: self.name.clone(), field, error };
+        let preconditioner: Option<PreconditionerName> = self
+            .preconditioner
+            .as_deref()
+            .map(str::parse)
+            .transpose()
+            .map_err(|error| name_error("preconditioner", error))?;
         let defaults = Options::default();
         let options = Options {
-            method: self.method.parse().map_err(name_error)?,
+            method: self.method.parse().map_err(|error| name_error("method", error))?,
             preconditioner,
             tolerance: self.tolerance(),
             update_tolerance: self.update_tolerance.unwrap_or(defaults.update_tolerance),
@@ -289,7 +300,8 @@ impl SessionPlan {
         self.tolerance.unwrap_or(Options::default().tolerance)
     }
 
-    /// Returns the stream options that the client requests.
+    /// Returns the streaming options with which a simulated client opens its session, such as the
+    /// verification interval, the time budget and whether the session stays live.
     pub fn stream_options(&self) -> StreamOptions {
         let defaults = StreamOptions::default();
         let interval = self.verification_interval.map(NonZeroU64::new);

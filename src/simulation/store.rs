@@ -42,9 +42,11 @@ struct Contents {
     commits: Vec<Commit>,
     latency: Duration,
     outages: BTreeMap<NodeId, Outage>,
-    /// Number of data losses. Each one breaks all connections to the store.
+    /// Number of times that an injected fault has made the simulated store lose recent writes or
+    /// all data. Each loss breaks all connections to the store.
     loss_count: u64,
-    /// Sessions with lost data that has not been rewritten.
+    /// Sessions whose data the simulated store has lost, and whose owner has not yet written it
+    /// again from memory.
     lost: BTreeMap<SessionId, Loss>,
     /// Sessions whose lost data can no longer be rewritten, usually because another process took
     /// them over first.
@@ -61,7 +63,8 @@ struct Contents {
 struct Loss {
     epoch: u64,
     owner: Writer,
-    /// Time of the first reply to the owner after the loss.
+    /// Time at which the simulated store first replied to the session's owner after losing its
+    /// data. The owner's deadline for rewriting the data counts from then.
     first_reply_at: Option<Moment>,
 }
 
@@ -81,7 +84,8 @@ struct Lease {
     sessions: usize,
 }
 
-/// One process of a node.
+/// Identifies a writer to the simulated store by its node and process number, so that writes from
+/// before a crash or restart can be rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Writer {
     node: NodeId,
@@ -89,7 +93,8 @@ struct Writer {
 }
 
 impl Writer {
-    /// Returns a key that is unique to this process.
+    /// Returns a fake public key, made of the node ID and the process number, that identifies this
+    /// simulated process to other nodes.
     fn key(self) -> PublicKey {
         let mut key = [0; 32];
         key[..2].copy_from_slice(&self.node.0.to_be_bytes());
@@ -98,12 +103,14 @@ impl Writer {
     }
 }
 
-/// The owner recorded for a released session.
+/// Placeholder owner that the simulated store records for a session that its node has released, so
+/// that any node may take it over.
 const NO_OWNER: Writer = Writer { node: NodeId(u16::MAX), process: 0 };
 
 #[derive(Debug, Clone)]
 struct SessionEntry {
-    /// The fencing token.
+    /// The session's fencing token: it increases each time a process restores or takes over the
+    /// session, and writes with a lower one are rejected.
     epoch: u64,
     owner: Writer,
     /// Number of writes to the session in its current epoch.
@@ -111,7 +118,8 @@ struct SessionEntry {
     snapshot: Arc<Vec<u8>>,
     updates: BTreeMap<u64, Arc<Vec<u8>>>,
     has_ended: bool,
-    /// Whether an injected fault has corrupted one of the records.
+    /// Whether an injected fault has corrupted the session's stored checkpoint or one of its update
+    /// records.
     is_damaged: bool,
 }
 
@@ -119,22 +127,26 @@ struct SessionEntry {
 struct Commit {
     node: NodeId,
     completes_at: Moment,
-    /// The entries that the commit overwrote, for rollback.
+    /// The stored state of each session before this commit wrote to it, so that a simulated crash
+    /// or data loss can roll the commit back.
     undo: Vec<(SessionId, Option<SessionEntry>)>,
-    /// The data losses that the commit repaired.
+    /// The sessions whose lost data this commit rewrote. They count as lost again if a crash rolls
+    /// the commit back.
     repaired: BTreeMap<SessionId, Loss>,
 }
 
-/// A kind of corruption of a stored record.
+/// How an injected fault corrupts a record in the simulated store: by flipping a bit or by
+/// truncating it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
-    /// One bit is flipped.
+    /// One randomly chosen bit of a stored record is flipped.
     BitFlip,
     /// The end of the record is cut off.
     Truncation,
 }
 
-/// One process's connection to the store.
+/// One node process's connection to the simulated store. Implements `Storage`, and tracks the
+/// sessions that the process owns.
 #[derive(Debug)]
 pub struct MountedStore {
     store: Store,
@@ -161,7 +173,7 @@ fn node_address(node: NodeId) -> NodeAddress {
     NodeAddress { socket: socket_address(node), is_encrypted: false }
 }
 
-/// Returns the node that has `address`.
+/// Returns the simulated node whose made-up socket address is `address`, if any.
 pub fn node_at(address: SocketAddr) -> Option<NodeId> {
     (0..=u16::from(u8::MAX)).map(NodeId).find(|node| socket_address(*node) == address)
 }
@@ -188,7 +200,8 @@ impl Store {
         })))
     }
 
-    /// Returns the lease duration if the store is shared.
+    /// Returns how long a node's lease in the simulated store lasts without renewal, or `None` if
+    /// the store is a single node's local disk.
     pub fn lease(&self) -> Option<Duration> {
         self.contents().lease
     }
@@ -228,7 +241,8 @@ impl Store {
         self.contents().sessions.get(&session).map(|entry| entry.epoch)
     }
 
-    /// Returns the start of `node`'s current outage, if any.
+    /// Returns the time since which an injected fault has kept `node` from reaching the simulated
+    /// store, or `None` if it can reach it.
     pub fn unreachable_since(&self, node: NodeId) -> Option<Moment> {
         let contents = self.contents();
         let outage = contents.outages.get(&node)?;
@@ -263,7 +277,8 @@ impl Store {
         contents.loss_count += 1;
     }
 
-    /// Discards all data.
+    /// Erases all sessions, leases and rosters from the simulated store, like a restart of Redis
+    /// without persistence.
     pub fn lose_all(&self) {
         let mut contents = self.contents();
         let sessions: Vec<SessionId> = contents.sessions.keys().copied().collect();
@@ -487,7 +502,8 @@ impl Contents {
 }
 
 impl MountedStore {
-    /// Returns the key that the process publishes in its lease.
+    /// Returns the public key that identifies this simulated process to other nodes, which read it
+    /// from its lease in the store.
     pub fn key(&self) -> PublicKey {
         self.writer.key()
     }

@@ -20,8 +20,8 @@ use crate::simulation::scenario::Expectation;
 /// Length of a session ID in text form.
 const SESSION_ID_LENGTH: usize = 36;
 
-/// The handle through which a run writes its trace. Clones share state. The lock is never
-/// contended, because a run is single-threaded.
+/// The handle through which a simulation logs node events, received frames and injected faults, in
+/// order. Clones share state. The lock is never contended, because a run is single-threaded.
 #[derive(Debug, Clone, Default)]
 pub struct Trace {
     inner: Arc<Mutex<Inner>>,
@@ -30,11 +30,12 @@ pub struct Trace {
 #[derive(Debug, Default)]
 struct Inner {
     log: TraceLog,
-    /// The report builder, present if a report was requested.
+    /// Collects the data for the simulation's HTML report. `None` unless a report was requested.
     report: Option<Box<ReportBuilder>>,
 }
 
-/// The entries of a run's trace. The text form is rendered on first use.
+/// The ordered log of a simulation run: node events, frames that clients received, client actions
+/// and injected faults. The text form is rendered on first use.
 #[derive(Clone, Default)]
 pub struct TraceLog {
     entries: Vec<TraceEntry>,
@@ -42,14 +43,17 @@ pub struct TraceLog {
     text: OnceLock<String>,
 }
 
-/// One entry of a trace.
+/// One line of a simulation's log: an event in a node, a frame that a client received, or a note on
+/// a client action or injected fault.
 #[derive(Debug, Clone)]
 pub enum TraceEntry {
-    /// An event recorded by an actor.
+    /// An event that an actor of a simulated node recorded, such as a session opening or ending,
+    /// with its time and node.
     Event(Record),
     /// A frame received by a client. A long `x` is omitted.
     Frame { at: Moment, source: String, frame: Arc<Frame> },
-    /// A client action or an injected fault.
+    /// A free-form line in the simulation's log that describes a client action or an injected
+    /// fault.
     Note { at: Moment, source: String, message: String },
 }
 
@@ -79,19 +83,21 @@ fn without_entries(frame: &Frame) -> Frame {
 }
 
 impl Trace {
-    /// Creates a trace that also collects report data.
+    /// Creates an empty simulation log that also collects the data for the HTML report.
     pub fn with_report_builder() -> Self {
         let trace = Self::default();
         trace.with(|inner| inner.report = Some(Box::default()));
         trace
     }
 
-    /// Calls `write` on the report builder, if a report was requested.
+    /// Calls `write` on the collector of data for the simulation's HTML report. Does nothing if no
+    /// report was requested.
     pub fn with_report(&self, write: impl FnOnce(&mut ReportBuilder)) {
         self.with(|inner| inner.report.as_deref_mut().map(write));
     }
 
-    /// Takes the report data collected up to `now`, if a report was requested.
+    /// Finishes and returns the data collected up to `now` for the simulation's HTML report, or
+    /// `None` if no report was requested.
     pub fn take_report(&self, now: Moment) -> Option<ReportData> {
         let from = Moment::default();
         self.with(|inner| {
@@ -104,13 +110,15 @@ impl Trace {
         self.with(|inner| inner.log.names.insert(session, name.to_owned()));
     }
 
-    /// Appends a free-form message from `source`.
+    /// Appends a free-form `message` to the simulation's log, attributed to `source`, such as a
+    /// client or node.
     pub fn log(&self, at: Moment, source: &str, message: impl Into<String>) {
         let entry = TraceEntry::Note { at, source: source.to_owned(), message: message.into() };
         self.with(|inner| inner.log.entries.push(entry));
     }
 
-    /// Appends a frame that a client received.
+    /// Appends a frame that a client received to the simulation's log, without its entries of `x`
+    /// if there are many.
     pub fn log_frame(&self, at: Moment, source: &str, frame: &Arc<Frame>) {
         let frame = match entry_count(frame) > MAX_TRACED_ENTRIES {
             true => Arc::new(without_entries(frame)),
@@ -131,7 +139,8 @@ impl Trace {
         self.with(|inner| inner.log.entries.iter().rev().find_map(acceptor))
     }
 
-    /// Takes the entries logged so far. Later entries are not part of the result.
+    /// Removes and returns everything that the simulation has logged so far. Later entries are not
+    /// part of the result.
     pub fn finish(&self) -> TraceLog {
         self.with(|inner| std::mem::take(&mut inner.log))
     }
@@ -150,7 +159,8 @@ impl TraceEntry {
         }
     }
 
-    /// Returns the entry's source and message, with session IDs not yet replaced by names.
+    /// Returns the two text columns of a simulation log line: who logged it (such as a node or
+    /// client) and what happened, with session IDs not yet replaced by names.
     fn source_and_message(&self) -> (String, String) {
         match self {
             Self::Event(record) => (record.node.to_string(), record.event.to_string()),
@@ -181,7 +191,8 @@ impl Deref for TraceLog {
 }
 
 impl TraceLog {
-    /// Returns all entries in order.
+    /// Returns the node events, received frames and notes of a simulation run, in the order in
+    /// which they were logged.
     pub fn entries(&self) -> &[TraceEntry] {
         &self.entries
     }
@@ -220,7 +231,8 @@ impl TraceLog {
             .any(|epoch| self.epochs(session).filter(|other| *other == epoch).count() > 1)
     }
 
-    /// Returns a session's epochs in the order in which they started.
+    /// Returns a session's epoch numbers as the simulation logged them: 0, followed by the epoch
+    /// that each restore started.
     fn epochs(&self, target: SessionId) -> impl Iterator<Item = u64> {
         let restored = self.entries.iter().filter_map(move |entry| match entry {
             TraceEntry::Event(Record {
@@ -236,7 +248,9 @@ impl TraceLog {
         self.entries.iter().filter(move |entry| self.session(entry) == Some(session))
     }
 
-    /// Describes how the trace fails to meet `expected`, or returns `None` if it meets it.
+    /// Checks a scenario's expectation that an event does (or never does) appear in the
+    /// simulation's log within a time window. Returns a message about the missing or forbidden
+    /// event, or `None` if the expectation is met.
     pub fn check_expectation(&self, expected: &Expectation) -> Option<String> {
         let Expectation { source, event, after, by, never } = expected;
         let is_match = |entry: &&TraceEntry| {

@@ -13,7 +13,8 @@ use crate::session::messages::{SessionError, UpdateVerdicts};
 use crate::session::solve::UpdateVerdict;
 use crate::simulation::findings::CheckFailure;
 
-/// The unkeyed updates that a client has sent to one session.
+/// Tracks the outcomes of the updates that a simulated client has sent to one session without an
+/// idempotency key, to check that none is applied twice or wrongly lost.
 #[derive(Debug)]
 pub struct UnkeyedUpdates {
     /// Number of unknowns.
@@ -21,7 +22,8 @@ pub struct UnkeyedUpdates {
     outcomes: Vec<Outcome>,
 }
 
-/// The outcome of an update, as reported to its sender.
+/// What the sender of an update without an idempotency key learned: that it was accepted (in which
+/// epoch, and whether durably), that it was rejected, or nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Accepted { epoch: u64, is_durable: bool },
@@ -34,14 +36,16 @@ impl UnkeyedUpdates {
         Self { order, outcomes: vec![] }
     }
 
-    /// Returns the next update to send.
+    /// Returns the next update to send without an idempotency key, which adds 1 to one entry of
+    /// `b`, cycling through the rows.
     pub fn next_update(&self) -> Update {
         let mut update = Update::default();
         update.edit_rhs(self.outcomes.len() % self.order, Change::Add(1.0), None);
         update
     }
 
-    /// Records the response to the last update, or `None` if there was no response.
+    /// Records whether the update just sent without an idempotency key was accepted, was rejected
+    /// or has an unknown outcome. `result` is `None` if there was no response.
     pub fn record(&mut self, result: Option<&Result<UpdateVerdicts, SessionError>>) {
         self.outcomes.push(match result {
             Some(Ok(response)) => match response.verdicts[0] {

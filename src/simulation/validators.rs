@@ -19,7 +19,8 @@ use crate::simulation::byzantine::Adversary;
 use crate::simulation::scenario::Scenario;
 use crate::simulation::trace::Trace;
 
-/// The validators of a run. Each has the same name as its node.
+/// The signing keys and ledger disks of a simulation's validators, with the checker of their votes
+/// and the controller of the Byzantine ones. Each validator has the same name as its node.
 pub struct SimulatedValidators {
     pub auditor: Auditor,
     pub adversary: Arc<Adversary>,
@@ -28,7 +29,8 @@ pub struct SimulatedValidators {
     disks: BTreeMap<NodeId, Arc<Mutex<Vec<u8>>>>,
 }
 
-/// One process's view of a ledger disk. Writes that were not synced are lost in a crash.
+/// One process's view of the simulated disk on which a validator records what it has signed. Writes
+/// that were not synced are lost in a crash.
 #[derive(Debug)]
 struct MountedDisk {
     synced: Arc<Mutex<Vec<u8>>>,

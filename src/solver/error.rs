@@ -24,14 +24,16 @@ struct Details {
     undetermined: Vec<Undetermined>,
 }
 
-/// The category of an [`Error`].
+/// The category of a solver [`Error`], such as invalid input, an unsuitable method, a singular
+/// matrix or a failure to converge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
     /// `A` or `b` has invalid dimensions, indices or values.
     InvalidSystem,
     /// An option is out of range, or the initial guess is malformed.
     InvalidOptions,
-    /// An edit is invalid, so the whole update was rejected.
+    /// An edit of an entry of `A` or `b` is invalid, so the whole update that contains it was
+    /// rejected.
     InvalidUpdate,
     /// The requested method cannot be used with this matrix.
     UnsuitableMethod,
@@ -59,14 +61,16 @@ pub enum ErrorKind {
     MemoryBudget,
     /// The stored system was corrupted in memory.
     Corrupted,
-    /// The [`CancelToken`](crate::CancelToken) was cancelled.
+    /// The solve was interrupted because its [`CancelToken`](crate::CancelToken) was cancelled.
     Cancelled,
-    /// A background setup job that the caller was running was lost.
+    /// A setup job, such as a factorization, that the caller was running in the background ended
+    /// without delivering a result.
     Internal,
 }
 
 impl StopReason {
-    /// Returns the code of the corresponding [`ErrorKind`].
+    /// Returns the stable error code, such as `max_iterations`, of the [`ErrorKind`] that
+    /// corresponds to this reason for stopping a solve.
     #[cfg(test)]
     pub(crate) fn code(&self) -> &'static str {
         ErrorKind::from_stop_reason(self).code()
@@ -115,7 +119,8 @@ impl ErrorKind {
     }
 }
 
-/// The typed details of an [`Error`].
+/// The cause of a solver [`Error`] as structured data: an invalid system or update, or why a solve
+/// was rejected, stopped or cancelled.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Diagnosis {
     /// The validation errors in `A` and `b`. Never empty.
@@ -128,16 +133,19 @@ pub enum Diagnosis {
     /// accepts updates.
     #[error(transparent)]
     NotLive(LiveStartError),
-    /// The errors for the edits that cannot be applied. Never empty.
+    /// An update was rejected. Lists why each of its invalid edits of `A` or `b` cannot be applied.
+    /// Never empty.
     #[error("invalid update: {}", join_errors(.0))]
     Update(Vec<UpdateError>),
     /// The initial solve stopped without converging.
     #[error(transparent)]
     Stopped(StopReason),
-    /// No strategy can solve the current version of a live system.
+    /// None of the incremental solver's strategies can solve `A x = b` as it stands after the
+    /// latest update.
     #[error(transparent)]
     Stuck(StrategyError),
-    /// The solve was cancelled.
+    /// The caller interrupted the solve through its cancel token. It can be resumed after the token
+    /// is reset.
     #[error(
         "the solve was cancelled; to resume it, call `CancelToken::reset` and continue solving"
     )]
@@ -149,7 +157,8 @@ fn join_errors(errors: &[impl ToString]) -> String {
 }
 
 impl Error {
-    /// Returns the category of the error.
+    /// Returns the category of the error, such as invalid input or a singular matrix, for callers
+    /// to match on.
     pub fn kind(&self) -> ErrorKind {
         match self.diagnosis() {
             Diagnosis::System(_) | Diagnosis::NotLive(_) => ErrorKind::InvalidSystem,
@@ -180,8 +189,8 @@ impl Error {
         &self.0.undetermined
     }
 
-    /// Returns the typed details, for callers such as language bindings that need more than the
-    /// kind and the message.
+    /// Returns the cause of the error as structured data, for callers such as language bindings
+    /// that need more than the kind and the message.
     pub fn diagnosis(&self) -> &Diagnosis {
         &self.0.diagnosis
     }

@@ -40,9 +40,11 @@ pub(crate) enum Phase {
     Live(Box<LiveSolve>),
 }
 
-/// The current phase of a solver, and the settings needed for the transition to the live phase.
+/// Holds a solver's current phase, either the initial solve from scratch or the live solve that
+/// accepts updates, and the settings needed to move from the first to the second.
 pub(crate) struct Phases {
-    /// `None` only during the transition to the live phase.
+    /// The solver's active phase: the initial solve from scratch, or the live solve that accepts
+    /// updates. `None` only during the transition between them.
     current: Option<Phase>,
     pub mode: Mode,
     /// The version of the system before its first update.
@@ -87,7 +89,8 @@ impl Phases {
         self.current.expect("the phase is only absent inside `go_live`")
     }
 
-    /// Enters the live phase if necessary, and returns the live solve. The transition takes O(nnz).
+    /// Converts the initial solve from scratch into a live solve, which accepts updates, unless
+    /// that is already done, and returns it. The conversion takes O(nnz).
     pub fn go_live(&mut self) -> Result<&mut LiveSolve, Error> {
         if let Phase::Cold(cold) = self.get() {
             LiveState::check_supported(cold).map_err(Diagnosis::NotLive)?;
@@ -124,7 +127,8 @@ impl Phases {
         }
     }
 
-    /// Returns whether the next step of a cold solve detaches a setup as a background job.
+    /// Returns whether the next step of the initial solve hands a long setup, such as a
+    /// factorization, to the caller to run in the background.
     pub fn will_detach(&self) -> bool {
         let Phase::Cold(cold) = self.get() else { return false };
         let is_long = |work| planner::is_background(timer::modeled_time(work), work);
@@ -234,7 +238,7 @@ fn time_step(step: Step, predicted: Work, timer: &mut dyn Timer) -> StepReport {
     }
 }
 
-/// Returns the work of copying the system.
+/// Returns the cost of copying `A` and `b`, counted as one unit per stored entry.
 fn copy_work(cold: &ColdSolve) -> Work {
     let system = cold.system();
     Work { nonzeros: (system.nonzeros() + system.order()) as u64, flops: 0 }

@@ -69,7 +69,8 @@ impl Solution {
     }
 }
 
-/// The state of the solver after a call to [`Solver::step`].
+/// Whether `x` solves the current system after a call to [`Solver::step`], and whether the solver
+/// has work left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     /// `x` does not solve the current system yet.
@@ -338,7 +339,8 @@ impl Solver {
         self.phases.version()
     }
 
-    /// Returns the options in effect.
+    /// Returns the solver's settings, such as the requested method, the tolerances and the
+    /// iteration limit.
     pub fn options(&self) -> &Options {
         match self.phases.get() {
             Phase::Cold(cold) => cold.options(),

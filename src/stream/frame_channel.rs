@@ -29,8 +29,8 @@ pub struct ClientSocket(Arc<SocketState>);
 
 #[derive(Debug, Default)]
 struct SocketState {
-    /// Progress counter, incremented for every chunk that the socket accepts and every batch that
-    /// it takes.
+    /// Progress counter for detecting a stalled client, incremented for every chunk of bytes that
+    /// its socket accepts and every batch of frames that it dequeues.
     writes: AtomicU64,
     abort: Notify,
     is_aborted: AtomicBool,
@@ -80,7 +80,8 @@ pub struct FrameReceiver {
     resumption: Option<Box<Resumption>>,
 }
 
-/// The position and callback needed to resume an interrupted stream.
+/// What is needed to resume a subscriber's stream after its session moves or is evicted: the
+/// position that it has reached, and a callback that resubscribes it.
 struct Resumption {
     position: StreamPosition,
     resume: Box<dyn Fn(StreamPosition, FrameSender) + Send + Sync>,
@@ -110,7 +111,7 @@ struct State {
     queue: OutboundQueue,
     /// Wakes the socket's task when it is waiting on an empty queue.
     receiver_waker: Option<Waker>,
-    /// Whether the socket's task is still writing the last batch.
+    /// Whether the socket's task is still writing the last dequeued batch of frames to the client.
     is_writing: bool,
     is_closed: bool,
     is_receiver_dropped: bool,
@@ -128,7 +129,8 @@ struct State {
     sender_waker: Option<Waker>,
 }
 
-/// Creates the two halves of a frame channel for a stream on `socket`.
+/// Creates the sender and receiver of a queue that carries a session's frames to one subscriber on
+/// `socket`.
 pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
     let state = State {
         queue: OutboundQueue::new(PartialXLimit::All),
@@ -251,7 +253,8 @@ impl Drop for FrameSender {
 }
 
 impl SubscriberMonitor {
-    /// Returns a counter that increases whenever the socket takes a batch or accepts a chunk.
+    /// Returns a counter that increases whenever the client's socket dequeues frames or accepts
+    /// bytes, so that a stalled client can be detected.
     pub fn write_count(&self) -> u64 {
         self.socket.0.writes.load(Ordering::Relaxed)
     }
@@ -268,7 +271,8 @@ impl SubscriberMonitor {
         self.channel.state().is_interrupted
     }
 
-    /// Returns the number of frames replaced by conflation so far.
+    /// Returns the number of frames that were merged into later ones so far because the subscriber
+    /// was slow.
     pub fn conflated(&self) -> u64 {
         self.channel.state().conflated
     }
@@ -296,7 +300,8 @@ impl SubscriberMonitor {
 }
 
 impl FrameReceiver {
-    /// Attaches a permit that is released when the receiver is dropped.
+    /// Attaches the stream's permit under the limit on concurrent streams, so that it is released
+    /// when the receiver is dropped.
     pub fn with_permit(mut self, permit: OwnedSemaphorePermit) -> Self {
         self._permit = Some(permit);
         self
@@ -337,13 +342,14 @@ impl FrameReceiver {
         .await
     }
 
-    /// Returns the next batch, or `None` after the `end` frame or once the session is gone. Cancel
-    /// safe.
+    /// Waits for the next batch of frames to write to the subscriber. Returns `None` after the
+    /// `end` frame or once the session is gone. Cancel safe.
     pub async fn next(&mut self) -> Option<FrameBatch> {
         poll_fn(|context| self.poll_next(context)).await
     }
 
-    /// Polls for the next batch like [`next`](Self::next), for use in response bodies.
+    /// Polls for the subscriber's next batch of frames like [`next`](Self::next), for use in HTTP
+    /// response bodies.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<FrameBatch>> {
         while !self.ended {
             let mut batch = ready!(self.poll_channel(context));

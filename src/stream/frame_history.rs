@@ -9,12 +9,13 @@ use std::sync::Arc;
 use crate::ids::FrameSequence;
 use crate::protocol::published_frames::PublishedFrames;
 
-/// The most recent frames of a session, contiguous, grouped as they were published, and bounded in
-/// bytes.
+/// A session's most recent frames, stored for replay to subscribers that reconnect. They are
+/// contiguous, grouped as they were published, and bounded in bytes.
 #[derive(Debug)]
 pub struct FrameHistory {
     published: VecDeque<Arc<PublishedFrames>>,
-    /// Number of trailing groups that may still cache rendered text.
+    /// Number of the newest groups of frames in the replay history that may still cache their
+    /// serialized text.
     rendered_count: usize,
     frames: usize,
     bytes: usize,
@@ -42,7 +43,8 @@ impl FrameHistory {
         }
     }
 
-    /// Frees the rendered text of groups that no subscriber still references.
+    /// Frees the cached serialized text of those groups of frames that no subscriber still
+    /// references.
     fn release_texts(&mut self) {
         let len = self.published.len();
         let from = len.saturating_sub(self.rendered_count);

@@ -18,15 +18,17 @@ use crate::protocol::frame::{
 use crate::protocol::published_frames::PublishedFrames;
 use crate::stream::pending_entries::PendingEntries;
 
-/// Number of queued conflatable frames at which conflation starts.
+/// Number of progress frames queued for a slow subscriber at which newer ones start to be merged
+/// (conflated) instead of queued.
 const MAX_CONFLATABLE: usize = 256;
 /// Number of queued entries of `x` at which conflation starts (about 5 MB). A single iteration
 /// update may exceed it.
 const MAX_ENTRIES: usize = 1 << 18;
-/// Number of frames at which a batch is complete. Published groups are not split, so the last one
-/// may overshoot.
+/// Number of frames at which a batch for one socket write is complete. Frames that were published
+/// together are not split, so a batch may overshoot.
 const MAX_BATCH_FRAMES: usize = 128;
-/// Number of entries of `x` at which a batch is complete. The last group may overshoot.
+/// Number of entries of `x` at which a batch of frames for one socket write is complete. The last
+/// group of frames may overshoot.
 const MAX_BATCH_ENTRIES: usize = 1 << 16;
 
 /// A non-empty run of frames, in order, that is handed to the socket at once.
@@ -57,7 +59,8 @@ impl FrameBatch {
     }
 }
 
-/// A FIFO queue of frames that conflates at its tail.
+/// The FIFO queue of frames that wait to be written to one subscriber. When it is full, the newest
+/// progress frames are merged (conflated) to bound its size.
 ///
 /// A published group that needs no conflation is queued intact, so its rendered text is shared with
 /// other subscribers.
@@ -66,7 +69,8 @@ pub struct OutboundQueue {
     /// Frames replayed from the session's history. They are sent first and never conflated.
     missed: VecDeque<Arc<PublishedFrames>>,
     queue: VecDeque<Arc<PublishedFrames>>,
-    /// Frames that follow `queue` and are not part of a shared group.
+    /// Frames to send after those in `queue`, held individually because they are not part of a
+    /// group shared with other subscribers.
     private: Vec<Arc<Frame>>,
     /// The newest iteration update, which a later one may still replace. Its entries of `x` are
     /// selected from `pending` when it is dequeued or another frame follows it.
@@ -131,7 +135,8 @@ impl OutboundQueue {
         published.frames().iter().map(|frame| u64::from(self.push_one(frame))).sum()
     }
 
-    /// Appends a frame and returns whether it replaced an earlier one.
+    /// Queues one frame for the subscriber, and returns whether it was conflated with an earlier
+    /// one because the queue is full.
     fn push_one(&mut self, frame: &Arc<Frame>) -> bool {
         match &frame.body {
             FrameBody::IterationUpdate(update) => self.push_update(frame, update),
@@ -268,7 +273,8 @@ impl OutboundQueue {
     }
 }
 
-/// Returns the `skipped` count of an iteration update, or `None` for any other frame.
+/// Returns how many earlier iteration updates were conflated into this frame, or `None` if it is
+/// not an iteration update.
 fn skipped(frame: &Frame) -> Option<u64> {
     match &frame.body {
         FrameBody::IterationUpdate(update) => Some(update.skipped),

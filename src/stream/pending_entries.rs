@@ -23,7 +23,8 @@ pub enum PendingEntries {
     Limited(LimitedEntries),
 }
 
-/// Pending entries of a stream whose iteration updates carry only the `limit` largest changes.
+/// The changed entries of `x` that a slow subscriber has yet to receive, when each iteration update
+/// carries only the `limit` largest changes.
 #[derive(Debug)]
 pub struct LimitedEntries {
     limit: usize,
@@ -38,7 +39,7 @@ pub struct LimitedEntries {
 #[derive(Debug, Clone, Copy)]
 struct PendingEntry {
     value: f64,
-    /// The value last sent to the subscriber.
+    /// The value of this entry of `x` that was last sent to the subscriber.
     before: f64,
 }
 
@@ -50,7 +51,8 @@ impl PendingEntries {
         }
     }
 
-    /// Returns whether the subscriber has been sent every change.
+    /// Returns whether the subscriber has been sent every changed entry of `x`, with none pending
+    /// or dropped.
     pub fn is_in_sync(&self) -> bool {
         match self {
             Self::All(entries) => entries.indices.is_empty(),
@@ -69,8 +71,8 @@ impl PendingEntries {
         }
     }
 
-    /// Removes and returns the entries for the next iteration update. O(k log m) for k of m pending
-    /// entries.
+    /// Removes and returns the unsent entries of `x` that go into the subscriber's next iteration
+    /// update. O(k log m) for k of m pending entries.
     pub fn take(&mut self) -> XPartial {
         match self {
             Self::All(entries) => std::mem::take(entries),
@@ -78,7 +80,8 @@ impl PendingEntries {
         }
     }
 
-    /// Returns the number of entries that the next iteration update will carry.
+    /// Returns the number of unsent entries of `x` that the subscriber's next iteration update will
+    /// carry.
     pub fn next_count(&self) -> usize {
         match self {
             Self::All(entries) => entries.indices.len(),
@@ -86,8 +89,8 @@ impl PendingEntries {
         }
     }
 
-    /// Returns the number of pending entries plus the number of dropped changes, which are never
-    /// resent.
+    /// Returns the number of changed entries of `x` that the subscriber has not been sent: those
+    /// still pending, plus dropped changes, which are never resent.
     pub fn withheld(&self) -> u64 {
         match self {
             Self::All(entries) => entries.indices.len() as u64,
@@ -140,8 +143,8 @@ impl LimitedEntries {
         Some(older)
     }
 
-    /// Removes and returns the `limit` largest changes. Ties go to the lower index, for
-    /// determinism.
+    /// Removes and returns the `limit` unsent entries of `x` that changed most. Ties go to the
+    /// lower index, for determinism.
     fn take_largest(&mut self) -> XPartial {
         let count = self.limit.min(self.by_change.len());
         let mut indices: Vec<u32> =

@@ -6,7 +6,8 @@ use crate::protocol::frame::{End, EndReason, Frame, FrameBody};
 use crate::protocol::timestamp::Timestamp;
 use crate::stream::outbound_queue::FrameBatch;
 
-/// A summary of the frames that a subscriber has received.
+/// How far a subscriber has read in a session's stream, so that the stream can be resumed or ended:
+/// the next sequence number, and the last version and residual seen.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct StreamPosition {
     /// Sequence number of the next expected frame; `None` before the first frame.
@@ -24,7 +25,8 @@ impl StreamPosition {
         Self { next, ..Self::default() }
     }
 
-    /// Advances the position past `batch`.
+    /// Records that the subscriber has received the frames in `batch`, updating its next sequence
+    /// number and the last residual seen.
     pub fn advance(&mut self, batch: &FrameBatch) {
         let latest_first = || batch.0.iter().rev().flat_map(|it| it.frames().iter().rev());
         if let Some(last) = latest_first().next() {

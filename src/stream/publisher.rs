@@ -23,7 +23,8 @@ use crate::stream::frame_history::FrameHistory;
 /// changes, but a live session can have any number, so the oldest are dropped.
 const MAX_RETAINED_FRAMES: usize = 256;
 
-/// The frame stream of one session and its subscribers.
+/// Numbers one session's frames, sends them to all of its subscribers, and stores those needed by
+/// subscribers that join late or reconnect.
 pub struct Publisher {
     session: SessionId,
     environment: Environment,
@@ -46,7 +47,8 @@ struct Subscriber {
     is_starved: Cell<bool>,
 }
 
-/// How a new subscriber was brought up to date.
+/// How a new subscriber was brought up to date with a session's stream: from its current state, by
+/// replaying all missed frames, or with a gap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CatchUp {
     /// The subscriber received the retained frames and the last iteration update, or every frame
@@ -320,7 +322,8 @@ fn is_transient(body: &FrameBody) -> bool {
     )
 }
 
-/// Returns whether a frame must be retained for late subscribers.
+/// Returns whether a frame must be stored for subscribers that join late, as setups, solutions and
+/// errors are, but progress updates and heartbeats are not.
 fn is_retained(body: &FrameBody) -> bool {
     match body {
         FrameBody::SessionOpened(_)

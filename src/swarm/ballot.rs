@@ -11,23 +11,27 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::swarm::evidence::Evidence;
 use crate::swarm::validator_message::{DeclineReason, Proposal, ValidatorReply};
 
-/// The tally of validator votes on one proposal.
+/// Counts the validators' signed votes on one proposed solution, and builds the certificate once a
+/// quorum has confirmed it.
 pub struct Ballot {
     proposal: Arc<Proposal>,
     quorum: usize,
     results: Vec<ValidatorReport>,
     confirmations: Vec<Vote>,
-    /// Validly signed votes that do not confirm the proposed statement.
+    /// Validly signed validator votes that refute the proposed solution or concern a different
+    /// statement. They become evidence if a quorum confirms the solution.
     objections: Vec<Vote>,
     counts_signer_twice: bool,
 }
 
-/// The result of requesting one validator's vote.
+/// The result of asking one validator to vote on a proposed solution: its reply, if it was
+/// reachable, and whether it first had to be sent a copy of the system.
 #[derive(Debug)]
 pub struct ValidatorResult {
-    /// Index in the validator list.
+    /// The position, in the cluster's validator list, of the validator that was asked to vote.
     pub validator: usize,
-    /// `None` if the validator is unreachable.
+    /// The validator's vote on the proposed solution or its reason for declining; `None` if it is
+    /// unreachable.
     pub reply: Option<ValidatorReply>,
     pub replica_fetched: bool,
 }

@@ -6,18 +6,22 @@
 
 use bytes::{Buf, BytesMut};
 
-/// Maximum payload of a chunk. A larger message is a long message and is split.
+/// Maximum payload of one chunk, the unit of framing on a connection between nodes. A larger
+/// message is called long and is split into several chunks.
 pub const MAX_CHUNK_BYTES: usize = 64 << 10;
-/// Maximum message size, enough for a solution with 100 million unknowns.
+/// Maximum size of one message between cluster nodes, enough for a solution with 100 million
+/// unknowns.
 pub const MAX_MESSAGE_BYTES: usize = 1 << 30;
 const HEADER_BYTES: usize = 4;
 
-/// The type byte of a chunk header.
+/// The header byte that says what a chunk on a connection between nodes contains: a whole message,
+/// a part or the last part of a split message, or a ping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChunkKind {
-    /// A complete short message.
+    /// A chunk that holds an entire message between nodes, one small enough not to be split.
     Whole = 0,
-    /// Any chunk of a long message except the last.
+    /// A chunk that holds a piece, other than the last, of a message between nodes that is too
+    /// large for one chunk.
     Part = 1,
     LastPart = 2,
     /// A keepalive with no payload.

@@ -32,13 +32,15 @@ use crate::swarm::message::{Message, VERSION};
 
 /// Maximum number of short (single-chunk) messages in the send queue, which take at most 16 MiB.
 const MAX_QUEUED_MESSAGES: usize = 256;
-/// Maximum number of concurrent calls per connection.
+/// Maximum number of requests and streams that may be in progress at once on one connection between
+/// two nodes.
 pub const MAX_OPEN_CALLS: usize = 1 << 16;
 /// Number of keepalive pings per idle timeout, which is the longer of the two nodes' lease
 /// durations.
 pub const PINGS_PER_LEASE: u32 = 3;
 
-/// The reason why a connection closed or a message could not be sent.
+/// Why a connection between two cluster nodes failed or closed, or a message could not be sent on
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
     #[error("connection refused; check that the peer is running")]
@@ -84,7 +86,8 @@ impl From<io::Error> for LinkError {
     }
 }
 
-/// State shared by all of a node's connections to its peers.
+/// What all of a node's connections to other nodes share: its environment, its lease duration and
+/// the counts of rejected connections.
 #[derive(Debug)]
 pub struct LinkContext {
     pub environment: Environment,
@@ -151,7 +154,8 @@ impl LinkContext {
     }
 }
 
-/// A byte stream that has completed the handshake.
+/// A connection to another node after the two have exchanged protocol versions and agreed on an
+/// idle timeout.
 pub struct EstablishedStream {
     /// The peer's protocol version.
     pub version: u32,
@@ -159,7 +163,8 @@ pub struct EstablishedStream {
     idle_timeout: Duration,
 }
 
-/// The sending half of a connection. It can be cloned and used from any thread.
+/// A handle for queuing messages to send to another node on one connection, with backpressure. It
+/// can be cloned and used from any thread.
 #[derive(Debug, Clone)]
 pub struct Outbox {
     context: Arc<LinkContext>,
@@ -215,7 +220,8 @@ impl Outbox {
     }
 }
 
-/// A connection's send queue. Nothing is sent until [`run`](Self::run) is called.
+/// The driver of one connection between nodes, which owns the queue of outgoing messages. Nothing
+/// is sent or received until [`run`](Self::run) is called.
 #[derive(Debug)]
 pub struct Connection {
     outbox: Outbox,

@@ -41,22 +41,24 @@ use crate::swarm::evidence::Evidence;
 use crate::swarm::validator_link::{CallValidator, Round, ValidatorLink, ValidatorReplied};
 use crate::swarm::validator_message::{Proposal, UpdateBatch};
 
-/// Delay between the end of a routine ballot (one that no client has requested) and the start of
-/// the next.
+/// Pause between the end of one routine ballot (a validator vote on a session's solution that no
+/// client has requested) and the start of the next.
 const BALLOT_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum time for which updates are batched. A batch is sent earlier if it reaches
-/// `MAX_BATCH_EDITS`.
+/// Maximum time for which a session's accepted updates are collected before they are sent to the
+/// validators. They are sent earlier if they reach `MAX_BATCH_EDITS`.
 const BATCH_WINDOW: Duration = Duration::from_millis(50);
 const MAX_BATCH_EDITS: usize = 1 << 13;
-/// Maximum number of waiting clients that sent no nonce. The limit for clients with a nonce is
-/// lower, because each of their ballots may retain a version of the system.
+/// Maximum number of clients per session that may wait for a certificate without having sent a
+/// nonce. The limit for clients with a nonce is lower, because each needs its own vote, which may
+/// retain a version of the system.
 const MAX_WAITING_READERS: usize = 256;
 const MAX_WAITING_CHALLENGERS: usize = 16;
 /// Factor by which the proposed residual bounds are inflated, to allow for different rounding at a
 /// validator.
 const ROUNDING_MARGIN: f64 = 1.001;
 
-/// Dependencies shared by all of a node's consensus coordinators.
+/// What every session on a node needs to have its solutions certified: the environment, the
+/// validators' keys, the record of contradictory votes and a callback for reaching validators.
 #[derive(Clone)]
 pub struct CoordinatorContext {
     pub environment: Environment,
@@ -65,16 +67,19 @@ pub struct CoordinatorContext {
     pub call_validator: CallValidator,
 }
 
-/// The actor that runs the ballots for one session.
+/// The actor that gets one session's solutions certified: it sends updates and proposed solutions
+/// to the validators and collects a quorum of signed votes.
 pub struct ConsensusCoordinator {
     context: CoordinatorContext,
     id: SessionId,
     /// The session's mailbox or, after the session has ended, the error to return to clients.
     session: Result<Recipient<FromCoordinator>, SessionError>,
-    /// The coordinator's replica of the system; present while the session is running.
+    /// A separate copy of the session's `A` and `b`, used to build proposals and to send to
+    /// validators without pausing the solve; present while the session is running.
     replica: Option<Replica>,
     version: SystemVersion,
-    /// System version of the latest ballot.
+    /// The version of the session's system for which a solution was most recently put to the
+    /// validators' vote.
     proposed_version: Option<SystemVersion>,
     batch: Vec<Update>,
     batch_edits: usize,
@@ -82,7 +87,8 @@ pub struct ConsensusCoordinator {
     /// The latest vote of each validator, by name.
     last_votes: BTreeMap<String, Vote>,
     routine: RoutineState,
-    /// The last ID assigned to a ballot or a client.
+    /// The counter from which IDs are assigned to validator ballots and to clients waiting for a
+    /// certificate; holds the last ID used.
     last_id: u64,
     ballots: BTreeMap<u64, OpenBallot>,
     clients: BTreeMap<u64, Client>,
@@ -96,7 +102,8 @@ pub struct ConsensusCoordinator {
 enum RoutineState {
     AwaitingState,
     AwaitingVotes(u64),
-    /// Waiting for the next routine ballot. The previous ballot still accepts late votes.
+    /// Waiting out the interval before the validators are next asked to vote on the session's
+    /// solution. The previous ballot still accepts late votes.
     Paused,
 }
 
@@ -107,13 +114,16 @@ struct OpenBallot {
     _round: Arc<Round>,
 }
 
-/// A client waiting for a certificate.
+/// A pending client request for a certificate (a quorum of validator signatures on the session's
+/// solution), with its reply channel and timeout.
 struct Client {
     request: CertificateRequest,
     reply: oneshot::Sender<Result<Certification, QueryError>>,
-    /// Fires when the wait expires or is cancelled.
+    /// The handle of the timer that answers a client waiting for a certificate when its timeout
+    /// expires or it cancels the request.
     deadline: SpawnHandle,
-    /// The dedicated ballot of a client with a nonce, opened once a solution is available.
+    /// The ID of the validator vote held just for this client because it sent a nonce; `None`
+    /// without a nonce or until a solution is available.
     ballot: Option<u64>,
     _token: Arc<()>,
 }
@@ -277,7 +287,8 @@ impl ConsensusCoordinator {
         round
     }
 
-    /// Stops accepting votes on a ballot and reports its outcome.
+    /// Stops accepting validators' votes on a proposed solution, and reports the tally to the
+    /// session and to the clients waiting for it.
     fn close_ballot(&mut self, id: u64, ctx: &mut Context<Self>) {
         let Some(OpenBallot { ballot, .. }) = self.ballots.remove(&id) else { return };
         let outcome = ballot.outcome();
@@ -293,7 +304,8 @@ impl ConsensusCoordinator {
         self.respond(|_, client| client.ballot == Some(id), &Ok(outcome), ctx);
     }
 
-    /// Records the outcome of a ballot that has reached a quorum or closed. Called again for late
+    /// Records the tally of a validator vote that has reached a quorum or closed, reports it to the
+    /// session, and answers waiting clients if it produced a certificate. Called again for late
     /// votes.
     fn decide(&mut self, id: u64, outcome: Certification, ctx: &mut Context<Self>) {
         let is_latest = |other: &Option<(u64, _)>| other.as_ref().is_none_or(|other| other.0 <= id);
@@ -367,7 +379,8 @@ impl ConsensusCoordinator {
         self.respond(|other, _| other == id, &Err(error), ctx);
     }
 
-    /// Responds to a client whose wait has expired, with the partial tally if there is one.
+    /// Responds to a client whose wait for a certificate has timed out, with the validators' votes
+    /// so far if there are any, and otherwise with an error.
     fn expire_client(&mut self, id: u64, ctx: &mut Context<Self>) {
         let Some(client) = self.clients.get(&id) else { return };
         if let Some(ballot) = client.ballot {

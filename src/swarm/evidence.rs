@@ -12,7 +12,8 @@ use crate::protocol::certification::Contradiction;
 use crate::runtime::event::Event;
 use crate::runtime::recorder::Recorder;
 
-/// A node's record of contradictory votes. Clones share the same record.
+/// The signed votes, stored per validator, that prove to this node that a validator contradicted
+/// itself or other validators. Clones share the same record.
 #[derive(Debug, Clone)]
 pub struct Evidence {
     recorder: Recorder,

@@ -30,23 +30,27 @@ use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
 pub const VERSION: u32 = 2;
-/// Nesting limit for decoding, above the depth of any valid message.
+/// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
+/// above the depth of any valid message.
 const MAX_DEPTH: usize = 32;
-/// Maximum number of edits or indices in a query that is sent as [`TrafficClass::Short`].
+/// Maximum number of edits or indices in a query that is forwarded to another node on the
+/// connection for small requests, [`TrafficClass::Short`].
 const MAX_SHORT_ITEMS: usize = 512;
 
 /// Identifies a request and its follow-up messages within one connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CallId(pub u64);
 
-/// A message on a link between two nodes.
+/// A message on a connection between two nodes: a request, a reply, flow control for a stream, a
+/// cancellation or a shutdown notice.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
-    /// Starts a call.
+    /// Asks the other node to carry out a request. Replies and cancellations refer to it by the
+    /// given call ID.
     Request(CallId, Request),
     /// Flow control for a stream: the requester can accept one more batch of frames.
     Credit(CallId),
-    /// Cancels a call.
+    /// Tells the other node to stop working on the request or stream with this call ID.
     Cancel(CallId),
     /// Cancels a stream whose subscriber is still connected and may resume through any node.
     Detach(CallId),
@@ -56,7 +60,8 @@ pub enum Message {
     ShuttingDown,
 }
 
-/// An operation, with the context of the client request that caused it.
+/// What one node asks another to do, with the identity of the client behind it, the hop count and
+/// the system version that the client requires.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Request {
     /// The client on whose behalf the request is made, as authenticated by the requesting node.
@@ -69,7 +74,8 @@ pub struct Request {
     pub operation: Operation,
 }
 
-/// An operation that one node requests from another.
+/// What one node asks of another: to query, subscribe to, open, take over, find or list sessions,
+/// to report its free capacity, or to act as a validator.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Operation {
     Query(SessionId, Query),
@@ -83,7 +89,8 @@ pub enum Operation {
         record: Arc<ByteBuf>,
         warnings: Vec<Warning>,
     },
-    /// Takes over a session that the requester has released.
+    /// Asks the receiving node to restore from the shared store, and become the owner of, a session
+    /// that the sender has released for lack of capacity.
     TakeOver(SessionId),
     /// Checks whether the node has the session, without consulting the store.
     Find(SessionId),
@@ -95,7 +102,8 @@ pub enum Operation {
     Validator(SessionId, ValidatorRequest),
 }
 
-/// The parameters of a subscription to a session's frames.
+/// A request for a session's stream of frames: which session, whether to include the solution `x`,
+/// and the frame at which to resume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     pub session: SessionId,
@@ -104,7 +112,9 @@ pub struct Subscription {
     pub from: Option<FrameSequence>,
 }
 
-/// A client's request to a session. Unlike a subscription, it has exactly one response.
+/// A client's request to a session, in a form that can be forwarded to its owner: to read its
+/// status or solution, or to update, verify, certify or delete it. Unlike a subscription, it has
+/// exactly one response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Query {
     Status,
@@ -125,7 +135,8 @@ pub enum Query {
 
 pub type Reply = Result<Response, NodeError>;
 
-/// The successful result of an [`Operation`].
+/// A node's successful reply to an [`Operation`] requested by another node or a client, such as a
+/// session's status, solution, update verdicts or stream frames.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Response {
     Status(Box<SessionStatus>),

@@ -39,7 +39,8 @@ pub enum NodeError {
     /// The session itself rejected the request.
     #[error(transparent)]
     Unavailable(#[from] QueryError),
-    /// The response exceeds the message size limit, or the two nodes disagree about the request.
+    /// A request forwarded to another node failed because the response exceeds the message size
+    /// limit, or because the two nodes disagree about what is a valid request or response.
     #[error(
         "cannot relay the response from another node; send the request directly to the session's \
          owner"
@@ -60,7 +61,8 @@ impl NodeError {
         *self == SessionError::LeaseExpired.into()
     }
 
-    /// Returns whether the version that the request requires is known to be lost.
+    /// Returns whether the request failed because the session has lost, for example in a failover,
+    /// the update that produced the system version that the client requires.
     pub fn is_update_lost(&self) -> bool {
         use {QueryError::Session, SessionError::Version};
         matches!(self, Self::Unavailable(Session(Version(VersionError::Lost { .. }))))

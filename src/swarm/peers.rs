@@ -18,7 +18,8 @@ use crate::swarm::connection::{
 use crate::swarm::message::{CallId, Message, Reply, Request, Response, TrafficClass};
 use crate::swarm::solution_cache::SolutionCache;
 
-/// Maximum number of unread replies per call: the response and the first batch of frames.
+/// Maximum number of unread replies buffered for one request to another node: the response and the
+/// first batch of stream frames.
 const MAX_BUFFERED_REPLIES: usize = 2;
 
 /// A callback that returns whether the node with the given key is known to hold a lease.
@@ -37,8 +38,8 @@ pub struct Peers {
 
 struct Link {
     outbox: Outbox,
-    /// `None` while connecting, then the peer's protocol version, then the error once the link
-    /// stops accepting calls.
+    /// The status of a connection to another node: `None` while connecting, then that node's
+    /// protocol version, then the error once the connection stops accepting requests.
     state: Watched<Option<Result<u32, LinkError>>>,
     calls: Mutex<OpenCalls>,
     /// Notified when the last call to a peer that is shutting down has finished.
@@ -51,7 +52,8 @@ struct OpenCalls {
     open: BTreeMap<CallId, mpsc::Sender<Reply>>,
 }
 
-/// An open call to a peer. Dropping it cancels the call.
+/// A request in progress at another node, from which its response and any stream frames are
+/// received. Dropping it cancels the request.
 pub struct Call {
     id: CallId,
     link: Arc<Link>,
@@ -65,7 +67,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Peers {
-    /// Creates an empty pool whose connections run as tasks on `spawner`.
+    /// Creates an empty pool of outgoing connections to other nodes. Each is opened on first use
+    /// and runs as a task on `spawner`.
     pub fn new(
         context: Arc<LinkContext>,
         network: Arc<dyn Links>,
@@ -245,7 +248,8 @@ impl Call {
         Ok(reply)
     }
 
-    /// Ends a stream whose subscriber may resume through another node.
+    /// Tells the session's owner to stop sending this stream, and that the subscriber has not left
+    /// but may resume through another node.
     pub fn detach(mut self) {
         self.link.outbox.send_control(&Message::Detach(self.id));
         self.is_open_at_peer = false;

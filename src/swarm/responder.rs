@@ -16,7 +16,8 @@ use crate::swarm::connection::{Connection, LinkContext, LinkError, MAX_OPEN_CALL
 use crate::swarm::message::{CallId, Message, Reply, Request};
 use crate::swarm::node_error::NodeError;
 
-/// The handle for replying to one incoming call.
+/// The handle through which a node sends replies to one request from another node, and learns of
+/// flow-control credit or cancellation.
 pub struct Responder {
     id: CallId,
     outbox: Outbox,
@@ -24,7 +25,8 @@ pub struct Responder {
     calls: OpenCalls,
 }
 
-/// The reason why the requester no longer expects a reply.
+/// Why another node no longer expects replies to its request: it cancelled the request, or it
+/// disconnected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CloseReason {
     Cancelled,

@@ -6,10 +6,12 @@ use std::sync::{Arc, Weak};
 use crate::protocol::frame::FrameBody;
 use crate::swarm::message::Response;
 
-/// Minimum length at which `x` is worth deduplicating.
+/// Minimum length of a solution vector `x` received from another node for which identical copies
+/// are made to share one allocation.
 const MIN_UNKNOWNS: usize = 1_024;
 
-/// Weak references to the solution vectors received on one connection.
+/// Weak references to the solution vectors received on one connection from another node, so that
+/// identical copies of `x` can share one allocation.
 #[derive(Debug, Default)]
 pub struct SolutionCache(Vec<Weak<Vec<f64>>>);
 

@@ -29,13 +29,15 @@ use crate::swarm::validator_message::{
     DeclineReason, Proposal, UpdateBatch, ValidatorReply, ValidatorRequest,
 };
 
-/// Fixed memory overhead charged per replica.
+/// Bytes added to the size of each copy of a session's system when counting it against a
+/// validator's memory limit.
 const OVERHEAD_BYTES: u64 = 1 << 10;
-/// Time beyond the maximum session duration for which a full ledger retains a session, to allow for
-/// clock errors.
+/// Time beyond the maximum session duration before a validator's full ledger may forget what it
+/// signed for a session, to allow for clock errors.
 const RETENTION_MARGIN: Duration = Duration::from_secs(3_600);
 
-/// Session owner → Validator: a request. An owner has at most one in flight per session.
+/// Session owner → Validator: a request to install, update or drop the validator's copy of a
+/// session's system, or to vote on a solution. An owner has at most one in flight per session.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ValidatorCall {
@@ -44,8 +46,8 @@ pub struct ValidatorCall {
     pub reply: oneshot::Sender<ValidatorReply>,
 }
 
-/// Validator → Validator: commits the ledger. Queued behind pending requests, so that one sync
-/// covers all their votes.
+/// Validator → Validator: syncs the ledger of signed statements to disk, then sends the votes that
+/// waited for it. Queued behind pending requests, so that one sync covers all their votes.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Commit;
@@ -60,9 +62,11 @@ pub struct Validator {
     replicas: BTreeMap<SessionId, CachedReplica>,
     bytes: u64,
     max_bytes: u64,
-    /// Votes that must not be sent until the ledger has been committed.
+    /// Signed votes, each with its reply channel, that must not be sent until the validator's
+    /// ledger has recorded them on disk.
     uncommitted: Vec<(Vote, oneshot::Sender<ValidatorReply>)>,
-    /// Whether the ledger is failing, so that an outage is reported only once.
+    /// Whether the validator's last attempt to record a vote in its on-disk ledger failed, so that
+    /// an outage is reported only once.
     is_failing: bool,
 }
 
@@ -70,7 +74,8 @@ struct CachedReplica {
     replica: Replica,
     version: SystemVersion,
     last_used: Moment,
-    /// The owner's latest signed proposal, retained to detect contradictions.
+    /// The latest claim about a solution that the session's owner has signed, retained to detect
+    /// whether its next claim contradicts it.
     proposed: Option<Vote>,
 }
 
@@ -96,8 +101,9 @@ impl Validator {
         }
     }
 
-    /// Executes a request and returns the vote, if it asked for one. `cached` is the session's
-    /// replica, which the caller has temporarily removed from `replicas`.
+    /// Installs, updates or drops the validator's copy of a session's system, or votes on a
+    /// proposed solution and returns the vote. `cached` is that copy, which the caller has
+    /// temporarily removed from `replicas`.
     fn execute(
         &mut self,
         session: SessionId,
@@ -183,8 +189,9 @@ impl Validator {
         Ok(vote)
     }
 
-    /// Checks that a proposal is well formed. Returns the proposer's vote if the proposal is
-    /// signed.
+    /// Checks that a proposed solution's statement matches its session, `x` and the validator list,
+    /// with finite bounds and a valid signature, if any. Returns the proposer's vote if the
+    /// proposal is signed.
     fn validate_proposal(
         &self,
         session: SessionId,
@@ -207,7 +214,8 @@ impl Validator {
         if is_valid { Ok(proposed) } else { Err(DeclineReason::Malformed) }
     }
 
-    /// Checks a proposal's digests and residual bounds against the replica. Costs O(nnz).
+    /// Confirms or refutes a proposed solution by checking its digests and claimed residual bounds
+    /// against the validator's own copy of `A` and `b`. Costs O(nnz).
     fn evaluate(
         &self,
         proposal: &Proposal,
@@ -249,7 +257,8 @@ impl Validator {
         self.replicas.remove(&session).inspect(|cached| self.bytes -= cached.bytes())
     }
 
-    /// Inserts a replica, evicting the least recently used ones until it fits.
+    /// Caches a validator's copy of a session's `A` and `b`, evicting the least recently used
+    /// copies until it fits within the memory limit.
     fn insert_replica(&mut self, session: SessionId, cached: CachedReplica) {
         while self.bytes + cached.bytes() > self.max_bytes
             && let Some((&oldest, _)) =

@@ -24,7 +24,8 @@ use crate::swarm::validator_message::{
 /// Maximum number of edits queued for one validator, unless a single batch is larger. Batches are
 /// shared among validators.
 const MAX_QUEUED_EDITS: usize = 1 << 17;
-/// Replica transfer rate assumed when computing the timeout for a validator's vote.
+/// The network speed assumed for sending a copy of `A` and `b` to a validator, when computing the
+/// timeout for its vote.
 const MIN_TRANSFER_BYTES_PER_SECOND: u64 = 5 << 20;
 
 /// A callback that sends a request to the validator at the given list index. It resolves to `None`
@@ -35,7 +36,8 @@ pub type CallValidator = Arc<
         + Sync,
 >;
 
-/// A proposal, together with a replica of the system that it refers to.
+/// What is needed to ask each validator for one vote: the proposed solution, a copy of its `A` and
+/// `b` for validators that lack one, and where to send the result.
 pub struct Round {
     pub ballot: u64,
     pub proposal: Arc<Proposal>,
@@ -43,7 +45,8 @@ pub struct Round {
     pub reply_to: WeakRecipient<ValidatorReplied>,
 }
 
-/// ValidatorLink → ConsensusCoordinator: a validator's result, sent at most once per ballot.
+/// ValidatorLink → ConsensusCoordinator: one validator's vote on a proposed solution, or why it
+/// gave none. Sent at most once per ballot.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ValidatorReplied {
@@ -60,7 +63,8 @@ pub struct ValidatorLink {
 
 enum QueueItem {
     Updates(Arc<UpdateBatch>, OwnedSemaphorePermit),
-    /// A proposal, which is skipped if its ballot has already closed.
+    /// A queued request for the validator's vote on a proposed solution. It is skipped if voting
+    /// has already closed.
     Round(Weak<Round>),
 }
 
@@ -73,7 +77,7 @@ struct LinkTask {
     /// Whether the validator voted on the last proposal and has applied every batch sent since.
     /// While this is `false`, updates are not sent.
     is_in_sync: bool,
-    /// Version of the last full replica sent to the validator.
+    /// The system version of the last full copy of `A` and `b` sent to the validator, if any.
     installed_version: Option<SystemVersion>,
 }
 
@@ -86,7 +90,8 @@ impl Round {
 }
 
 impl ValidatorLink {
-    /// Starts the link's task on the current thread.
+    /// Spawns a task on the current thread that delivers one session's updates and proposed
+    /// solutions to one validator in order, and returns the handle to its queue.
     pub fn start(call: CallValidator, clock: Clock, validator: usize, session: SessionId) -> Self {
         let (queue, receiver) = mpsc::unbounded_channel();
         let task = LinkTask {
@@ -102,7 +107,8 @@ impl ValidatorLink {
         Self { queue, edit_permits: Arc::new(Semaphore::new(MAX_QUEUED_EDITS)) }
     }
 
-    /// Enqueues a batch of updates, or drops it if the queue is full.
+    /// Queues updates for a validator to apply to its copy of the session's system, or drops them
+    /// if the queue is full.
     pub fn send(&self, updates: &Arc<UpdateBatch>, edits: usize) {
         let edits = edits.min(MAX_QUEUED_EDITS) as u32;
         if let Ok(permit) = Arc::clone(&self.edit_permits).try_acquire_many_owned(edits) {

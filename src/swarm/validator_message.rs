@@ -9,20 +9,26 @@ use weir_solver::advanced::Replica;
 use crate::ids::SystemVersion;
 use crate::protocol::certificate::{Statement, ValidatorSignature, Vote};
 
-/// A request from a session's owner to a validator.
+/// A request from the node that owns a session to a validator: to install, update or drop its copy
+/// of the session's `A` and `b`, or to vote on a proposed solution.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ValidatorRequest {
-    /// Replaces the validator's replica.
+    /// Gives the validator a full copy of the session's `A` and `b` at this version, replacing any
+    /// that it has.
     InstallReplica(SystemVersion, #[serde(with = "csr_arrays")] Replica),
-    /// Applies updates to the replica.
+    /// Tells the validator to apply the session's accepted updates, in order, to its copy of `A`
+    /// and `b`.
     ApplyUpdates(Vec<Arc<UpdateBatch>>),
-    /// Checks a proposal against the replica and votes on it.
+    /// Asks the validator to check a proposed solution against its copy of `A` and `b`, and to
+    /// return a signed vote.
     Validate(Arc<Proposal>),
-    /// Drops the replica because the session epoch that contains this version has ended.
+    /// Tells the validator to free its copy of the session's `A` and `b`, because the session epoch
+    /// that contains this version has ended.
     DropReplica(SystemVersion),
 }
 
-/// Accepted updates, in order. Each one increments the system version.
+/// Consecutive updates that a session has accepted, sent to validators to apply to their copies of
+/// the system at `base_version`. Each one increments the system version.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct UpdateBatch {
     pub base_version: SystemVersion,
@@ -30,18 +36,21 @@ pub struct UpdateBatch {
     pub updates: Vec<Update>,
 }
 
-/// A solution `x` and the statement that the session's owner makes about it.
+/// A solution `x` submitted to validators for signing, with the session owner's statement about it:
+/// the system's version and digests, and bounds on the residual.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
     pub statement: Statement,
     pub x: Arc<Vec<f64>>,
     /// The owner's signature on the statement, if the owner is itself a validator.
     pub proposer: Option<ValidatorSignature>,
-    /// Memory needed for the replica, so that it is not sent to a validator that cannot hold it.
+    /// Memory needed for a copy of the session's `A` and `b`, so that the copy is not sent to a
+    /// validator that cannot hold it.
     pub replica_bytes: u64,
 }
 
-/// A validator's reply to a [`ValidatorRequest`].
+/// A validator's reply to a [`ValidatorRequest`]: that it has changed its copy of the system as
+/// requested, its signed vote on a solution, or why it declined.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ValidatorReply {
     Done,
@@ -49,11 +58,12 @@ pub enum ValidatorReply {
     Declined(DeclineReason),
 }
 
-/// The reason why a validator declined a request.
+/// Why a validator would not vote on a solution or update its copy of the system: the copy is
+/// missing, the request is outdated or malformed, memory is short, or its ledger failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeclineReason {
-    /// The replica is missing, is at another version, or has different digests. The owner should
-    /// send a new one.
+    /// The validator's copy of the session's `A` and `b` is missing, is at another version, or has
+    /// different digests. The session's owner should send a new one.
     NoReplica,
     /// The validator knows a later epoch of the session, or has signed a later version or a
     /// different system for this version.

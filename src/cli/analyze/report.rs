@@ -11,7 +11,8 @@ use crate::cli::text::format_count;
 const LABEL_WIDTH: usize = 14;
 const LINE_WIDTH: usize = 100;
 
-/// Renders the report, without a trailing newline.
+/// Renders the text output of `weir analyze`: the properties of the matrix, then a verdict for each
+/// solution method. Has no trailing newline.
 pub fn render(matrix: &str, analysis: &Analysis) -> String {
     let mut text = format!("{}\n\n", matrix.if_supports_color(Stream::Stdout, |name| name.bold()));
     for (label, finding) in findings(analysis) {

@@ -23,31 +23,34 @@ pub enum ClientError {
     NotJson { line: u64, source: serde_json::Error },
 }
 
-/// The response to a streaming solve request.
+/// The server's response to a streaming solve request: a summary of the frames it streamed, or its
+/// rejection of the request.
 #[derive(Debug)]
 pub enum SolveResponse {
     Stream(StreamSummary),
-    /// An error status with a problem document.
+    /// The server rejected the solve request with an HTTP error status and a JSON problem document
+    /// that gives the reason.
     Rejected {
         status: u16,
         problem: Value,
     },
 }
 
-/// The contents and timing of a frame stream.
+/// What the demo received from a streamed solve: the number of frames (JSON messages), the solution
+/// `x`, the final frame, and the timing.
 #[derive(Debug, Default)]
 pub struct StreamSummary {
     pub frames: u64,
-    /// `sequence` of the last frame.
+    /// The sequence number of the last frame received from the solve's stream.
     last_sequence: u64,
     /// Whether the stream has no gaps: every sequence number was either received or counted in a
     /// frame's `skipped` field.
     pub complete: bool,
     pub x: Vec<f64>,
     pub end: Value,
-    /// Time from the request to the first frame.
+    /// Time from sending the solve request to receiving the first frame of the streamed response.
     pub first_line_latency: Duration,
-    /// Time from the request to the last frame.
+    /// Time from sending the solve request to receiving the last frame of the streamed response.
     pub elapsed: Duration,
 }
 

@@ -11,22 +11,25 @@ use crate::cli::demo::systems::{self, Grid};
 use crate::cli::demo::{DemoError, TOLERANCE};
 use crate::runtime::clock::Clock;
 
-/// Number of updates that the demo sends.
+/// Number of updates that the demo sends to its live session. Each changes one entry of `b`.
 pub const UPDATE_COUNT: usize = 20_000;
 
-/// The outcome and timing of the live session.
+/// The result of the demo's live session: how many updates the server accepted, the final solution
+/// `x`, and how long sending and solving took.
 pub struct LiveResult {
     /// The client's own copy of the system, with all updates applied.
     pub system: LinearSystem,
-    /// Number of updates acknowledged as accepted.
+    /// Number of the demo's updates of `b` that the server acknowledged as accepted.
     pub accepted: u64,
-    /// The system version of the solution.
+    /// The version of the system that the returned `x` solves. It starts at 0 and grows by one with
+    /// each accepted update.
     pub version: u64,
     pub converged: bool,
     pub x: Vec<f64>,
     /// Time from sending the first update to the last acknowledgement.
     pub elapsed: Duration,
-    /// Time from the last acknowledgement to receiving the solution.
+    /// Time from the server's acknowledgement of the last update to receiving the solution of the
+    /// updated system.
     pub settle_time: Duration,
 }
 
@@ -61,7 +64,8 @@ pub async fn run(clock: &Clock, base: &str, grid: &Grid) -> Result<LiveResult, D
     })
 }
 
-/// Generates the updates as NDJSON and applies them to `rhs`.
+/// Generates the demo's updates as NDJSON, each adding a small value to one entry of `b`, and
+/// applies them to the local copy `rhs`.
 fn generate_updates(rhs: &mut [f64]) -> Vec<u8> {
     let mut lines = String::new();
     for sequence in 0..UPDATE_COUNT {

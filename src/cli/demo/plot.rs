@@ -15,7 +15,7 @@ const DOT_COLUMNS: usize = 2 * WIDTH;
 const DOT_ROWS: usize = 4 * HEIGHT;
 
 impl ResidualPlot {
-    /// Height of the rendered plot in lines.
+    /// Height of the residual plot in terminal lines.
     pub const LINES: usize = HEIGHT + 1;
 
     pub fn new(tolerance: f64) -> Self {

@@ -36,7 +36,8 @@ impl Screen {
         outln!("  {} {text}", label.if_supports_color(Stream::Stdout, |label| label.dimmed()));
     }
 
-    /// Prints and counts the result of a check.
+    /// Prints whether one of the demo's checks of a server response passed or failed, and counts it
+    /// for the final tally.
     pub fn check(&mut self, passed: bool, description: &str) {
         if passed {
             self.passed += 1;
@@ -55,8 +56,8 @@ impl Screen {
         (self.passed, self.failed)
     }
 
-    /// Redraws the plot in place, at most 20 times per second. Does nothing unless standard output
-    /// is a terminal.
+    /// Redraws the plot of the residual in place, at most 20 times per second. Does nothing unless
+    /// standard output is a terminal.
     pub fn draw_live(&mut self, plot: &ResidualPlot) {
         let now = self.clock.now();
         let due = self.last_drawn.is_none_or(|last_drawn| now.since(last_drawn) >= REDRAW_INTERVAL);
@@ -66,7 +67,8 @@ impl Screen {
         }
     }
 
-    /// Draws the final plot, even if standard output is not a terminal.
+    /// Draws the plot of the residual once the solve has ended, even if standard output is not a
+    /// terminal.
     pub fn draw_final(&mut self, plot: &ResidualPlot) {
         self.redraw(plot);
         self.last_drawn = None;

@@ -29,8 +29,8 @@ pub const PEGASE_9241: Grid = Grid {
 };
 
 impl Grid {
-    /// Parses the files on the client side, so that solutions are checked independently of the
-    /// server's copy.
+    /// Parses a bundled power grid's Matrix Market files into `A` and `b` on the client side, so
+    /// that solutions are checked independently of the server's copy.
     pub fn system(&self) -> LinearSystem {
         const BUNDLED: &str = "the bundled files are valid";
         let matrix = read_matrix(self.matrix, ReadLimits::default()).expect(BUNDLED);

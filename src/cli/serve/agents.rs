@@ -7,7 +7,8 @@ use std::sync::Arc;
 use crate::policy::roster::Roster;
 use crate::protocol::agents::roster_from_json;
 
-/// Reads the roster. On failure, prints the error and returns exit code 2.
+/// Reads the agent roster, a JSON file with the names and public keys of the agents that may report
+/// entries of `b`. On failure, prints the error and returns exit code 2.
 pub fn read_roster(path: &Path) -> Result<Arc<Roster>, ExitCode> {
     let text = std::fs::read(path).map_err(|error| error.to_string());
     let roster = text.and_then(|text| roster_from_json(&text).map_err(|problem| problem.detail));

@@ -9,8 +9,8 @@ use crate::simulation::faults::FaultKind;
 use crate::simulation::machine::FaultStats;
 use crate::simulation::phase::Phase;
 
-/// Formats one row per fault kind. An injection is counted under every phase that some session was
-/// in at the time.
+/// Formats a table of how often the simulator injected each kind of fault, in total and by session
+/// phase. An injection is counted under every phase that some session was in at the time.
 pub fn fault_table(faults: &BTreeMap<FaultKind, FaultStats>) -> String {
     if faults.is_empty() {
         return String::new();
@@ -26,7 +26,7 @@ pub fn fault_table(faults: &BTreeMap<FaultKind, FaultStats>) -> String {
     table.to_string()
 }
 
-/// Formats one row per invariant that was checked.
+/// Formats a table of how many times the simulator checked each invariant.
 pub fn invariant_table(checks: &BTreeMap<Invariant, u64>) -> String {
     let mut table = table(["invariant", "checks"]);
     for (invariant, &count) in checks {

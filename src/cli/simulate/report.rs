@@ -11,7 +11,7 @@ use crate::simulation::scenario::Scenario;
 
 const TEMPLATE: &str = include_str!("../../../dashboards/report.html");
 
-/// The marker in the template that is replaced by the report data.
+/// The marker in the HTML report template that is replaced by the data to display.
 const PLACEHOLDER: &str = "/*REPORT*/null";
 
 /// Renders the HTML report of one run of the scenario at `path`.

@@ -20,7 +20,8 @@ use crate::simulation::minimize::minimize;
 use crate::simulation::runner::{self, RunError, RunOutcome};
 use crate::simulation::scenario::Scenario;
 
-/// An inclusive range of seeds.
+/// An inclusive range of random seeds, written `FIRST..LAST`. A scenario is simulated once with
+/// each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SeedRange {
     first: u64,
@@ -39,20 +40,22 @@ impl std::str::FromStr for SeedRange {
     }
 }
 
-/// One in this many seeds is run twice to check determinism.
+/// One in this many seeds is simulated twice, to check that both runs produce the same trace.
 const DETERMINISM_CHECK_EVERY: u64 = 16;
 
-/// Maximum number of failing seeds whose violations are printed.
+/// Maximum number of failing seeds whose invariant violations are printed after simulating a range
+/// of seeds.
 const MAX_REPORTED_SEEDS: usize = 5;
 
-/// The combined results of all runs in a sweep.
+/// The combined results of simulating one scenario with many seeds: the simulated time, the
+/// injected faults, the invariant checks, and the seeds that failed.
 #[derive(Default)]
 struct SweepSummary {
     runs: usize,
     simulated: Duration,
     faults: BTreeMap<FaultKind, FaultStats>,
     checks: BTreeMap<Invariant, u64>,
-    /// The formatted violations of each failing seed.
+    /// The invariant violations, as text, of each seed whose simulation failed.
     failures: BTreeMap<u64, String>,
 }
 
@@ -84,8 +87,8 @@ impl SweepSummary {
     }
 }
 
-/// Runs the sweep and prints its results. Returns whether all runs passed and every fault kind was
-/// injected at least once.
+/// Simulates `scenario` with every seed in `seeds` and prints the combined results. Returns whether
+/// all runs passed and every fault kind was injected at least once.
 ///
 /// # Errors
 /// Returns a message if the scenario cannot be instantiated or the minimized scenario cannot be
@@ -151,8 +154,8 @@ pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, S
     Ok(passed)
 }
 
-/// Minimizes the scenario while preserving the violation, and writes the result to the working
-/// directory.
+/// Shrinks a failing simulation scenario to a smaller one that still violates the invariant, and
+/// writes it to the working directory.
 fn write_minimized(scenario: &Scenario, path: &Path, seed: u64) -> Result<(), String> {
     let minimal = minimize(scenario, seed, None).map_err(|error| error.to_string())?;
     // A failure that depended on the real time taken by the first run may not reproduce.

@@ -11,7 +11,8 @@ use weir_solver::{Error, Solver};
 use crate::runtime::clock::Clock;
 use crate::runtime::stopwatch::{Stopwatch, WorkCost};
 
-/// The reason why a command-line solve ended.
+/// Why a command-line solve ended: it converged, the solver gave up, the time limit passed, or the
+/// user pressed Ctrl-C.
 #[derive(Debug, Clone, PartialEq)]
 pub enum EndReason {
     Converged,
@@ -21,7 +22,8 @@ pub enum EndReason {
     Interrupted,
 }
 
-/// The result and timing of [`drive`].
+/// The result of running a command-line solve with [`drive`]: why it ended, its setups and method
+/// switches, and the time spent on setup and on iterating.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RunOutcome {
     pub end_reason: EndReason,
@@ -32,16 +34,18 @@ pub struct RunOutcome {
     pub iterate: Duration,
 }
 
-/// Receives progress events from a running solve.
+/// Is notified of each preconditioner or factorization setup, iteration and method switch of a
+/// running solve, for example to show a progress bar.
 pub trait Observer {
     fn on_setup(&mut self, preparation: &Preparation);
-    /// Called after every iteration, so it must be cheap.
+    /// Receives the iteration count and residual norm after every solver iteration, so it must be
+    /// cheap.
     fn on_iteration(&mut self, progress: Progress);
     fn on_switch(&mut self, switch: &MethodSwitch);
 }
 
-/// Conditions that stop a solve early. They are checked between steps, so a long setup can overrun
-/// them.
+/// The time limit and the Ctrl-C flag that stop a solve early. They are checked between solver
+/// steps, so a long setup can overrun them.
 #[derive(Debug, Clone, Default)]
 pub struct Limits {
     pub time: Option<Duration>,

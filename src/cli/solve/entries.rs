@@ -109,7 +109,8 @@ fn options(arguments: &SolveArguments) -> EntriesOptions {
     }
 }
 
-/// Renders the text report, without a trailing newline.
+/// Renders the text output of `weir solve --entries`: each requested entry of `x` with its error
+/// bound and the work it took. Has no trailing newline.
 fn to_text(response: &ComputedEntries) -> String {
     let mut text = String::new();
     let mut line = |label: &str, value: &str| {

@@ -14,7 +14,7 @@ use crate::runtime::system_files::{RhsSource, read_system};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Resistor networks (edge table: .csv with the columns from,to,ohm)")]
 pub struct NetworkArguments {
-    /// Node to ground at potential 0. May be repeated
+    /// Node of the resistor network to ground at potential 0. May be repeated
     #[arg(long, value_name = "NODE")]
     ground: Vec<String>,
     /// Current to inject into a node, in amperes. May be repeated

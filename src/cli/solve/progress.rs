@@ -28,7 +28,8 @@ impl Decades {
         Self { start: residual_norm.log10(), target: residual_threshold.log10() }
     }
 
-    /// Returns the progress at `residual_norm`, from 0 to 1.
+    /// Returns how far the residual has fallen from its initial norm toward the target, from 0 to 1
+    /// on a logarithmic scale.
     pub fn fraction(&self, residual_norm: f64) -> f64 {
         if residual_norm.is_nan() {
             return 0.0;
@@ -50,7 +51,7 @@ pub struct ProgressDisplay {
 }
 
 impl ProgressDisplay {
-    /// Shows the bar on standard error, or hides it if that is not a terminal.
+    /// Shows the solve's progress bar on standard error, or hides it if that is not a terminal.
     pub fn start(solver: &mut Solver, clock: &Clock) -> Self {
         let residual_norm = solver.residual_norm();
         let threshold = solver.residual_threshold();
@@ -73,7 +74,7 @@ impl ProgressDisplay {
         }
     }
 
-    /// Clears the bar to make way for the summary.
+    /// Clears the progress bar from the terminal to make way for the solve's report.
     pub fn finish(self) {
         self.bar.finish_and_clear();
     }

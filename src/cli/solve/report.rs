@@ -18,7 +18,8 @@ use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::system_files::RhsSource;
 
-/// Elapsed time of each phase of `weir solve`.
+/// A stopwatch with the time that `weir solve` spent on each phase: reading, analysis, setup and
+/// iteration.
 #[derive(Debug, Clone)]
 pub struct Timing {
     clock: Clock,
@@ -44,7 +45,8 @@ impl Timing {
         }
     }
 
-    /// Returns the time since the previous lap, and starts a new one.
+    /// Returns the time since the previous call, or since the stopwatch started if this is the
+    /// first.
     pub fn lap(&mut self) -> Duration {
         let now = self.clock.now();
         now.since(std::mem::replace(&mut self.lap, now))
@@ -61,10 +63,12 @@ struct Seconds {
     total: f64,
 }
 
-/// Maximum number of network nodes in the text report.
+/// Maximum number of resistor network nodes whose potentials `weir solve` prints in its text
+/// report.
 const MAX_PRINTED_NODES: usize = 40;
 
-/// Maximum number of undetermined components in the text report.
+/// Maximum number of groups of unknowns, left undetermined by a singular matrix, that `weir solve`
+/// describes in its text report.
 const MAX_PRINTED_COMPONENTS: usize = 5;
 
 /// A bound on `‖x* − x‖∞`, where `x*` is the exact solution, in the same form as in the HTTP API.
@@ -72,7 +76,7 @@ const MAX_PRINTED_COMPONENTS: usize = 5;
 struct BoundReport {
     kind: &'static str,
     absolute: Option<f64>,
-    /// The bound relative to the max norm of the exact solution.
+    /// The bound on the error of `x`, divided by the max norm of the exact solution.
     relative: Option<f64>,
 }
 
@@ -96,7 +100,8 @@ pub struct Report {
     nonzeros: usize,
     properties: Vec<String>,
     method_requested: &'static str,
-    /// The method in use at the end of the solve.
+    /// The solution method in use at the end of the solve, such as `cg`. It may differ from the
+    /// requested one.
     method: &'static str,
     preconditioner: Option<&'static str>,
     reasons: Vec<String>,
@@ -121,10 +126,12 @@ pub struct Report {
     rounding_limited: bool,
     /// The groups of unknowns that a singular matrix does not determine.
     undetermined: Vec<Undetermined>,
-    /// A description and a hint for each item of `undetermined`.
+    /// A description and a hint for each group of unknowns that a singular matrix leaves
+    /// `undetermined`.
     #[serde(skip)]
     undetermined_descriptions: Vec<(String, String)>,
-    /// Number of undetermined groups omitted from `undetermined`.
+    /// Number of further groups of unknowns that a singular matrix does not determine, beyond those
+    /// listed in `undetermined`.
     undetermined_omitted: usize,
     memory_bytes: Option<u64>,
     seconds: Option<Seconds>,
@@ -142,7 +149,8 @@ pub struct Potential {
 }
 
 impl Report {
-    /// Creates a report with the fields that are known before the solve.
+    /// Creates the report of a `weir solve` run with what is known before solving: the input files,
+    /// the size and properties of the matrix, and the requested method.
     pub fn new(
         matrix: &Path,
         rhs: &RhsSource,
@@ -260,13 +268,15 @@ impl Report {
         }
     }
 
-    /// Records that the method was rejected before it started.
+    /// Stores in the report the error message and hint for a solution method that was rejected
+    /// before it started.
     pub fn record_rejection(&mut self, error: &Error) {
         self.detail = error.to_string();
         self.hint = error.hint().map(str::to_owned);
     }
 
-    /// Stops the clock and records the time of each phase.
+    /// Stops the clock and stores in the report the seconds spent on reading, analysis, setup and
+    /// iteration, and in total.
     pub fn finish(&mut self, mut timing: Timing) {
         timing.lap();
         self.seconds = Some(Seconds {
@@ -278,7 +288,8 @@ impl Report {
         });
     }
 
-    /// Returns the one-line comment for the header of a solution file.
+    /// Returns the one-line comment for the header of a solution file: the matrix file, how the
+    /// solve ended, the relative residual, the method and the iteration count.
     pub fn solution_comment(&self) -> String {
         format!(
             "solution of A x = b for {}: {}, relative residual {:.3e}, method {}, iterations: {}",
@@ -294,7 +305,8 @@ impl Report {
         serde_json::to_string_pretty(self).expect("a report contains only numbers and strings")
     }
 
-    /// Renders the text report, without a trailing newline.
+    /// Renders the text output of `weir solve`: the system, the method and why it was chosen, and
+    /// the result. Has no trailing newline.
     pub fn to_text(&self) -> String {
         let mut text = String::new();
         let mut line = |label: &str, value: &str| {
@@ -363,8 +375,8 @@ impl Report {
         }
     }
 
-    /// Returns the colored status label. It is padded first, because color codes would count toward
-    /// the width.
+    /// Returns a green `converged` or a red `NOT CONVERGED` label. It is padded first, because
+    /// color codes would count toward the width.
     fn verdict(&self) -> String {
         let (verdict, color) = match self.converged {
             true => ("converged", AnsiColors::Green),

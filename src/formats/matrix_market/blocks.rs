@@ -15,7 +15,8 @@ const BLOCK_BYTES: usize = 2 << 20;
 /// Bytes of text per parallel task. Smaller chunks are not worth waking another thread for.
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// An ordered collection of parsed lines that can be concatenated.
+/// The matrix entries or vector values parsed from consecutive lines of a file. Parts that were
+/// parsed in parallel are appended in file order.
 pub(super) trait Records: Default + Send {
     fn append(&mut self, other: Self);
 }
@@ -84,16 +85,17 @@ pub(super) fn read_records<R: BufRead, G: Records>(
     }
 }
 
-/// A part of a block that consists of whole lines.
+/// A run of whole lines of a Matrix Market file that one parallel task parses.
 struct Chunk<'a> {
     text: &'a [u8],
-    /// Number of input lines before this chunk.
+    /// Number of lines in the file before this chunk of text, so that errors report the right line
+    /// number.
     lines_before: usize,
 }
 
 impl Chunk<'_> {
-    /// Parses the chunk and returns its records and their count. Fails if there are more than
-    /// `remaining`.
+    /// Parses the data lines in this chunk of a Matrix Market file, and returns their values and
+    /// their count. Fails if there are more than `remaining`.
     fn read<G: Records>(
         &self,
         remaining: usize,
@@ -113,7 +115,7 @@ impl Chunk<'_> {
     }
 }
 
-/// Splits a block into chunks at line boundaries.
+/// Splits a buffered block of text at line boundaries into chunks that can be parsed in parallel.
 fn split_chunks(block: &[u8], lines_before: usize) -> Vec<Chunk<'_>> {
     let mut chunks = vec![];
     let (mut rest, mut lines_before) = (block, lines_before);

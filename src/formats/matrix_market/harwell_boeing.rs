@@ -10,7 +10,8 @@ use std::io::BufRead;
 use super::lines::{Line, LineReader, parse_unsigned};
 use super::{Field, MatrixMarketError, RawMatrix, ReadLimits, Symmetry, Triplets};
 
-/// The contents of the header lines.
+/// What the header of a Harwell-Boeing file declares: the matrix's value type, symmetry and size,
+/// the Fortran formats of the data, and whether a right-hand side follows.
 struct Header {
     field: Field,
     symmetry: Symmetry,
@@ -184,7 +185,7 @@ fn read_pointers<R: BufRead>(
     Ok(pointers)
 }
 
-/// Reads the first right-hand side.
+/// Reads the first right-hand side vector stored in a Harwell-Boeing file, which has `rows` values.
 fn read_rhs<R: BufRead>(
     lines: &mut LineReader<R>,
     format: FortranFormat,

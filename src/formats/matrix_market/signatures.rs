@@ -3,7 +3,8 @@
 
 use super::MatrixMarketError;
 
-/// The magic bytes, description and hint for each recognized format.
+/// The magic bytes, description and conversion hint for each file format that is recognized but
+/// cannot be read, such as MATLAB files.
 const SIGNATURES: [(&[u8], &str, &str); 11] = [
     (
         b"MATLAB 5.0 MAT-file",

@@ -20,7 +20,8 @@ pub struct Archive<'f> {
 struct Member {
     location: ZipArchiveEntryWayfinder,
     method: CompressionMethod,
-    /// Declared uncompressed size.
+    /// The uncompressed size, in bytes, that the zip directory declares for one array of an `.npz`
+    /// archive.
     declared_bytes: u64,
 }
 

@@ -29,12 +29,13 @@ pub struct Header {
     pub dtype: Dtype,
     pub fortran_order: bool,
     pub shape: Vec<usize>,
-    /// Length of the header, which is also the offset of the data.
+    /// Length of the `.npy` header in bytes, which is also the offset of the array data.
     pub bytes: usize,
 }
 
 impl Header {
-    /// Parses the header at the start of `file`. `name` identifies the array in errors.
+    /// Parses the `.npy` header at the start of `file`, which gives the array's element type, shape
+    /// and storage order. `name` identifies the array in errors.
     pub fn read(name: &str, file: &[u8]) -> Result<Self, NumpyError> {
         let malformed = |message: &str| NumpyError::Malformed {
             array: name.to_owned(),

@@ -8,7 +8,8 @@ use crate::matrix_market::{RawMatrix, ReadLimits};
 
 const HINT: &str = "save the matrix with `scipy.sparse.save_npz`";
 
-/// Reads the sparse matrix in `archive`.
+/// Reads the sparse matrix that SciPy saved in the `.npz` `archive`, in whichever storage format it
+/// declares.
 pub fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatrix, NumpyError> {
     let format = required(archive, "format")?.into_text()?;
     let shape = required(archive, "shape")?;

@@ -4,7 +4,8 @@ use std::io::{self, Write};
 
 use super::ARRAY_MAGIC;
 
-/// Alignment of the data within the file, in bytes.
+/// The header of an `.npy` file is padded so that the array data starts at a multiple of this many
+/// bytes.
 const ALIGNMENT: usize = 64;
 
 /// Writes `x` as a 1-dimensional `float64` array.

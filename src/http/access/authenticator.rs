@@ -29,13 +29,14 @@ use crate::runtime::moment::Moment;
 const TOKEN_CACHE_TTL: Duration = Duration::from_secs(300);
 /// Time for which a failed token verification is cached. Short, because a retry may soon succeed.
 const NEGATIVE_CACHE_TTL: Duration = Duration::from_secs(3);
-/// Capacity of the token cache.
+/// Maximum number of bearer tokens whose verification result, successful or not, is cached.
 const MAX_CACHED_TOKENS: u64 = 100_000;
 
-/// A credential presented with a request.
+/// What an HTTP request presents to identify its caller: a bearer API key or token, or a signed
+/// link in the query string.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credential {
-    /// An API key or a token.
+    /// An API key or an access token, sent in the `Authorization: Bearer` header.
     Bearer(String),
     Link(String),
 }
@@ -84,7 +85,8 @@ pub struct Identity {
     key: Option<KeyHash>,
 }
 
-/// The sources of a server's access settings.
+/// Where the server gets the credentials that it accepts: an access file, a single API key with all
+/// permissions, or both.
 #[derive(Clone, Default)]
 pub struct KeySource {
     /// Path of the access file (`access.yaml`).
@@ -93,7 +95,8 @@ pub struct KeySource {
     pub key: Option<String>,
 }
 
-/// An error in loading the access settings.
+/// Why the server's API keys and token issuers cannot be loaded: the access file is unreadable or
+/// invalid, or configures no credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum KeySourceError {
     #[error("cannot read the file: {0}; check the path given to `--access`")]
@@ -131,21 +134,26 @@ pub struct Authenticator {
     clock: Clock,
 }
 
-/// The active access configuration and the result of the last reload.
+/// The API keys, token issuers and limits currently in force, with the access file's version and
+/// the error, if any, from its last reload.
 struct ReloadState {
-    /// Version of the file at the last read, or `None` to force a reload.
+    /// Version of the access file when it was last read, used to detect changes, or `None` to force
+    /// a reload.
     version: Option<FileVersion>,
     config: Arc<AccessConfig>,
-    /// Why the last reload failed.
+    /// Why the last reload of the access file failed, if it did. Saved so that the same warning is
+    /// not logged repeatedly.
     last_error: Option<String>,
 }
 
-/// Parsed access settings, with the caches that are valid only for these settings.
+/// The API keys, token issuers and rate limits parsed from the access file, with the caches of
+/// signing keys and verified tokens that are valid only for these settings.
 struct AccessConfig {
     text: String,
     settings: AccessSettings,
     issuers: Vec<JwtValidator>,
-    /// Cached verification results by token hash.
+    /// The caller identity or the error that verifying each recent bearer token produced, cached by
+    /// the token's hash.
     tokens: Cache<KeyHash, Result<Identity, AuthError>>,
 }
 
@@ -197,8 +205,8 @@ impl Authenticator {
         Ok(Self { source, state, link_secret, rate_limiter: Mutex::default(), clock })
     }
 
-    /// Returns the current configuration, reloading the file if it has changed. If the reload
-    /// fails, the previous configuration stays active.
+    /// Returns the API keys, token issuers and limits in force, reloading the access file if it has
+    /// changed. If the reload fails, the previous configuration stays active.
     fn config(&self) -> Arc<AccessConfig> {
         // Ignoring poison is safe: no panic can leave the state partially updated.
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
@@ -483,8 +491,8 @@ impl Authenticator {
     }
 }
 
-/// Returns the limits that apply to a request or stream, each with its subject. Administrators are
-/// exempt.
+/// Returns the rate and stream limits that apply to a request, each with whom it counts against:
+/// the user, the client address or all callers together. Administrators are exempt.
 fn applicable_limits(
     limits: Limits,
     identity: Option<&Identity>,

@@ -46,10 +46,11 @@ const REVALIDATION_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a stream stays open while the issuer of its token is unavailable.
 const ISSUER_OUTAGE_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
-/// Owns the node handle and the authenticator. Handlers reach the node only through an [`Access`].
+/// The gate between HTTP handlers and the node: holds the node handle, the authenticator and the
+/// trusted proxies, so that handlers reach the node only through an [`Access`].
 pub struct AccessControl {
     node: Node,
-    /// `None` if authentication is disabled.
+    /// Checks the credentials and rate limits of requests. `None` if authentication is disabled.
     authenticator: Option<Arc<Authenticator>>,
     proxies: Vec<TrustedProxy>,
 }
@@ -87,7 +88,8 @@ pub struct Access {
     auth: Option<Rc<AuthContext>>,
 }
 
-/// The authentication state of a request.
+/// The credential, caller identity and client address of an authenticated request, saved so that a
+/// long request or stream can be revalidated and rate limited later.
 struct AuthContext {
     authenticator: Arc<Authenticator>,
     credential: Credential,

@@ -18,7 +18,8 @@ impl AccessRule {
     /// No credential is needed. The handler takes no [`Access`](super::Access).
     pub const PUBLIC: Self =
         Self { is_authenticated: false, permission: None, is_rate_limited: false };
-    /// Any valid credential is enough.
+    /// The rule for a rate-limited endpoint that accepts any valid credential and requires no
+    /// particular permission.
     pub const AUTHENTICATED: Self =
         Self { is_authenticated: true, permission: None, is_rate_limited: true };
 
@@ -32,7 +33,8 @@ impl AccessRule {
         Self { is_rate_limited: false, ..self }
     }
 
-    /// Returns the rule of the endpoint that a request was routed to.
+    /// Returns the authentication, permission and rate limit requirements of the endpoint that a
+    /// request was routed to.
     pub(super) fn for_request(request: &HttpRequest) -> Self {
         let rules = request.app_data::<AccessRules>().into_iter().flat_map(|rules| &rules.0);
         let mut rules = rules.filter(|(method, _)| method == request.method());

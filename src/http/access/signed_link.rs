@@ -15,11 +15,12 @@ pub type LinkSecret = [u8; 32];
 
 const MAC_BYTES: usize = 32;
 
-/// The claims of a signed link.
+/// The contents of a signed, expiring URL token that lets its holder read one session without an
+/// API key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedLink {
     pub session: SessionId,
-    /// Expiry, in Unix seconds.
+    /// Time at which the signed link stops granting access, in Unix seconds.
     pub expires_s: u64,
     /// The session's tenant. Together with `name`, it selects the quota that requests are charged
     /// to.

@@ -25,9 +25,10 @@ use crate::protocol::access_file::{Grant, Introspection, Issuer};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 
-/// Timeout for a request to an issuer.
+/// Timeout for an HTTP request to a token issuer (identity provider), for its metadata, its signing
+/// keys or a token introspection.
 const ISSUER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum size of an issuer's response.
+/// Maximum size of a JSON response from a token issuer (identity provider), in bytes.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Time after which an issuer's key set is fetched again, so that a revoked key soon stops being
 /// trusted.
@@ -45,7 +46,8 @@ pub struct VerifiedToken {
     pub expires_s: Option<u64>,
 }
 
-/// An error in verifying a credential.
+/// Why an API key, token or signed link was not accepted: it is invalid, or the token's issuer
+/// could not be reached to verify it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
     #[error("{0}")]

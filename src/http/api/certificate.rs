@@ -68,8 +68,8 @@ async fn certificate(
     Ok(json_with_x(response, &certificate, x))
 }
 
-/// Waits for a certification of `session` that satisfies `request`. The result has no certificate
-/// if too few validators signed.
+/// Waits for the validators to check and sign a solution of `session` that is as recent as
+/// `request` requires. The result has no certificate if too few validators signed.
 ///
 /// # Errors
 /// Fails if the node rejects the request, the wait times out, the system is unsolvable, or the

@@ -64,7 +64,8 @@ pub const GET_ENTRIES: Endpoint = Endpoint {
     },
 };
 
-/// Computes the requested entries. The computation is cancelled if the client disconnects.
+/// Handles a request for selected entries of the solution `x`, of either a live session or an
+/// uploaded system. The computation is cancelled if the client disconnects.
 async fn entries(
     request: HttpRequest,
     payload: Payload,
@@ -94,7 +95,8 @@ async fn entries(
         .body(document))
 }
 
-/// Queries a live session for entries and returns the JSON response body.
+/// Asks a live session for selected entries of its solution `x`, and returns the JSON response
+/// body.
 async fn query_session(
     access: &Access,
     query: SessionEntriesRequest,

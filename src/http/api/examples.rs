@@ -11,7 +11,8 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// Name and contents of each matrix and right-hand side file.
+/// The example power grid systems that the server offers for download: the name and Matrix Market
+/// text of each matrix and right-hand side file.
 const FILES: [(&str, &str); 4] = [
     ("ieee118.mtx", include_str!("../../../scenarios/systems/ieee118.mtx")),
     ("ieee118_b.mtx", include_str!("../../../scenarios/systems/ieee118_b.mtx")),

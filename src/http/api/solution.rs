@@ -30,12 +30,14 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::{Residual, SolutionResponse};
 use crate::session::messages::ReadResult;
 
-/// Number of entries per response chunk: 64 KiB in binary, about 150 KiB in JSON.
+/// Number of entries of `x` per chunk of a streamed solution response: 64 KiB in binary, about 150
+/// KiB in JSON.
 const ENTRIES_PER_CHUNK: usize = 8_192;
-/// Maximum number of indices per request.
+/// Maximum number of entries of `x` that one solution request may select with `indices`.
 const MAX_INDICES: usize = 10_000;
 
-/// The query parameters of a solution request.
+/// The query parameters of a request for a session's solution: which entries of `x` to return,
+/// which system version must be solved, and how long to wait for it.
 #[derive(Debug, Default)]
 struct SolutionParams {
     indices: Option<Vec<u32>>,
@@ -160,7 +162,8 @@ async fn read_current(
     }
 }
 
-/// Pairs `result` with whether it solves `version`.
+/// Returns the `result` of reading a session's solution, together with whether that solution is
+/// settled, meaning that it solves system version `version`.
 fn with_settled_flag(result: ReadResult, version: Option<SystemVersion>) -> (ReadResult, bool) {
     let is_settled = result.solves(version);
     (result, is_settled)

@@ -16,7 +16,8 @@ use crate::protocol::warning::Warning;
 use crate::session::prepared::PreparedSession;
 use crate::stream::frame_channel::FrameReceiver;
 
-/// The information collected from the frames of a solve.
+/// The method, warnings, solution, hint and end reason collected from a solve's frames, in order to
+/// respond with one JSON document instead of a stream.
 #[derive(Default)]
 struct SolveSummary {
     method: Option<(MethodName, PreconditionerName)>,

@@ -99,7 +99,8 @@ async fn solve_stream(
     Ok(stream_response(&request, subscription, &access))
 }
 
-/// Opens a prepared session, optionally with a first subscriber.
+/// Starts a session on the node for a parsed and validated solve request. If `subscriber` is given,
+/// that client is subscribed to the session's frames from the start.
 pub async fn open_session(
     access: &Access,
     prepared: PreparedSession,

@@ -31,7 +31,8 @@ use crate::protocol::stream_format::StreamFormat;
 use crate::runtime::clock::Clock;
 use crate::stream::frame_channel::FrameReceiver;
 
-/// A [`ChunkSource`] that encodes a session's frames.
+/// A [`ChunkSource`] that encodes a session's frames as NDJSON or server-sent events, optionally
+/// gzip-compressed, for one subscriber's HTTP response.
 struct FrameChunks {
     frames: FrameReceiver,
     format: StreamFormat,

@@ -26,7 +26,8 @@ use crate::protocol::status::SessionState;
 use crate::protocol::stream_format::StreamFormat;
 use crate::stream::frame_channel::ClientSocket;
 
-/// The options that each subscriber chooses for itself.
+/// Names of the stream options that each subscriber to a session sets in its own query string. All
+/// other options are fixed when the session is opened.
 const SUBSCRIBER_OPTIONS: [&str; 2] = ["include_solution", "flush_interval_ms"];
 
 pub const SUBSCRIBE: Endpoint = Endpoint {
@@ -58,7 +59,8 @@ pub const SUBSCRIBE: Endpoint = Endpoint {
     },
 };
 
-/// Adds the frame stream response to an operation.
+/// Documents an OpenAPI operation's 200 response as a stream of session frames, in NDJSON or
+/// server-sent events.
 pub fn describe_frames(operation: Operation<'_>) -> Operation<'_> {
     operation
         .response(200, "A stream of frames, each sent as soon as it is available")

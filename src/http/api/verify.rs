@@ -68,7 +68,8 @@ async fn verify(
         .body(run_verification(&access, query).await?))
 }
 
-/// Runs the requested verification and returns the JSON response body.
+/// Checks a session's solution against the requested rows of `A x = b`, gets a certificate if one
+/// was requested, and returns the JSON response body.
 ///
 /// # Errors
 /// Fails if the session cannot be queried or certified, or if a row is out of range.
@@ -105,7 +106,8 @@ pub async fn run_verification(access: &Access, query: VerifyRequest) -> Result<V
     }))
 }
 
-/// Builds the problem that lists the rows that are out of range.
+/// Builds the error response for a verification request, listing the requested row indices that are
+/// not less than `unknowns`.
 fn rows_out_of_range(rows: &[u32], unknowns: usize) -> Problem {
     let mut errors = FieldErrors::default();
     for row in rows.iter().filter(|row| **row as usize >= unknowns) {

@@ -55,7 +55,8 @@ impl Tag {
 pub struct Operation<'c> {
     json: Value,
     problems: Vec<ProblemKind>,
-    /// Receives the schemas that the operation refers to.
+    /// The OpenAPI document's shared schema definitions, to which the request and response types of
+    /// this endpoint are added.
     pub components: &'c mut Components,
 }
 
@@ -103,7 +104,8 @@ impl<'c> Operation<'c> {
         self.extension("description", description.into())
     }
 
-    /// Sets any field of the operation, such as an `x-` extension.
+    /// Sets the field `name` of an endpoint's OpenAPI description to any JSON value, such as an
+    /// `x-` extension.
     pub fn extension(mut self, name: &str, value: Value) -> Self {
         self.json[name] = value;
         self
@@ -124,7 +126,8 @@ impl<'c> Operation<'c> {
         )
     }
 
-    /// Adds a boolean query parameter.
+    /// Documents a boolean query parameter (`1`, `true`, `0` or `false`) in an endpoint's OpenAPI
+    /// description.
     pub fn flag(self, name: &str, description: &str) -> Self {
         self.query(
             name,
@@ -133,7 +136,8 @@ impl<'c> Operation<'c> {
         )
     }
 
-    /// Adds the fields of `T` that `include` selects as query parameters.
+    /// Documents each field of `T` whose name `include` accepts as a query parameter in an
+    /// endpoint's OpenAPI description.
     pub fn query_fields<T: JsonSchema>(self, include: fn(&str) -> bool) -> Self {
         let fields =
             self.components.parameters::<T>().into_iter().filter(|(name, _)| include(name));
@@ -142,14 +146,16 @@ impl<'c> Operation<'c> {
         })
     }
 
-    /// Adds the parameter `wait_ms`.
+    /// Documents the query parameter `wait_ms`, the number of milliseconds for which a request may
+    /// wait for a solution, in an endpoint's OpenAPI description.
     pub fn wait_ms(self, description: &str) -> Self {
         let schema =
             json!({ "type": "integer", "minimum": 0, "maximum": MAX_WAIT.as_millis() as u64 });
         self.query("wait_ms", description, schema)
     }
 
-    /// Adds the parameter `at_least` and its errors. `effect` is the first sentence of its
+    /// Documents the query parameter `at_least` (a system version that the session must have
+    /// reached and not lost) and its errors in OpenAPI. `effect` is the first sentence of its
     /// description.
     pub fn at_least(self, effect: &str) -> Self {
         use ProblemKind::*;
@@ -171,7 +177,8 @@ impl<'c> Operation<'c> {
         self.at_least("Read the session only if it contains this version.")
     }
 
-    /// Adds a media type of the request body, and the problems that any body can cause.
+    /// Documents in OpenAPI that an endpoint accepts a request body of `media_type` with `schema`,
+    /// along with the errors that any body can cause.
     pub fn body(mut self, media_type: &str, schema: Value) -> Self {
         use ProblemKind::*;
         self.json["requestBody"]["required"] = true.into();
@@ -180,7 +187,8 @@ impl<'c> Operation<'c> {
             .problems(&[BodyTooLarge, BodyTimeout, Busy, OriginNotAllowed])
     }
 
-    /// Adds a media type of the request body, with the schema of `T`.
+    /// Documents in OpenAPI that an endpoint accepts a request body of `media_type`, with the JSON
+    /// Schema of `T`.
     pub fn typed_body<T: JsonSchema>(self, media_type: &str) -> Self {
         let schema = self.components.request::<T>();
         self.body(media_type, schema)
@@ -191,48 +199,54 @@ impl<'c> Operation<'c> {
         self
     }
 
-    /// Adds a response without content.
+    /// Documents a response with this HTTP status in an endpoint's OpenAPI description, without
+    /// specifying a body.
     pub fn response(mut self, status: u16, description: &str) -> Self {
         self.response_mut(status)["description"] = description.into();
         self
     }
 
-    /// Adds a JSON response with the schema of `T`.
+    /// Documents in OpenAPI that an endpoint responds with this HTTP status and a JSON body with
+    /// the schema of `T`.
     pub fn json<T: JsonSchema>(self, status: u16, description: &str) -> Self {
         self.response(status, description).typed_content::<T>(status, "application/json")
     }
 
-    /// Adds a text response.
+    /// Documents in OpenAPI that an endpoint responds with this HTTP status and a text body of
+    /// `media_type`.
     pub fn text(self, status: u16, media_type: &str, description: &str) -> Self {
         self.response(status, description).typed_content::<String>(status, media_type)
     }
 
-    /// Adds a media type to a response.
+    /// Documents in OpenAPI that an endpoint's response with this HTTP status can have a body of
+    /// `media_type` with `schema`.
     pub fn content(mut self, status: u16, media_type: &str, schema: Value) -> Self {
         self.response_mut(status)["content"][media_type]["schema"] = schema;
         self
     }
 
-    /// Adds a media type to a response, with the schema of `T`.
+    /// Documents in OpenAPI that an endpoint's response with this HTTP status can have a body of
+    /// `media_type`, with the JSON Schema of `T`.
     pub fn typed_content<T: JsonSchema>(self, status: u16, media_type: &str) -> Self {
         let schema = self.components.response::<T>();
         self.content(status, media_type, schema)
     }
 
-    /// Adds a required header to a response.
+    /// Documents in OpenAPI a header that an endpoint's response with this HTTP status always has.
     pub fn header(mut self, status: u16, name: &str, description: &str, schema: Value) -> Self {
         let header = json!({ "description": description, "schema": schema, "required": true });
         self.response_mut(status)["headers"][name] = header;
         self
     }
 
-    /// Adds problems that the endpoint may respond with.
+    /// Adds kinds of error response that the endpoint may return to its OpenAPI description.
     pub fn problems(mut self, kinds: &[ProblemKind]) -> Self {
         self.problems.extend(kinds);
         self
     }
 
-    /// Returns the operation. Each error status lists its problems as examples.
+    /// Finishes an endpoint's OpenAPI operation object and returns it as JSON. Each error status
+    /// lists its problems as examples.
     pub fn into_json(mut self) -> Value {
         let schema = self.components.response::<Problem>();
         for kind in BTreeSet::from_iter(std::mem::take(&mut self.problems)) {

@@ -35,7 +35,8 @@ const MIN_BYTES_PER_SECOND: f64 = 10_240.0;
 const GZIP_MEMBERS_PER_KIB: usize = 2;
 const BASE_GZIP_MEMBERS: usize = 64;
 
-/// Resource limits for request bodies.
+/// The limits on reading HTTP request bodies: the maximum size of one, the idle timeout, and the
+/// memory budget that all share.
 #[derive(Debug, Clone)]
 pub struct BodyLimits {
     /// Maximum size of one body, both as received and after decompression.
@@ -55,7 +56,8 @@ pub struct BodyMeter {
     bytes_read: usize,
     permit: Option<OwnedSemaphorePermit>,
     reserved_kib: usize,
-    /// Time spent waiting and bytes received in the current measurement window.
+    /// Time spent waiting for a request body and bytes received since its minimum data rate was
+    /// last checked.
     rate_window: (Duration, usize),
 }
 
@@ -204,7 +206,8 @@ impl BodyMeter {
         Ok(())
     }
 
-    /// Returns the memory reservation. Hold it for as long as the data that was read.
+    /// Returns the share of the request body memory budget that was reserved while reading, if any.
+    /// Hold it for as long as the data that was read.
     pub fn into_permit(self) -> Option<OwnedSemaphorePermit> {
         self.permit
     }

@@ -186,12 +186,14 @@ impl RequestDecoder {
         self.limits.max_bytes
     }
 
-    /// Creates a meter for one message of a stream.
+    /// Creates a meter that enforces the size limit, minimum data rate and memory budget for one
+    /// NDJSON line or WebSocket message.
     pub fn new_meter(&self) -> BodyMeter {
         BodyMeter::for_message(&self.limits)
     }
 
-    /// Waits for a decode slot. Fails with 503 if the queue is full.
+    /// Waits until fewer than the maximum number of request bodies are being decoded, and returns
+    /// the permits to decode one. Fails with 503 if too many are already waiting.
     async fn slot(&self) -> Result<(OwnedSemaphorePermit, OwnedSemaphorePermit), Problem> {
         let queue_permit = Arc::clone(&self.queue_slots).try_acquire_owned().map_err(|_| {
             Problem::new(
@@ -241,7 +243,8 @@ impl RequestDecoder {
     }
 }
 
-/// A reservation in the memory budget for decoded data.
+/// Memory set aside for the arrays decoded from one request body. It returns to the server's shared
+/// budget when dropped.
 #[derive(Debug)]
 struct MemoryReservation {
     bytes: u64,
@@ -249,7 +252,8 @@ struct MemoryReservation {
 }
 
 impl MemoryReservation {
-    /// Wraps the `permit` obtained for `bytes`. It covers less if `bytes` exceeds the whole budget.
+    /// Creates a memory reservation from the semaphore `permit` (one unit per KiB) obtained for
+    /// `bytes`. It covers less if `bytes` exceeds the whole budget.
     fn new(bytes: u64, permit: OwnedSemaphorePermit) -> Self {
         Self { bytes: bytes.min(1_024 * permit.num_permits() as u64), _permit: permit }
     }

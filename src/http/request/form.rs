@@ -17,7 +17,8 @@ use crate::runtime::system_files::GZIP_MAGIC;
 /// error can name the extra part.
 const MAX_PARTS: usize = 4;
 
-/// The parts of a form, as received.
+/// The raw bytes of the `matrix`, `vector` and `options` parts of a multipart upload, possibly
+/// still gzip-compressed.
 #[derive(Debug, Default)]
 pub struct Form {
     matrix: Option<Vec<u8>>,
@@ -25,7 +26,8 @@ pub struct Form {
     options: Option<Vec<u8>>,
 }
 
-/// The parts of a form after gzip decompression.
+/// The `matrix`, `vector` and `options` parts of a multipart upload, after any gzip files have been
+/// decompressed.
 #[derive(Debug)]
 pub struct InflatedForm {
     pub matrix: Vec<u8>,
@@ -34,7 +36,7 @@ pub struct InflatedForm {
 }
 
 impl Form {
-    /// Reads all parts into memory.
+    /// Reads the `matrix`, `vector` and `options` parts of a multipart request body into memory.
     ///
     /// # Errors
     /// Those of [`BodyMeter::next_chunk`], and 422 for an unknown or duplicate part.

@@ -13,10 +13,11 @@ use crate::protocol::problem::{Problem, ProblemKind};
 
 /// Timeout for a request that waits for a solution and does not set `wait_ms`.
 pub const DEFAULT_WAIT: Duration = Duration::from_secs(10);
-/// Maximum value of `wait_ms`.
+/// Longest time that a request may ask, with `wait_ms`, to wait for a solution.
 pub const MAX_WAIT: Duration = Duration::from_secs(300);
 
-/// Parses the value of `wait_ms`, or records why it is invalid.
+/// Parses the query parameter `wait_ms`, the number of milliseconds to wait for a solution, or adds
+/// to `errors` why it is invalid.
 pub fn parse_wait(value: &str, errors: &mut FieldErrors) -> Option<Duration> {
     let wait = value.parse().ok().map(Duration::from_millis).filter(|wait| *wait <= MAX_WAIT);
     if wait.is_none() {
@@ -42,7 +43,8 @@ pub fn at_least_param(request: &HttpRequest) -> Result<Option<SystemVersion>, Pr
     }
 }
 
-/// Parses the value of `at_least`, or records why it is invalid.
+/// Parses the query parameter `at_least`, a system version that the session must have reached, or
+/// adds to `errors` why it is invalid.
 pub fn parse_at_least(value: &str, errors: &mut FieldErrors) -> Option<SystemVersion> {
     let version = value.parse().ok().map(SystemVersion);
     if version.is_none() {

@@ -17,7 +17,7 @@ const BYTES_PER_ITEM: u64 = 16;
 /// are freed. Harwell-Boeing files have many entries per line, so their declared entry count is
 /// used instead.
 const BYTES_PER_MATRIX_LINE: u64 = 56;
-/// Memory per line of a vector file.
+/// Bytes of decoded memory to reserve per line of an uploaded right-hand side file: one `f64`.
 const BYTES_PER_VECTOR_LINE: u64 = 8;
 
 /// The unparsed contents of a solve request.

@@ -27,7 +27,8 @@ use crate::http::transport::connection::Connection;
 use crate::http::transport::socket_writer::{Framing, SocketWriter};
 use crate::stream::frame_channel::ClientSocket;
 
-/// A shared [`ChunkSource`] that is dropped when its client is aborted.
+/// A shared handle to the [`ChunkSource`] of a streamed response, through which a watchdog task can
+/// drop the source and free its memory when a stalled client is disconnected.
 #[derive(Debug)]
 pub struct Abortable<P>(Rc<RefCell<Option<P>>>);
 
@@ -38,7 +39,8 @@ pub struct AbortableBody<P> {
     _watchdog: Option<AbortOnDrop<()>>,
 }
 
-/// How chunks reach the socket.
+/// How the chunks of a streamed response reach the socket: through actix's dispatcher, either on
+/// demand or one at a time, or directly from a separate task.
 enum WriteMode {
     /// Through actix's dispatcher, which polls for a chunk only when the client has consumed the
     /// previous ones (HTTP/2).

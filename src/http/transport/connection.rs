@@ -31,17 +31,20 @@ struct ConnectionInner {
     is_encrypted: bool,
     streams: Cell<usize>,
     requests: Cell<usize>,
-    /// Notified when the dispatcher has flushed its write buffer.
+    /// Notified when actix's HTTP dispatcher has flushed its buffered response bytes to the socket,
+    /// so that the next chunk of a stream can be written.
     flushed: Cell<Option<oneshot::Sender<()>>>,
 }
 
 /// The handle through which actix's HTTP dispatcher reads from and writes to a connection.
 pub struct ConnectionIo(Rc<ConnectionInner>);
 
-/// Counts a request as open until it is dropped.
+/// Counts an HTTP request toward its connection's limit on open requests until the guard is
+/// dropped.
 pub struct RequestGuard(Connection);
 
-/// Counts a stream as using its connection until it is dropped.
+/// Marks a connection as in use by a streaming request or WebSocket until the guard is dropped, so
+/// that it is not shut down as unused.
 pub struct StreamGuard(Connection);
 
 impl Connection {
@@ -73,7 +76,8 @@ impl Connection {
         RequestGuard(self.clone())
     }
 
-    /// Counts an open stream until the guard is dropped.
+    /// Marks the connection as in use by a streaming request or WebSocket until the guard is
+    /// dropped, so that it is not shut down as unused.
     pub fn track_stream(&self) -> StreamGuard {
         self.0.streams.set(self.0.streams.get() + 1);
         StreamGuard(self.clone())
@@ -147,7 +151,8 @@ impl ConnectionIo {
         Self::with_encryption(socket, false)
     }
 
-    /// Wraps a socket that carries TLS.
+    /// Wraps a client's TCP socket and marks the connection as carrying TLS, so that responses are
+    /// never written to the socket directly.
     pub fn encrypted(socket: TcpStream) -> Self {
         Self::with_encryption(socket, true)
     }

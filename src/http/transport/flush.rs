@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use crate::runtime::clock::{Clock, Sleep};
 
-/// A timer that enforces a minimum interval between chunks.
+/// Enforces a subscriber's `flush_interval_ms`, the minimum time between two writes to its stream,
+/// so that frames are sent in batches.
 pub struct FlushTimer {
     clock: Clock,
     interval: Duration,
-    /// `None` before the first chunk, which is never delayed.
+    /// Expires when the next chunk may be written to the subscriber's stream. `None` before the
+    /// first chunk, which is never delayed.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -19,12 +21,14 @@ impl FlushTimer {
         Self { clock: clock.clone(), interval, timer: None }
     }
 
-    /// Starts a new interval. Call this whenever a chunk is written.
+    /// Starts the minimum delay before the next chunk may be written to the subscriber's stream.
+    /// Call this whenever a chunk is written.
     pub fn restart(&mut self) {
         self.timer = Some(Box::pin(self.clock.sleep(self.interval)));
     }
 
-    /// Returns whether the interval is still running. If so, the task is woken when it ends.
+    /// Returns whether the next chunk of a stream must still wait for the minimum interval since
+    /// the last write. If so, the task is woken when the interval ends.
     pub fn is_pending(&mut self, context: &mut Context<'_>) -> bool {
         self.timer.as_mut().is_some_and(|timer| timer.as_mut().poll(context).is_pending())
     }

@@ -46,7 +46,8 @@ pub struct SocketWriter<P> {
 }
 
 impl<P: ChunkSource> SocketWriter<P> {
-    /// Creates a writer. The dispatcher must have flushed all earlier output.
+    /// Creates a future that writes a response body from `source` directly to the connection's
+    /// socket. Actix's dispatcher must have flushed all earlier output.
     pub fn new(source: P, connection: Connection, client: ClientSocket, framing: Framing) -> Self {
         Self { source, connection, client, framing, unsent: VecDeque::new(), has_ended: false }
     }

@@ -41,13 +41,14 @@ pub struct TlsAcceptor {
 
 #[derive(Debug)]
 struct ReloadState {
-    /// The configuration with the last valid certificate.
+    /// The rustls server configuration built from the last certificate and key that loaded
+    /// successfully.
     config: Arc<ServerConfig>,
-    /// The leaf certificate of `config`.
+    /// The server's own TLS certificate (the first in its chain) that is currently in use.
     leaf: CertificateDer<'static>,
     /// Versions of the certificate and key files at the last read, or `None` to force a reload.
     file_versions: Option<[FileVersion; 2]>,
-    /// Why the last reload failed.
+    /// Why the last reload of the TLS certificate and key files failed, if it did.
     last_error: Option<TlsError>,
 }
 
@@ -125,7 +126,8 @@ impl TlsAcceptor {
     }
 }
 
-/// Reads both files, and returns the TLS configuration and its leaf certificate.
+/// Reads the PEM certificate chain and private key files, and returns the TLS server configuration
+/// and its leaf certificate.
 fn load(
     certificate: &Path,
     key: &Path,

@@ -39,7 +39,8 @@ pub struct MessageDecoder {
     bytes: BytesMut,
     /// The payload so far of a fragmented message.
     fragments: Option<Vec<u8>>,
-    /// Meters the current message once it exceeds `UNMETERED_BYTES`.
+    /// Enforces the memory budget and minimum data rate for the WebSocket message being received,
+    /// once it exceeds `UNMETERED_BYTES`.
     meter: Option<BodyMeter>,
     /// Time spent waiting for input since the last data rate check. `bytes_received` covers the
     /// same period.

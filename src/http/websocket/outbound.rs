@@ -36,7 +36,8 @@ const MAX_BATCHES_ON_CLOSE: usize = 8;
 /// Maximum length of the reason in a close frame (RFC 6455 §5.5).
 const MAX_CLOSE_REASON_BYTES: usize = 123;
 
-/// An item in a socket's output queue.
+/// An item in a WebSocket's output queue: a reply to send, a new subscription whose frames to
+/// forward, or an instruction to close.
 #[derive(Debug)]
 pub enum Outgoing {
     Message(Vec<u8>),
@@ -88,10 +89,12 @@ pub struct MessageEncoder {
     close_state: CloseState,
 }
 
-/// The progress of closing a socket.
+/// How far the server has got in closing a WebSocket: still open, sending the last session frames,
+/// or done writing the close frame.
 enum CloseState {
     Open,
-    /// Sending at most `batches_left` more batches, followed by the close frame.
+    /// The WebSocket is closing: at most `batches_left` more batches of session frames are sent,
+    /// followed by the close frame.
     Draining {
         batches_left: usize,
         reason: Option<CloseReason>,
@@ -126,8 +129,8 @@ impl MessageEncoder {
         }
     }
 
-    /// Encodes the available output until there is enough for a chunk. Returns `Ready` once the
-    /// socket is closed and the reader has exited.
+    /// Encodes pending pings, pongs, replies and session frames as WebSocket frames until there is
+    /// enough for a chunk. Returns `Ready` once the socket is closed and the reader has exited.
     fn fill_buffer(&mut self, context: &mut Context<'_>) -> Poll<()> {
         self.control_frames.waker.register(context.waker());
         while self.buffer.len() < CHUNK_BYTES && self.shared_chunk.is_none() {

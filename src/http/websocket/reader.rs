@@ -70,10 +70,12 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The close code for a client that has lost access (IANA WebSocket Close Code Number Registry).
 const UNAUTHORIZED: u16 = 3000;
 
-/// State shared by all requests on one socket.
+/// What all requests on one WebSocket share: the caller's access, the active subscriptions and the
+/// queue of outgoing messages.
 pub struct SocketContext {
     pub state: Data<AppState>,
-    /// The client's access under its most recent credential.
+    /// The caller's permissions and node handle under the credential most recently presented on
+    /// this WebSocket. An `authorize` message replaces them.
     pub access: RefCell<Access>,
     pub socket: ClientSocket,
     pub control_frames: Rc<ControlFrames>,
@@ -82,10 +84,11 @@ pub struct SocketContext {
     pub connection: Option<Connection>,
 }
 
-/// The client has disconnected or stalled.
+/// The error that ends a WebSocket whose client has disconnected or stopped reading its replies.
 struct Disconnected;
 
-/// Why the read loop ended.
+/// Why the server stopped reading a WebSocket: the client sent a close frame, the server is closing
+/// it, or the client disconnected.
 enum Exit {
     /// The client sent a close frame with this reason.
     ClientClosed(Option<CloseReason>),
@@ -100,14 +103,16 @@ impl From<Disconnected> for Exit {
     }
 }
 
-/// An event that wakes the read loop.
+/// What wakes the task that reads a WebSocket: incoming bytes, a finished solve or verification, a
+/// due ping, server shutdown, loss of access, or a timeout on incomplete JSON.
 enum Event {
     Chunk(Option<Result<Bytes, PayloadError>>),
     /// A solve or verification task has finished.
     TaskDone(Result<(), Disconnected>),
     PingDue,
     Draining,
-    /// The client has lost access.
+    /// The WebSocket client's credential has expired, was revoked or has different permissions, so
+    /// the socket must close.
     AccessRevoked(Box<Problem>),
     /// The rest of a partial JSON text did not arrive in time.
     PartialJsonTimeout,
@@ -119,7 +124,8 @@ pub struct SocketReader {
     payload: Payload,
     inbound: MessageDecoder,
     costs: PendingUpdates,
-    /// The envelope of each update in `costs`, in the same order.
+    /// The WebSocket message fields, such as the request ID, that are needed to reply to each
+    /// update queued in `costs`, in the same order.
     cost_envelopes: Vec<RequestEnvelope>,
     partial_json: PartialJson,
     partial_json_timer: Option<Pin<Box<Sleep>>>,
@@ -348,7 +354,8 @@ impl SocketReader {
         Ok(())
     }
 
-    /// Handles a request, or starts a task for it.
+    /// Handles one WebSocket request according to its message type. A solve or verification is
+    /// started as a separate task.
     async fn dispatch(
         &mut self,
         kind: MessageKind,
@@ -465,7 +472,8 @@ impl SocketReader {
         }
     }
 
-    /// Applies the queued updates and acknowledges them.
+    /// Sends the updates to `A` or `b` that are queued on this WebSocket to their sessions or
+    /// feeds, and replies to each with its outcome.
     async fn apply_costs(&mut self) -> Result<(), Disconnected> {
         if self.costs.is_empty() {
             return Ok(());
@@ -492,7 +500,8 @@ impl SocketContext {
         self.access.borrow().clone()
     }
 
-    /// Parses the type and envelope of a message. Large messages are parsed on the blocking pool.
+    /// Parses the type of a WebSocket message and the fields common to all requests, such as the
+    /// request ID. Large messages are parsed on the blocking pool.
     async fn parse_envelope(&self, text: String) -> Result<(ParsedEnvelope, String), Problem> {
         if text.len() <= MAX_INLINE_DECODE_BYTES {
             return Ok((RequestEnvelope::read(&text), text));

@@ -94,13 +94,14 @@ pub type SubscriptionStream = Abortable<BatchStream>;
 /// A stream of frame batches from one session.
 #[derive(Debug)]
 pub struct BatchStream {
-    /// Set to `None` when the client unsubscribes.
+    /// The receiver of the subscribed session's frames. Set to `None` when the client unsubscribes.
     frames: Rc<RefCell<Option<FrameReceiver>>>,
     first: Option<FrameBatch>,
     guard: SubscriptionGuard,
 }
 
-/// A batch of frames from one subscription.
+/// Frames that one session has delivered together to a WebSocket subscription, and that wait to be
+/// encoded as messages.
 pub struct Batch {
     pub session: SessionId,
     pub published: VecDeque<Arc<PublishedFrames>>,
@@ -128,7 +129,8 @@ impl Stream for BatchStream {
     }
 }
 
-/// Merges the subscription streams of one socket.
+/// Merges the frames of all sessions to which one WebSocket is subscribed into a single stream of
+/// batches.
 #[derive(Debug, Default)]
 pub struct SubscriptionStreams {
     /// Fast path for the common case of one subscription: `SelectAll` accounts for a tenth of the

@@ -4,9 +4,10 @@ use weir_solver::advanced::Rows;
 
 use super::Picture;
 
-/// A grid of one, two or three dimensions.
+/// A regular 1D, 2D or 3D grid that the unknowns of a matrix form in row-major order, detected from
+/// the sparsity pattern so that `x` can be drawn on it.
 pub(super) struct Grid {
-    /// Width, height and depth.
+    /// Number of grid points along each axis: width, height and depth. An unused axis has 1.
     shape: [usize; 3],
 }
 

@@ -21,7 +21,8 @@ const MARGIN: f64 = 1.5;
 /// Target ratio of width to height when packing connected components, chosen to suit a screen.
 const ASPECT_RATIO: f64 = 1.6;
 
-/// The positions of the nodes of a graph.
+/// The 2D node positions that force-directed layout computed for a graph, with the relative edge
+/// length by which the drawing's legibility is judged.
 pub(super) struct Layout {
     /// Position of each node, measured rightward and downward from the origin. Edges have a length
     /// of about 1.

@@ -11,15 +11,16 @@ use crate::runtime::feed_log::FeedId;
 use crate::runtime::tasks::race;
 use crate::session::messages::{ApplyFeed, FeedProgress, SessionError, SessionSeed};
 
-/// The task that reads the feeds of one session.
+/// The task that reads new updates from the feeds (shared logs of updates) that one session
+/// follows, and delivers them to that session in order.
 pub struct Follower {
     hub: Arc<FeedHub>,
     progress: watch::Sender<FeedProgress>,
 }
 
 impl Follower {
-    /// Returns a follower and a receiver for its progress, or `None` if the session follows no
-    /// feed.
+    /// Creates the task that delivers feed updates to a session, and a receiver for its position in
+    /// each feed. Returns `None` if the session follows no feed.
     pub fn new(
         seed: &SessionSeed,
         hub: &Arc<FeedHub>,
@@ -35,7 +36,8 @@ impl Follower {
         Some((Self { hub: Arc::clone(hub), progress }, receiver))
     }
 
-    /// Runs until the session stops accepting updates or all progress receivers are dropped.
+    /// Delivers new updates from a session's feeds to the session, until it stops accepting updates
+    /// or all progress receivers are dropped.
     pub async fn run(self, session: Recipient<ApplyFeed>) {
         let following = async {
             let stopped = self.follow(&session).await;

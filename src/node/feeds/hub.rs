@@ -26,14 +26,17 @@ use crate::session::solve::SourcedUpdate;
 
 /// Polling interval for a feed to which other nodes can append.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Polling interval when all appends go through this node, and the retry delay after a failure.
+/// Interval at which a feed is polled for new updates when only this node can append to it, and the
+/// delay before retrying a failed read or delivery.
 pub const SLOW_INTERVAL: Duration = Duration::from_millis(500);
 /// Time by which an unused feed outlives the maximum session duration.
 const TTL_GRACE_PERIOD: Duration = Duration::from_secs(600);
-/// Maximum size of a feed's cached tail, in edits (about 3 MB).
+/// Maximum total size of the recent updates that a node caches in memory per feed, counted in edits
+/// to entries of `A` or `b` (about 3 MB).
 const MAX_TAIL_WEIGHT: usize = 1 << 16;
 
-/// A node's handle to the feed log, with a cache for each followed feed.
+/// A node's access point for appending to and reading feeds (shared logs of updates). It polls each
+/// followed feed once for all sessions and caches its latest updates.
 pub struct FeedHub {
     pub environment: Environment,
     log: Arc<tokio::sync::Mutex<Log>>,
@@ -54,7 +57,8 @@ struct FollowedFeed {
     appended: Notify,
 }
 
-/// The cached end of a feed: every entry after position `start` that has been read so far.
+/// An in-memory cache of a feed's most recent updates: all those after position `start` that have
+/// been read from the store so far.
 #[derive(Default)]
 pub struct Tail {
     start: FeedPosition,
@@ -88,7 +92,8 @@ impl FeedHub {
         }
     }
 
-    /// Returns whether appended updates are durable, or `None` if there is no store.
+    /// Returns whether updates appended to feeds survive a restart, or `None` if the server has no
+    /// store.
     pub fn persistence(&self) -> Option<Persistence> {
         self.persistence
     }
@@ -104,8 +109,8 @@ impl FeedHub {
         appended
     }
 
-    /// Returns the current head of a feed. `known` is any position that the feed has already
-    /// reached.
+    /// Returns the latest position in a feed's log of updates, and wakes the feed's poller if it is
+    /// past `known`, any position that the feed has already reached.
     pub async fn head(
         &self,
         feed: &FeedId,
@@ -118,8 +123,8 @@ impl FeedHub {
         Ok(head)
     }
 
-    /// Reads one page of the entries after position `after` from the log, bypassing the cache. The
-    /// result is empty at the head of the feed.
+    /// Reads up to one page of a feed's updates after position `after` from storage, bypassing the
+    /// cache. The result is empty if there are no newer updates.
     pub async fn read(
         &self,
         feed: &FeedId,
@@ -128,8 +133,8 @@ impl FeedHub {
         self.with_log(feed, move |log, feed| log.read(feed, after)).await
     }
 
-    /// Subscribes to the cached tail of a feed. The feed is polled for as long as a receiver
-    /// exists.
+    /// Returns a receiver for the cache of a feed's most recent updates. The feed is polled for new
+    /// updates for as long as a receiver exists.
     pub fn follow(self: &Arc<Self>, feed: &FeedId, start: FeedPosition) -> watch::Receiver<Tail> {
         let mut feeds = self.followed();
         let followed = feeds.entry(feed.clone()).or_insert_with(|| {
@@ -184,8 +189,8 @@ impl FeedHub {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs `call` with exclusive access to the log. Log I/O blocks, so it runs on the blocking
-    /// pool.
+    /// Runs `call` with exclusive access to the storage that holds the feeds. Its I/O blocks, so
+    /// `call` runs on the blocking pool.
     async fn with_log<T: Send + 'static>(
         &self,
         feed: &FeedId,
@@ -246,8 +251,8 @@ impl Log {
 }
 
 impl Tail {
-    /// Returns copies of the cached entries after `position`, or `None` if the cache does not reach
-    /// back that far.
+    /// Returns copies of the cached feed updates after `position`, or `None` if the cache does not
+    /// reach back that far.
     pub fn after(&self, position: FeedPosition) -> Option<Vec<FeedStep>> {
         let first = self.steps.partition_point(|step| step.position <= position);
         (self.start <= position).then(|| self.steps.range(first..).cloned().collect())

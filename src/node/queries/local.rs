@@ -260,8 +260,8 @@ impl Node {
         }
     }
 
-    /// Commits a pending deletion if the store requires it. Returns `false` if another node owns
-    /// the session.
+    /// Makes the store commit a session's deletion now, if the store is synchronous or shared.
+    /// Returns `false` if another node owns the session.
     async fn flush_deletion(&self, session: SessionId) -> Result<bool, NodeError> {
         let Some(store) = self.inner.store.as_ref().filter(|store| store.flushes_deletes()) else {
             return Ok(true);

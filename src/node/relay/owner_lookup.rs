@@ -23,11 +23,13 @@ use crate::swarm::connection::LinkError;
 use crate::swarm::message::Operation;
 use crate::swarm::node_error::NodeError;
 
-/// Capacity of the route cache. Each entry takes about 100 bytes.
+/// Maximum number of sessions whose owning node is cached for request forwarding. Each entry takes
+/// about 100 bytes.
 const MAX_ROUTES: usize = 1 << 16;
-/// Time to wait for the store to name an owner before also asking the peers.
+/// Time to wait for the store to say which node owns a session before also asking all other nodes.
 const BROADCAST_DELAY: Duration = Duration::from_millis(20);
-/// Delay before the third attempt. The delay then doubles, up to a tenth of the lease duration.
+/// Delay before the third attempt to reach the node that owns a session; the second is immediate.
+/// The delay then doubles, up to a tenth of the lease duration.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy)]
@@ -36,7 +38,8 @@ pub(super) enum Owner {
     Peer(Contact),
 }
 
-/// The retry state of one request.
+/// Finds the node that owns a session for one client request, and tracks the backoff and deadline
+/// for retrying after failed attempts.
 pub(super) struct OwnerLookup<'a> {
     node: &'a Node,
     relay: &'a Relay,
@@ -87,7 +90,8 @@ impl<'a> OwnerLookup<'a> {
         }
     }
 
-    /// Returns whether an earlier attempt got no response and may therefore have been carried out.
+    /// Returns whether an earlier attempt to forward the request to the session's owner got no
+    /// response, and may therefore have been carried out.
     pub fn has_lost_response(&self) -> bool {
         self.has_lost_response
     }
@@ -153,7 +157,8 @@ impl<'a> OwnerLookup<'a> {
             .ok_or(RelayError::Local(NodeError::OwnedElsewhere { session: self.session, owner }))
     }
 
-    /// Broadcasts a lookup after `BROADCAST_DELAY`. Never resolves unless a peer has the session.
+    /// Waits for `BROADCAST_DELAY`, then asks all other nodes whether they have the session.
+    /// Resolves with the node that does, and otherwise never.
     async fn delayed_broadcast_find(&self) -> Result<Owner, RelayError> {
         self.relay.clock().sleep(BROADCAST_DELAY).await;
         match self.broadcast_find().await {

@@ -28,7 +28,8 @@ use crate::swarm::responder::{CloseReason, Responder, serve_calls};
 const UNKNOWN_PEER_DELAY: Duration = Duration::from_millis(10);
 
 impl Relay {
-    /// Rereads the leases to look for a peer that is not known yet.
+    /// Rereads the cluster's node list from the store after a short delay, to look for a node that
+    /// may have just joined.
     pub(super) async fn refresh_for_unknown_peer(&self) {
         let since = self.clock().now();
         self.clock().sleep(UNKNOWN_PEER_DELAY).await;
@@ -81,8 +82,8 @@ impl Node {
         }
     }
 
-    /// Executes an operation and returns its first reply. If frames follow, stores their receiver
-    /// in `stream`.
+    /// Carries out another node's request, such as querying, subscribing to or opening a session,
+    /// and returns the first reply. If frames follow, stores their receiver in `stream`.
     async fn execute(
         &self,
         relay: &Relay,

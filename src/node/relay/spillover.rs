@@ -45,8 +45,8 @@ impl Default for TransitBudget {
 }
 
 impl TransitBudget {
-    /// Reserves `bytes`, or returns `None` if the budget is exhausted. A session larger than the
-    /// limit takes the whole budget.
+    /// Reserves `bytes` of the memory budget for new sessions being sent to other nodes, or returns
+    /// `None` if it is exhausted. A session larger than the limit takes the whole budget.
     fn reserve(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
         let kib = bytes.div_ceil(1_024).min(MAX_TRANSIT_KIB.into());
         self.0.try_acquire_many(kib as u32).ok()

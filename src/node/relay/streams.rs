@@ -162,8 +162,9 @@ impl Node {
 }
 
 impl Relay {
-    /// Forwards the frames of one call to the owner, and disconnects the subscriber if it stalls.
-    /// The owner cannot detect a stall because it does not see the socket.
+    /// Forwards the frames that arrive on `call` from the node that owns a session to a local
+    /// subscriber, and disconnects the subscriber if it stalls. The owner cannot detect a stall
+    /// because it does not see the socket.
     async fn serve_segment(&self, session: SessionId, mut call: Call, subscriber: FrameSender) {
         let (environment, watch) = (&self.link_context.environment, subscriber.monitor());
         let forwarding = async {

@@ -14,7 +14,8 @@ use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 use crate::swarm::message::{Query, Response};
 use crate::swarm::node_error::NodeError;
 
-/// A batch of updates, each with a verdict if the relay has decided not to send or resend it.
+/// A client's updates on their way to the node that owns the session. An update that must not be
+/// sent or resent is paired with the verdict to report for it.
 struct Batch(Vec<(SourcedUpdate, Option<UpdateVerdict>)>);
 
 impl Batch {
@@ -26,8 +27,9 @@ impl Batch {
             .collect()
     }
 
-    /// Assigns `verdict` to the undecided updates that match `predicate`. Returns whether the batch
-    /// is nonempty and fully decided.
+    /// Assigns `verdict` to the updates that have none yet and match `predicate`, so that they are
+    /// not forwarded to the session's owner. Returns whether there are updates and all now have a
+    /// verdict.
     fn decide(&mut self, verdict: &UpdateVerdict, predicate: fn(&SourcedUpdate) -> bool) -> bool {
         for (_, slot) in self.0.iter_mut().filter(|(update, _)| predicate(update)) {
             slot.get_or_insert_with(|| verdict.clone());
@@ -35,16 +37,16 @@ impl Batch {
         !self.0.is_empty() && self.0.iter().all(|(_, verdict)| verdict.is_some())
     }
 
-    /// Clears the `OwnedElsewhere` verdicts before a retry, because the presumed owner may have
-    /// been wrong.
+    /// Clears the `OwnedElsewhere` verdicts of updates before forwarding is retried, because a
+    /// different node may turn out to own the session.
     fn clear_redirects(&mut self) {
         for (_, verdict) in &mut self.0 {
             verdict.take_if(|it| matches!(it, UpdateVerdict::OwnedElsewhere(..)));
         }
     }
 
-    /// Merges in the owner's verdicts and returns one per update. Updates without a verdict get
-    /// `OutcomeUnknown`.
+    /// Returns one verdict per update, in order, combining those decided on this node with those
+    /// returned by the session's owner. Updates without a verdict get `OutcomeUnknown`.
     fn into_verdicts(self, from_owner: Option<UpdateVerdicts>) -> UpdateVerdicts {
         let persistence = from_owner.as_ref().and_then(|it| it.persistence);
         let mut owner_verdicts = from_owner.into_iter().flat_map(|it| it.verdicts);

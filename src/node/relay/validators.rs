@@ -37,7 +37,8 @@ use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 pub(super) struct ValidatorRegistry {
     keys: Arc<Keyring>,
     evidence: Evidence,
-    /// Present if this node is itself a validator.
+    /// The mailbox of this node's actor that checks and signs solutions; `None` if the node is not
+    /// a validator.
     local_validator: Option<Recipient<ValidatorCall>>,
     /// Peers that have been identified, by link key. The value is the validator name, or `None` for
     /// other nodes.
@@ -82,8 +83,8 @@ impl ValidatorRegistry {
 }
 
 impl Relay {
-    /// Returns the context for this node's consensus coordinators, or `None` if it has no validator
-    /// list.
+    /// Returns the keys, evidence record and callback that sessions need to collect validators'
+    /// signatures on their solutions, or `None` if this node has no validator list.
     pub fn coordinator_context(self: &Arc<Self>) -> Option<CoordinatorContext> {
         let (ValidatorRegistry { keys, evidence, .. }, relay) =
             (self.validator_registry.as_ref()?, Arc::clone(self));
@@ -100,7 +101,8 @@ impl Relay {
         })
     }
 
-    /// Signs this node's proof of identity, or returns `None` if it is not a validator.
+    /// Signs this node's connection key with its validator key, to prove to other nodes that it is
+    /// that validator. Returns `None` if it is not a validator.
     pub(super) fn sign_identity(&self) -> Option<ValidatorSignature> {
         let (registry, own) =
             (self.validator_registry.as_ref()?, self.store.health.membership()?.own);
@@ -195,7 +197,8 @@ impl Relay {
         })
     }
 
-    /// Sends an internal request, which is not made on behalf of a client.
+    /// Sends `operation` to another node on this node's own behalf rather than a client's. Returns
+    /// the response, or `None` on any failure.
     async fn request(&self, peer: Contact, operation: Operation) -> Option<Response> {
         let request = Request { caller: Caller::anonymous(), hops: 1, at_least: None, operation };
         self.peers.call(peer, request).await.ok()?.reply().await.ok()?.ok()

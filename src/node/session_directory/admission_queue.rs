@@ -23,8 +23,8 @@ use crate::session::timer::run_later;
 
 /// Maximum number of sessions waiting for capacity. Each one already occupies memory.
 const MAX_QUEUED: usize = 16;
-/// Maximum time in the queue. An eviction takes one write of the session, limited by the speed of
-/// the storage.
+/// Maximum time for which a new session waits for idle sessions to be evicted before it is
+/// rejected. An eviction takes one write of the session, limited by the speed of the storage.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of length-n vectors that a session may hold besides the system, `x` and the residual: the
 /// subscribers' view, the published state, the best state and a pending change in `x`.
@@ -45,10 +45,11 @@ struct QueuedOpen {
     reply: oneshot::Sender<OpenResult>,
 }
 
-/// The admission decision for a new session.
+/// Whether a new session starts now, waits for evictions to free capacity, or is rejected.
 enum AdmissionDecision {
     Admit,
-    /// Evictions in progress will free enough capacity, unless a session declines to be evicted.
+    /// The new session is queued, because evictions in progress will free enough capacity for it,
+    /// unless a session declines to be evicted.
     Wait,
     Reject(OpenError),
 }

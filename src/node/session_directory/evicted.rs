@@ -18,16 +18,19 @@ use crate::runtime::event::{Event, RemovalReason};
 use crate::runtime::moment::Moment;
 use crate::session::messages::{DeleteStored, Evict, EvictedSession, SessionIdleChanged};
 
-/// A session that exists only in the store.
+/// What a node remembers about a session that exists only in the store: its last status, its expiry
+/// time and the requests waiting for it to be restored.
 pub struct EvictedEntry {
-    /// The status at eviction; `None` if the session has not been resident since the node started.
+    /// The session's status when it was evicted to the store; `None` if it has not been in memory
+    /// since the node started.
     status: Option<Box<SessionStatus>>,
-    /// Expiry time; `None` for a placeholder, whose session may belong to another node or not
-    /// exist.
+    /// When the evicted session reaches its maximum lifetime or idle timeout and is deleted; `None`
+    /// for a placeholder, whose session may belong to another node or not exist.
     expires: Option<Moment>,
     /// Present while a restore is in progress: the requests waiting for it.
     restore_waiters: Option<Waiters>,
-    /// The lack of capacity that caused the eviction or the failure of the last restore.
+    /// The memory that the evicted session needs and the limit that it exceeded, if lack of
+    /// capacity caused its eviction or made its last restore fail.
     shortfall: Option<CapacityShortfall>,
 }
 
@@ -36,7 +39,8 @@ pub struct EvictedEntry {
 pub struct Waiters(Vec<oneshot::Sender<Result<(), RestoreError>>>);
 
 impl Waiters {
-    /// Registers a waiter and returns its receiver.
+    /// Returns a new receiver that resolves when the session's eviction to the store, or restore
+    /// from it, has finished.
     pub fn add(&mut self) -> TransitReceiver {
         // Drop cancelled waiters to keep the list bounded.
         self.0.retain(|waiter| !waiter.is_closed());

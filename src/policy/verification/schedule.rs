@@ -16,7 +16,7 @@ const UNVERIFIED_FACTOR: f64 = 0.8;
 const MAX_MULTIPLIER: f64 = 2.0;
 const MIN_MULTIPLIER: f64 = 0.5;
 
-/// Maximum fraction of a session's work time spent on automatic checks.
+/// Maximum fraction of a session's work time spent on automatic verification of its solution.
 const MAX_WORK_FRACTION: f64 = 0.02;
 
 /// Range of the random factor applied to each session's check interval. Without jitter, 1,000
@@ -24,24 +24,28 @@ const MAX_WORK_FRACTION: f64 = 0.02;
 /// delayed other requests for 0.5 s.
 pub const JITTER_RANGE: Range<f64> = 0.8..1.2;
 
-/// The adaptive interval between automatic checks, in iterations.
+/// Decides after how many iterations a session next verifies its solution automatically. The
+/// interval grows after a pass and shrinks after a failure.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Schedule {
     interval: f64,
-    /// Iteration at which the last check ran.
+    /// Iteration at which the solution was last verified.
     last_checked: u64,
     multiplier: f64,
 }
 
-/// Assumed duration of the first check, based on 1,000 rows with a few entries each.
+/// Assumed duration of a session's first automatic verification, based on 1,000 rows with a few
+/// entries each.
 const INITIAL_CHECK_TIME: Duration = Duration::from_micros(100);
 
-/// Time accounting that limits automatic checks to a fraction of a session's work.
+/// Time accounting that limits automatic verification of the solution to 2% of a session's work
+/// time.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CheckBudget {
     work_time: Duration,
     check_time: Duration,
-    /// Duration of the last check, used as the estimate for the next one.
+    /// Duration of the last automatic verification of the solution, used as the estimate for the
+    /// next one.
     last_check_time: Duration,
 }
 
@@ -71,8 +75,8 @@ impl Default for CheckBudget {
 }
 
 impl Schedule {
-    /// Creates a schedule with a period of `interval · jitter` iterations. `jitter` should be drawn
-    /// from [`JITTER_RANGE`].
+    /// Creates a schedule that verifies the solution every `interval · jitter` iterations at first.
+    /// `jitter` should be drawn from [`JITTER_RANGE`].
     pub fn every(interval: NonZeroU64, jitter: f64) -> Self {
         Self { interval: interval.get() as f64 * jitter, last_checked: 0, multiplier: 1.0 }
     }
@@ -82,8 +86,8 @@ impl Schedule {
         since as f64 >= (self.interval * self.multiplier).round().max(1.0)
     }
 
-    /// Records a check at `iteration`. The interval grows if the state was verified, and shrinks
-    /// otherwise.
+    /// Records that the solution was checked at `iteration`. The interval until the next check
+    /// grows if it passed (`verified`), and shrinks otherwise.
     pub fn record_check(&mut self, iteration: u64, verified: bool) {
         self.last_checked = iteration;
         self.multiplier = match verified {
@@ -99,13 +103,15 @@ impl CheckBudget {
         self.work_time += elapsed;
     }
 
-    /// Records the duration of an automatic check.
+    /// Charges the duration of an automatic verification to the session's time budget for
+    /// verifying.
     pub fn record_check(&mut self, elapsed: Duration) {
         self.check_time += elapsed;
         self.last_check_time = elapsed;
     }
 
-    /// Returns whether another check fits in the budget.
+    /// Returns whether another automatic verification would keep the total time spent verifying
+    /// within 2% of the session's work time.
     pub fn allows_check(&self) -> bool {
         (self.check_time + self.last_check_time).as_secs_f64()
             <= MAX_WORK_FRACTION * self.work_time.as_secs_f64()

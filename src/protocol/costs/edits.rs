@@ -12,14 +12,16 @@ pub const DELTA_FIELDS: [&str; 2] = ["indices", "values"];
 pub const RHS_FIELDS: [&str; 3] = ["index", "old_value", "new_value"];
 pub const ENTRY_FIELDS: [&str; 4] = ["row", "col", "old_value", "new_value"];
 
-/// Maximum number of warnings per update.
+/// Maximum number of warnings, such as for unknown JSON fields, that are returned to the client for
+/// one update.
 pub const MAX_WARNINGS: usize = 16;
 /// Largest valid row or column index. Indices are 32-bit.
 const MAX_INDEX: u64 = u32::MAX as u64;
 
 const NUMBER_EXPECTED: &str = "a number";
 
-/// The edits of an update that have been parsed so far.
+/// Collects the additions to `b`, assignments to `b` and assignments to `A` while a client's update
+/// is being parsed.
 #[derive(Default)]
 pub struct Edits {
     present: bool,
@@ -32,7 +34,8 @@ pub struct Edits {
 }
 
 impl Edits {
-    /// Returns `true` if the update had at least one edit field, even an empty one.
+    /// Returns `true` if the update's JSON had `delta_costs`, `rhs_updates` or `matrix_updates` (or
+    /// a report's had `local_costs`), even if empty.
     pub fn is_present(&self) -> bool {
         self.present
     }
@@ -46,7 +49,7 @@ impl Edits {
         self.indices.len()
     }
 
-    /// Returns the index-value pairs parsed by [`read_additions`](Self::read_additions).
+    /// Returns the `(row of b, value)` pairs parsed by [`read_additions`](Self::read_additions).
     pub fn into_pairs(self) -> Vec<(u32, f64)> {
         self.indices.into_iter().zip(self.values).collect()
     }

@@ -5,15 +5,16 @@
 #[derive(Debug)]
 pub struct LineBuffer {
     max_bytes: usize,
-    /// The incomplete last line.
+    /// The bytes received since the last newline, buffered until a later chunk completes the line.
     partial: Vec<u8>,
     /// Whether the current line exceeds the limit, in which case its bytes are discarded.
     overflowed: bool,
-    /// Number of completed lines.
+    /// Number of complete lines read from the byte stream so far, including blank ones.
     line_count: u64,
 }
 
-/// One line of a stream.
+/// One line split from a chunked byte stream, with its line number, and its text unless it was too
+/// long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Line<'a> {
     /// Line number, starting at 1.

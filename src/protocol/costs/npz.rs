@@ -67,7 +67,8 @@ impl CostUpdate {
     }
 }
 
-/// Reads the arrays of an archive and collects their errors.
+/// Reads the index and value arrays of an update from a NumPy `.npz` archive, and collects their
+/// validation errors.
 struct NpzReader<'f> {
     archive: Archive<'f>,
     errors: FieldErrors,

@@ -15,7 +15,8 @@ const NEW_KEY_HINT: &str = "send each new update with a new `sequence` or `updat
 /// the request.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Receipt {
-    /// The session named in the body. `None` if the URL names the session, or if there is none.
+    /// The session that an update's `session_id` field names, to be echoed in its acknowledgement.
+    /// `None` if the URL names the session, or if there is none.
     pub session: Option<SessionId>,
     pub feed: Option<FeedName>,
     pub key: Option<UpdateKey>,
@@ -23,7 +24,8 @@ pub struct Receipt {
     /// Whether the system, including this update, was solved when the wait ended. `None` unless the
     /// client asked to wait.
     pub settled: Option<bool>,
-    /// JSON pointer to the update within the body.
+    /// JSON pointer to the update within the request body, such as `/7` in an array. It prefixes
+    /// the locations of the update's errors.
     pub pointer: String,
     /// Number of leading edits of `b` that came from `delta_costs`. The rest came from
     /// `rhs_updates`.

@@ -23,7 +23,7 @@ use crate::protocol::options::unused_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
-/// The known fields of a report.
+/// The JSON field names of a `cost_report` message. Any other field gets a warning.
 pub const FIELDS: [&str; 9] = [
     "type",
     "session_id",

@@ -10,7 +10,8 @@ use crate::protocol::json::{JsonObject, to_vec};
 use crate::protocol::problem::Problem;
 use crate::protocol::warning::Warning;
 
-/// The outcome of an update.
+/// What happened to a client's update of `A` or `b`: it was applied to a session, appended to a
+/// feed, recognized as a duplicate, or rejected.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CostOutcome {
     /// The update was applied to the session and produced this system version.
@@ -23,7 +24,8 @@ pub enum CostOutcome {
     /// The update is a duplicate of the one at this position in the feed, and was not appended
     /// again.
     AlreadyPublished(FeedPosition, Option<Persistence>),
-    /// Rejected; none of the edits were applied.
+    /// The client's update was rejected with this error, and none of its edits to `A` or `b` were
+    /// applied.
     Rejected(Box<Problem>),
 }
 
@@ -38,7 +40,8 @@ impl CostOutcome {
     }
 }
 
-/// Number of updates by outcome.
+/// How many of the updates in a client's array or stream were accepted, were duplicates, or were
+/// rejected.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct OutcomeCounts {
     pub accepted: u64,
@@ -56,7 +59,8 @@ impl OutcomeCounts {
     }
 }
 
-/// The outcome of one update.
+/// The server's response to one update of `A` or `b`: whether it was accepted, a duplicate or
+/// rejected, with the resulting version or the error.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct CostAcknowledgement<'a> {
     #[schemars(extend("const" = "cost_acknowledgement"))]
@@ -173,7 +177,8 @@ impl<'a> CostAcknowledgement<'a> {
     }
 }
 
-/// The outcomes of an array of updates, in request order.
+/// The server's response to an array of updates: the accepted, duplicate and rejected totals, and
+/// each update's acknowledgement in request order.
 #[derive(Serialize, JsonSchema)]
 pub struct CostAcknowledgements<'a> {
     #[schemars(extend("const" = "cost_acknowledgements"))]
@@ -183,7 +188,8 @@ pub struct CostAcknowledgements<'a> {
     pub results: Vec<CostAcknowledgement<'a>>,
 }
 
-/// The last line of the response to a stream of updates.
+/// The last line of the response to a stream of updates: the accepted, duplicate and rejected
+/// totals, and the error that ended the stream, if any.
 #[derive(Serialize, JsonSchema)]
 pub struct CostStreamEnd<'a> {
     #[schemars(extend("const" = "end"))]
@@ -195,7 +201,8 @@ pub struct CostStreamEnd<'a> {
     problem: Option<&'a Problem>,
 }
 
-/// The response to one update, or to an array of updates.
+/// The response body for posted updates of `A` or `b`: a single acknowledgement, or one for each
+/// update of an array.
 #[derive(JsonSchema)]
 #[serde(untagged)]
 pub enum CostResponse<'a> {
@@ -203,7 +210,8 @@ pub enum CostResponse<'a> {
     Array(CostAcknowledgements<'a>),
 }
 
-/// A line of the response to a stream of updates.
+/// A line of the NDJSON response to a stream of updates: one update's acknowledgement, or the final
+/// totals.
 #[derive(JsonSchema)]
 #[schemars(untagged, extend("x-variant-suffix" = "Line"))]
 pub enum CostStreamLine<'a> {
@@ -211,7 +219,8 @@ pub enum CostStreamLine<'a> {
     End(CostStreamEnd<'a>),
 }
 
-/// Appends a [`CostAcknowledgement`]. `line` is the update's 1-based line number in a stream.
+/// Appends to `out` the JSON [`CostAcknowledgement`] that tells a client whether its update was
+/// accepted. `line` is the update's 1-based line number in a stream.
 pub fn write_acknowledgement(
     out: &mut Vec<u8>,
     line: Option<u64>,
@@ -221,7 +230,8 @@ pub fn write_acknowledgement(
     CostAcknowledgement::new(line, receipt, outcome).write(out);
 }
 
-/// Appends [`CostAcknowledgements`].
+/// Appends to `out` the JSON response to an array of updates ([`CostAcknowledgements`]): totals by
+/// outcome, then each update's acknowledgement.
 pub fn write_acknowledgements(out: &mut Vec<u8>, outcomes: &[(Receipt, CostOutcome)]) {
     let mut counts = OutcomeCounts::default();
     outcomes.iter().for_each(|(_, outcome)| counts.record(outcome));
@@ -233,7 +243,8 @@ pub fn write_acknowledgements(out: &mut Vec<u8>, outcomes: &[(Receipt, CostOutco
     object.close();
 }
 
-/// Appends a `CostStreamEnd` and its newline.
+/// Appends to `out` the last line of the response to a stream of updates, with the totals by
+/// outcome, any error, and a newline.
 pub fn write_stream_end(out: &mut Vec<u8>, counts: OutcomeCounts, problem: Option<&Problem>) {
     out.extend(to_vec(&CostStreamEnd { r#type: "end", counts, problem }));
     out.push(b'\n');

@@ -15,7 +15,7 @@ use crate::protocol::options::unused_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
-/// The known fields of an update.
+/// The JSON field names of a `cost_update` message. Any other field gets a warning.
 pub const FIELDS: [&str; 12] = [
     "type",
     "session_id",
@@ -32,15 +32,16 @@ pub const FIELDS: [&str; 12] = [
 ];
 const TYPE_EXPECTED: &str = "the string \"cost_update\" or \"cost_report\"";
 
-/// A parsed cost update or cost report.
+/// A parsed client message that modifies a live system: either edits to `A` and `b`
+/// (`cost_update`), or an agent's values for entries of `b` (`cost_report`).
 #[derive(Debug, Clone, PartialEq)]
 pub struct CostUpdate {
     pub target: Target,
     /// The edits, in order: additions to `b`, assignments to `b`, and assignments to entries of
     /// `A`.
     pub delta: Update,
-    /// The report, if the message is a `cost_report`. In that case `delta` is empty and `source` is
-    /// `None`.
+    /// An agent's reported values for entries of `b`, if the message is a `cost_report`. In that
+    /// case `delta` is empty and `source` is `None`.
     pub report: Option<Box<CostReport>>,
     /// The sender and idempotency key. `None` for an unkeyed update, which is applied each time it
     /// is sent.
@@ -53,17 +54,20 @@ pub struct CostUpdate {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {
     Session(SessionId),
-    /// All sessions that follow this feed.
+    /// The update goes to this feed (a named log of updates), and so to every session that follows
+    /// it.
     Feed(FeedName),
 }
 
 /// Whether an update may be forwarded to another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Propagation {
-    /// May be forwarded to the session's owner, which is at most one hop away.
+    /// A node that receives the update may forward it to the node that owns the session, which is
+    /// at most one hop away.
     #[default]
     ToOwner,
-    /// Must not be forwarded (`propagation_depth` is 0).
+    /// The node that receives the update must not forward it to another node (`propagation_depth`
+    /// is 0).
     LocalOnly,
 }
 
@@ -96,7 +100,8 @@ impl CostUpdate {
     }
 }
 
-/// The fields of an update that have been parsed so far.
+/// Collects the JSON fields of a `cost_update` message during parsing, so that they can be checked
+/// against each other afterward.
 #[derive(Default)]
 struct Fields {
     url_session: Option<SessionId>,
@@ -177,7 +182,8 @@ impl Fields {
         Ok(())
     }
 
-    /// Checks the constraints between fields. `pointer` is the JSON pointer to the update.
+    /// Records an error unless the update has exactly one target, an edit field, a consistent
+    /// idempotency key and not too many edits. `pointer` is the JSON pointer to the update.
     fn check(&self, pointer: &str, errors: &mut FieldErrors) {
         let mut push_error = |field: &str, expected: &str, found: &str| {
             errors.push(FieldError {

@@ -17,10 +17,11 @@ use crate::protocol::solve::{
 };
 use crate::protocol::warning::Warning;
 
-/// Maximum number of entries per request. For more, a full solve is the better choice.
+/// Maximum number of individual entries of `x` that one request may ask for. For more, a full solve
+/// is the better choice.
 pub const MAX_ENTRIES: usize = 1_000;
 
-/// Maximum time budget of a request.
+/// Largest `time_budget_ms` that a client may set when it requests individual entries of `x`.
 pub const MAX_TIME_BUDGET: Duration = Duration::from_secs(60);
 
 pub const FIELDS: [&str; 11] = [
@@ -37,7 +38,8 @@ pub const FIELDS: [&str; 11] = [
     "options",
 ];
 
-/// Accuracy and resource limits for computing entries.
+/// The target accuracy and the work, memory and time limits for computing individual entries of the
+/// solution `x`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct EntriesOptions {
     pub solver: EntryOptions,
@@ -59,15 +61,16 @@ impl Default for EntriesOptions {
     }
 }
 
-/// A parsed request for entries. Field types are checked, but the system and the index ranges are
-/// not.
+/// A parsed request for individual entries of `x`, of either a supplied system or a live session.
+/// Field types are checked, but the system and the index ranges are not.
 #[derive(Debug, Clone, PartialEq)]
 pub enum EntriesRequest {
     System(Box<SystemEntriesRequest>),
     Session(SessionEntriesRequest),
 }
 
-/// A request for entries of a system that is supplied in the request.
+/// A request to compute individual entries of `x` for a matrix and right-hand side that are
+/// supplied in the request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SystemEntriesRequest {
     rows: usize,
@@ -78,24 +81,27 @@ pub struct SystemEntriesRequest {
     selection: EntrySelection,
 }
 
-/// A request for entries of a live session.
+/// A request for individual entries of a live session's solution `x`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SessionEntriesRequest {
     pub session: SessionId,
     pub selection: EntrySelection,
 }
 
-/// The requested entries and the options for computing them.
+/// The indices of the entries of `x` that a client requested, and the accuracy and resource limits
+/// for computing them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EntrySelection {
     pub entries: Vec<usize>,
-    /// JSON pointer to `entries` in the request.
+    /// JSON pointer to the request's `entries` array, used to locate out-of-range indices in error
+    /// messages.
     pointer: String,
     pub options: EntriesOptions,
     pub warnings: Vec<Warning>,
 }
 
-/// An assembled system and the requested entries, all of which are in range.
+/// A validated request for individual entries of `x`, ready to compute: the assembled system, and
+/// indices that are all in range.
 #[derive(Debug)]
 pub struct PreparedEntries {
     pub system: LinearSystem,
@@ -105,7 +111,7 @@ pub struct PreparedEntries {
 }
 
 impl EntriesRequest {
-    /// Parses a JSON body in time linear in its size.
+    /// Parses the JSON body of a request for individual entries of `x`, in time linear in its size.
     ///
     /// # Errors
     /// Returns a problem that lists the invalid fields by JSON pointer.
@@ -217,7 +223,7 @@ struct Fields {
     session: Option<SessionId>,
     matrix: Option<MatrixRequest>,
     vector: Option<Vec<f64>>,
-    /// The requested entries and the JSON pointer to their array.
+    /// The requested indices into `x`, and the JSON pointer to their array in the request.
     entries: Option<(Vec<usize>, String)>,
     options: EntriesOptions,
     warnings: Vec<Warning>,

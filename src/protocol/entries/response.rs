@@ -13,7 +13,8 @@ use crate::protocol::entries::{ComputedEntries, EntriesSource};
 use crate::protocol::json::{finite, to_vec};
 use crate::protocol::warning::Warning;
 
-/// The requested entries, in the order of the request.
+/// The response to a request for individual entries of `x`: their values and error bounds in
+/// request order, and the work spent.
 #[derive(Serialize, JsonSchema)]
 pub struct EntriesResponse<'a> {
     #[serde(flatten)]
@@ -22,7 +23,8 @@ pub struct EntriesResponse<'a> {
     nonzeros: usize,
     #[serde(with = "EntryAccuracy")]
     accuracy: AccuracyTarget,
-    /// Setup statistics. Present if the request supplied its own system.
+    /// Summary and cost of the one-time preparation before any entry of `x` was computed. Present
+    /// if the request supplied its own system.
     #[serde(skip_serializing_if = "Option::is_none")]
     setup: Option<EntriesSetup<'a>>,
     entries: Vec<SolutionEntry<'a>>,
@@ -32,7 +34,8 @@ pub struct EntriesResponse<'a> {
     warnings: &'a [Warning],
 }
 
-/// The live session from which the entries were read.
+/// The ID, system version and convergence status of the live session from which entries of `x` were
+/// read.
 #[derive(Serialize, JsonSchema)]
 struct SessionState {
     session_id: SessionId,
@@ -40,7 +43,8 @@ struct SessionState {
     converged: bool,
 }
 
-/// The requested accuracy.
+/// The error bound that the client requested for each entry of `x`, either absolute or relative to
+/// the entry.
 #[derive(Serialize, JsonSchema)]
 #[serde(remote = "AccuracyTarget", rename_all = "snake_case")]
 #[schemars(inline)]
@@ -49,7 +53,8 @@ enum EntryAccuracy {
     Relative(f64),
 }
 
-/// The setup performed before the first entry was computed.
+/// Summary, work and duration of the one-time preparation of a system before individual entries of
+/// `x` are computed.
 #[derive(Serialize, JsonSchema)]
 struct EntriesSetup<'a> {
     summary: &'a str,
@@ -62,7 +67,8 @@ struct EntriesSetup<'a> {
 #[derive(Serialize, JsonSchema)]
 struct SolutionEntry<'a> {
     entry: usize,
-    /// The computed value; `null` if the computation stopped before it had an estimate.
+    /// The computed value of this entry of `x`; `null` if the computation stopped before it had an
+    /// estimate.
     #[serde(serialize_with = "finite")]
     value: Option<f64>,
     error_bound: EntryBound,
@@ -76,17 +82,17 @@ struct SolutionEntry<'a> {
     elapsed_ms: f64,
 }
 
-/// Bound on the error of one entry. `relative` is relative to the exact entry, and is `null` if
-/// that entry may be 0.
+/// Bound on the error of one computed entry of `x`. `relative` is relative to the exact entry, and
+/// is `null` if that entry may be 0.
 #[derive(Serialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 enum EntryBound {
-    /// A rigorous bound that includes all rounding errors.
+    /// A rigorous bound on the error of an entry of `x`, which includes all rounding errors.
     Proven {
         absolute: Option<f64>,
         relative: Option<f64>,
     },
-    /// A bound that holds with probability `confidence`.
+    /// A bound on the error of an entry of `x` that holds with probability `confidence`.
     Probabilistic {
         absolute: Option<f64>,
         relative: Option<f64>,
@@ -100,7 +106,8 @@ enum EntryBound {
     None,
 }
 
-/// Encodes the response as JSON, about 400 bytes per entry.
+/// Encodes computed entries of `x` and their error bounds as a JSON response, about 400 bytes per
+/// entry.
 pub fn to_json(result: &ComputedEntries) -> Vec<u8> {
     let (session, setup) = match result.source {
         EntriesSource::Session { session, system_version, converged } => {

@@ -9,9 +9,9 @@ const MAX_ERRORS: usize = 32;
 pub struct SyntaxError {
     /// JSON pointer to the value that was being read.
     pub pointer: String,
-    /// Line number, starting at 1.
+    /// Line of the JSON text on which the syntax error is, starting at 1.
     pub line: usize,
-    /// Column in bytes, starting at 1.
+    /// Column of the JSON syntax error within its line, in bytes, starting at 1.
     pub column: usize,
     pub detail: String,
 }
@@ -52,7 +52,8 @@ impl FieldError {
     }
 }
 
-/// A bounded collection of field errors.
+/// The validation errors found in a request's fields. The first 32 are stored, and the rest are
+/// only counted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FieldErrors {
     list: Vec<FieldError>,
@@ -72,7 +73,8 @@ impl FieldErrors {
         self.list.is_empty()
     }
 
-    /// Returns the stored errors, in the order in which they were found.
+    /// Returns the stored validation errors of a request's fields, in the order in which they were
+    /// found.
     pub fn list(&self) -> &[FieldError] {
         &self.list
     }

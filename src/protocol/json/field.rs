@@ -17,7 +17,8 @@ pub fn finite<S: Serializer>(value: &impl Floats, serializer: S) -> Result<S::Ok
     }
 }
 
-/// A float, or a container of floats.
+/// An `f64`, or an `Option` or `Vec` of them, whose non-finite values can be clamped for JSON,
+/// which has no infinity or NaN.
 pub trait Floats: Serialize {
     /// Replaces infinities with the nearest finite number, and NaN with `f64::MAX`.
     fn clamped(&self) -> Self;

@@ -9,7 +9,8 @@ pub struct NumberToken<'a> {
     mantissa: u64,
     /// Power of ten that scales `mantissa`.
     exponent: i64,
-    /// Whether `mantissa` holds every digit.
+    /// Whether `mantissa` holds every significant digit of the parsed JSON number, so that none was
+    /// dropped.
     exact: bool,
 }
 

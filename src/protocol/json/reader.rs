@@ -10,9 +10,10 @@ use std::collections::BTreeSet;
 use super::error::{FieldError, FieldErrors, SyntaxError};
 use super::number::NumberToken;
 
-/// Maximum nesting depth. A linear system needs four levels.
+/// Maximum nesting depth of arrays and objects in a JSON request. A linear system needs four
+/// levels.
 const MAX_DEPTH: usize = 64;
-/// Maximum number of fields in an object, unless the object is skipped.
+/// Maximum number of fields in one JSON object of a request, unless the parser skips that object.
 const MAX_FIELDS: usize = 256;
 /// Maximum length of an invalid value quoted in an error, in characters.
 const MAX_QUOTED_CHARS: usize = 40;
@@ -46,7 +47,7 @@ impl<'a> JsonReader<'a> {
         Self { text, pos, depth: 0, pointer: pointer.to_owned(), errors: FieldErrors::default() }
     }
 
-    /// Checks that only whitespace remains.
+    /// Checks that only whitespace follows the parsed JSON document.
     pub fn finish(&mut self) -> Result<(), SyntaxError> {
         self.skip_whitespace();
         if self.pos == self.text.len() {
@@ -65,7 +66,8 @@ impl<'a> JsonReader<'a> {
         &self.pointer
     }
 
-    /// Records a field error for the current value.
+    /// Records an "expected …, found …" validation error at the JSON pointer of the value being
+    /// read.
     pub fn push_error(&mut self, expected: impl Into<String>, found: impl Into<String>) {
         let pointer = self.pointer.clone();
         self.errors.push(FieldError { pointer, expected: expected.into(), found: found.into() });
@@ -147,7 +149,7 @@ impl<'a> JsonReader<'a> {
         self.pos = self.text.len() - bytes_left;
     }
 
-    /// Reads one finite number.
+    /// Reads the next JSON value as a finite number, or records a field error and returns `None`.
     pub fn number(&mut self) -> Result<Option<f64>, SyntaxError> {
         if self.peek()? != ValueKind::Number {
             return self.type_mismatch("a number").map(|()| None);
@@ -161,7 +163,8 @@ impl<'a> JsonReader<'a> {
         Ok(Some(value))
     }
 
-    /// Reads one integer within `range`.
+    /// Reads the next JSON value as an integer within `range`, or records a field error and returns
+    /// `None`.
     pub fn integer(
         &mut self,
         range: std::ops::RangeInclusive<u64>,
@@ -181,7 +184,7 @@ impl<'a> JsonReader<'a> {
         Ok(value)
     }
 
-    /// Reads one string.
+    /// Reads the next JSON value as a string, or records a field error and returns `None`.
     pub fn string(&mut self, expected: &str) -> Result<Option<Cow<'a, str>>, SyntaxError> {
         if self.peek()? != ValueKind::String {
             return self.type_mismatch(expected).map(|()| None);
@@ -189,7 +192,7 @@ impl<'a> JsonReader<'a> {
         self.take_string().map(Some)
     }
 
-    /// Reads one boolean.
+    /// Reads the next JSON value as a boolean, or records a field error and returns `None`.
     pub fn boolean(&mut self) -> Result<Option<bool>, SyntaxError> {
         if self.peek()? != ValueKind::Boolean {
             return self.type_mismatch("true or false").map(|()| None);
@@ -206,7 +209,8 @@ impl<'a> JsonReader<'a> {
         Ok(is_null)
     }
 
-    /// Records a field error for the next value, and skips it.
+    /// Records a field error saying that the next JSON value is not what was expected, and skips
+    /// that value.
     pub fn type_mismatch(&mut self, expected: &str) -> Result<(), SyntaxError> {
         let found = self.describe()?;
         self.push_error(expected, found);

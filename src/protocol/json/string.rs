@@ -6,7 +6,8 @@ use super::error::SyntaxError;
 use super::reader::JsonReader;
 
 impl<'a> JsonReader<'a> {
-    /// Reads a string. The reader must be at its opening quote.
+    /// Consumes a JSON string and returns its unescaped text. The reader must be at its opening
+    /// quote.
     pub(super) fn take_string(&mut self) -> Result<Cow<'a, str>, SyntaxError> {
         self.pos += 1;
         let mut text = Cow::Borrowed("");

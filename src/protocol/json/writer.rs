@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::protocol::json::field::Floats;
 
-/// Returns the JSON text of a wire type.
+/// Serializes an API message to JSON bytes with serde.
 pub fn to_vec(value: &impl Serialize) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
     write_value(&mut out, value);
@@ -55,7 +55,7 @@ pub struct JsonObject<'a> {
 }
 
 impl<'a> JsonObject<'a> {
-    /// Writes the opening brace.
+    /// Starts a JSON object by appending `{` to the output buffer.
     pub fn open(out: &'a mut Vec<u8>) -> Self {
         out.push(b'{');
         Self { out, empty: true }
@@ -112,7 +112,7 @@ impl<'a> JsonObject<'a> {
         self
     }
 
-    /// Writes a field with its derived serializer.
+    /// Writes a field of the JSON object, encoding its value with its derived serde serializer.
     pub fn value(&mut self, name: &str, value: &impl Serialize) -> &mut Self {
         write_value(self.key(name), value);
         self
@@ -166,7 +166,7 @@ impl<'a> JsonObject<'a> {
         self
     }
 
-    /// Writes the closing brace.
+    /// Ends the JSON object by appending `}` to the output buffer.
     pub fn close(self) {
         self.out.push(b'}');
     }

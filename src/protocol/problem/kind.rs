@@ -6,7 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::{Error, ErrorKind};
 
-/// A problem type. It determines the `type`, `title` and `status` of the response.
+/// The category of an API error (an RFC 9457 problem type). It determines the `type`, `title` and
+/// `status` of the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "ProblemType", try_from = "ProblemType")]
 pub enum ProblemKind {
@@ -78,7 +79,7 @@ pub enum ProblemKind {
     Corrupted,
 }
 
-/// The fields that all problems of one kind share.
+/// The `type` URL, `title` and HTTP `status` that all RFC 9457 error responses of one kind share.
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct ProblemType {
     /// A URL that explains this kind of problem.
@@ -218,7 +219,7 @@ impl ProblemKind {
         self.metadata().3
     }
 
-    /// Returns the code, HTTP status, title and explanation.
+    /// Returns the code, HTTP status, title and explanation of this kind of API error.
     fn metadata(self) -> (&'static str, u16, &'static str, &'static str) {
         match self {
             Self::MalformedBody => (

@@ -8,7 +8,8 @@ use crate::protocol::costs::report::MAX_TIMESTAMP_MS;
 use crate::protocol::costs::{MAX_EDITS, MAX_NAME_BYTES, MAX_UPDATES};
 use crate::protocol::keys::{Hex, Signature};
 
-/// One update or report, or an array of them.
+/// A request body that modifies a live system: one update of `A` or `b`, one agent's report of
+/// values for `b`, or an array of them.
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 pub enum CostRequest {
@@ -94,7 +95,8 @@ pub struct SparseVector {
 #[derive(JsonSchema)]
 pub struct RhsUpdate {
     pub index: u32,
-    /// The expected current value. The update is rejected if it differs.
+    /// The value that the client expects this entry of `b` to have now. The update is rejected if
+    /// it differs.
     pub old_value: Option<f64>,
     pub new_value: f64,
 }
@@ -104,7 +106,8 @@ pub struct RhsUpdate {
 pub struct MatrixUpdate {
     pub row: u32,
     pub col: u32,
-    /// The expected current value. The update is rejected if it differs.
+    /// The value that the client expects this entry of `A` to have now. The update is rejected if
+    /// it differs.
     pub old_value: Option<f64>,
     pub new_value: f64,
 }
@@ -115,7 +118,7 @@ pub struct MatrixUpdate {
 pub struct CostReport {
     #[schemars(extend("const" = "cost_report"))]
     pub r#type: String,
-    /// The target session. Required unless the URL names one.
+    /// The session whose `b` the agent reports values for. Required unless the URL names one.
     pub session_id: Option<SessionId>,
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub node_id: String,
@@ -127,7 +130,8 @@ pub struct CostReport {
     pub local_costs: Option<SparseVector>,
     /// Whether to withdraw all values that the agent has reported earlier.
     pub withdraw: Option<bool>,
-    /// The weight of the report when values are merged; 1 by default.
+    /// The weight of this agent's report when several agents' values for an entry of `b` are
+    /// merged; 1 by default.
     #[schemars(range(min = 0, max = 1))]
     pub computation_confidence: Option<f64>,
     /// The agent's network latency. Accepted for compatibility, but has no effect.
@@ -137,7 +141,8 @@ pub struct CostReport {
     pub signature: Option<Signature>,
 }
 
-/// Registers an agent.
+/// A request to register an agent by name and public key, so that it may report values for entries
+/// of `b`.
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
 pub struct JoinRequest {

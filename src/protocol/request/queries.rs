@@ -45,14 +45,15 @@ pub struct EntriesUpload {
     pub options: EntriesOptions,
 }
 
-/// Which entries to compute, how accurately, and within which budget.
+/// Which individual entries of the solution `x` to compute, how accurately, and within which work,
+/// time and memory limits.
 #[derive(JsonSchema)]
 pub struct EntriesOptions {
-    /// Zero-based indices of the entries to compute.
+    /// Zero-based indices of the entries of the solution `x` to compute.
     #[schemars(transform = non_null, length(min = 1, max = MAX_ENTRIES))]
     pub entries: Option<Vec<u32>>,
-    /// The target error bound for each entry, either relative to the entry or absolute. A plain
-    /// number is relative.
+    /// The target error bound for each requested entry of `x`, either relative to the entry or
+    /// absolute. A plain number is relative.
     #[schemars(extend("default" = 1e-3))]
     pub accuracy: Option<Accuracy>,
     /// The probability with which each error bound must hold. If omitted, bounds are proven where
@@ -66,7 +67,8 @@ pub struct EntriesOptions {
     /// only between steps.
     #[schemars(range(min = 1), extend("default" = defaults().solver.max_entries))]
     pub max_touched_entries: Option<u64>,
-    /// Time limit, in milliseconds. When it expires, the best estimates so far are returned.
+    /// Time limit for computing the requested entries of `x`, in milliseconds. When it expires, the
+    /// best estimates so far are returned.
     #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     #[schemars(extend("default" = defaults().time_budget.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
@@ -109,7 +111,8 @@ pub struct VerifyRequest {
     pub rows: Option<Vec<u32>>,
     #[schemars(extend("default" = false))]
     pub exhaustive: Option<bool>,
-    /// Whether to also request a certificate for the next solved state.
+    /// Whether to also have the validators sign a certificate for `x` the next time that it meets
+    /// the tolerance.
     #[schemars(extend("default" = false))]
     pub certificate: Option<bool>,
     /// A value that the validators include in the signed statement, which proves that the

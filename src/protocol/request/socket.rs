@@ -8,7 +8,8 @@ use crate::protocol::request::queries::VerifyRequest;
 use crate::protocol::request::solve::SolveRequest;
 use crate::protocol::socket::RequestId;
 
-/// A request on a WebSocket.
+/// A JSON message from a WebSocket client, such as a request to solve, subscribe, update or verify,
+/// with an optional ID to match its response.
 #[derive(JsonSchema)]
 #[schemars(extend("x-variant-suffix" = "Message"))]
 pub struct SocketRequest {

@@ -186,7 +186,8 @@ pub struct Options {
     /// mean fewer writes but higher latency.
     #[schemars(range(min = 1, max = MAX_FLUSH_INTERVAL.as_millis() as u64))]
     pub flush_interval_ms: Option<u64>,
-    /// Feeds whose updates the session applies. Implies `live`.
+    /// Names of the feeds (logs of updates that several sessions share) whose updates the session
+    /// applies. Implies `live`.
     #[schemars(length(max = MAX_FEEDS_PER_SESSION))]
     pub feeds: Option<Vec<FeedName>>,
     /// Time for which a session that was opened by a streaming request waits for its subscriber to
@@ -203,7 +204,8 @@ pub struct Options {
     /// Whether validators certify the session's solutions. Implies `live`.
     #[schemars(extend("default" = defaults().stream.swarm_enabled))]
     pub swarm_enabled: Option<bool>,
-    /// Whether the session verifies its state automatically.
+    /// Whether the session automatically checks its `x` by recomputing rows of the residual
+    /// `b − A x`.
     #[schemars(extend("default" = defaults().stream.verification_enabled))]
     pub verification_enabled: Option<bool>,
     /// Initial number of iterations between automatic verifications. The interval shrinks after a

@@ -11,12 +11,13 @@ pub struct PartialJson {
 }
 
 impl PartialJson {
-    /// Returns `true` if nothing is buffered.
+    /// Returns `true` if no part of an incomplete JSON document is buffered.
     pub fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
 
-    /// Returns the number of buffered bytes.
+    /// Returns the number of bytes buffered so far for a JSON document that spans several WebSocket
+    /// messages.
     pub fn len(&self) -> usize {
         self.text.len()
     }
@@ -41,7 +42,7 @@ impl PartialJson {
         self.depth > 0 || self.in_string
     }
 
-    /// Returns the buffered text and resets the buffer.
+    /// Returns the JSON text reassembled from WebSocket messages, and resets the buffer.
     pub fn take(&mut self) -> String {
         std::mem::take(self).text
     }

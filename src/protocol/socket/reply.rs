@@ -11,7 +11,8 @@ use crate::protocol::socket::RequestEnvelope;
 use crate::protocol::verification::VerifyResponse;
 use crate::protocol::warning::Warning;
 
-/// The responses that exist only on a WebSocket.
+/// A response that exists only on a WebSocket: the confirmation of a `subscribe`, `unsubscribe`,
+/// `cancel`, `authorize` or `ping` request, or an error.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Reply {
@@ -25,11 +26,12 @@ pub enum Reply {
     Authorized,
     /// The response to `ping`.
     Pong,
-    /// The request failed.
+    /// The client's WebSocket request failed, for the reason given in `problem`.
     Error { problem: Box<Problem> },
 }
 
-/// A response to a request on a WebSocket.
+/// The server's JSON response to one WebSocket request: the result, any warnings, and the request's
+/// type and ID.
 #[derive(Serialize, JsonSchema)]
 #[schemars(extend("x-variant-suffix" = "Response"))]
 pub struct SocketResponse<'a> {

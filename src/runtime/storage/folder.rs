@@ -55,15 +55,19 @@ struct Header {
     number: u64,
 }
 
-/// The parsed contents of a session file.
+/// A session's store file after parsing: its epoch, its checkpoint and update records, and whether
+/// it is truncated or corrupt.
 struct FileContents {
-    /// The epoch in which the file was last written.
+    /// The epoch stored in the session file's first header: how many times the session had been
+    /// restored when the file was last written.
     epoch: u64,
-    /// The records with their numbers. The first is the checkpoint.
+    /// The encoded records of a session's file, each with its sequence number: first the
+    /// checkpoint, then the appended updates.
     records: Vec<(u64, Vec<u8>)>,
     /// Offset just past the last complete record. After a crash, a partial record may follow.
     end: u64,
-    /// Whether an incomplete record follows `end`.
+    /// Whether the session's file ends with a partly written record, as a crash during an append
+    /// can leave it.
     is_truncated: bool,
     /// Whether the data after the last complete record is corrupt, or synced data is missing.
     is_corrupt: bool,

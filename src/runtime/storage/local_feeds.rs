@@ -17,7 +17,8 @@ use crate::runtime::feed_log::{
 };
 use crate::runtime::storage::{Storage, StorageWrite, StoredSession};
 
-/// A feed log that is private to one process.
+/// A standalone server's feeds (logs of updates that sessions follow), held in memory and
+/// optionally journaled to disk.
 pub struct LocalFeeds {
     clock: Clock,
     time_to_live: Duration,
@@ -29,13 +30,16 @@ pub struct LocalFeeds {
 #[derive(Default)]
 struct Feed {
     head: FeedPosition,
-    /// Time of the last write, in microseconds since the Unix epoch.
+    /// Time of the last write to the feed, in microseconds since the Unix epoch, from which its
+    /// expiry is computed.
     written_at: u64,
     entries: VecDeque<StoredEntry>,
-    /// The position and content digest of each entry, by idempotency key.
+    /// The position and content digest of each update in the feed, by idempotency key, to detect
+    /// duplicates and reused keys.
     by_key: BTreeMap<u128, (FeedPosition, u64)>,
     bytes: usize,
-    /// Bytes journaled since the last checkpoint, or `None` if the next write must be a checkpoint.
+    /// Bytes appended to a feed's on-disk journal since its last full snapshot, or `None` if the
+    /// next write must be a full snapshot.
     journaled: Option<usize>,
 }
 

@@ -48,8 +48,8 @@ const PART_BYTES: usize = 16 << 20;
 const NODES_KEY: &str = "weir:nodes";
 const SECRET_KEY: &str = "weir:secret";
 
-/// Entry number of a session's end marker. It is the largest possible, so no write in the same
-/// epoch can follow it.
+/// The sequence number in the ID of the Redis stream entry that marks a session as ended. It is the
+/// largest possible, so no write in the same epoch can follow it.
 const END_NUMBER: u64 = u64::MAX;
 
 /// Timeout for probing whether another server is running at this node's address.
@@ -59,11 +59,13 @@ const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct RedisStorage {
     connection: RedisConnection,
     identity: NodeIdentity,
-    /// Time after which a session's stream expires unless it is refreshed.
+    /// Time after which Redis deletes a session's stored data, unless a new checkpoint refreshes
+    /// the expiry.
     time_to_live: Duration,
     /// Number of Redis replicas that must acknowledge a write before it is considered durable.
     replicas: u32,
-    /// The sessions that this process believes it owns, each with the ID of the last entry sent.
+    /// The sessions that this process believes it owns, each with the ID of the last entry that it
+    /// sent to the session's Redis stream.
     owned: BTreeMap<SessionId, EntryId>,
 }
 
@@ -74,7 +76,8 @@ struct EntryId {
     number: u64,
 }
 
-/// The last entry ID, owner and end status of a session's stream.
+/// What the Redis stream that stores a session currently shows: its last entry ID, the node that
+/// owns the session, and whether the session has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct StreamState {
     last: EntryId,
@@ -84,20 +87,24 @@ struct StreamState {
 
 type Entries = Vec<(String, Vec<(String, Vec<u8>)>)>;
 
-/// The Redis commands for one commit, with their expected replies.
+/// The pipeline of Redis commands that persists a group of session writes, with the expected
+/// replies and the checks and trimming to do afterward.
 #[derive(Default)]
 struct CommitPlan {
     commands: Vec<Cmd>,
     expected: Vec<(SessionId, Expected)>,
-    /// The entry that precedes each session's updates. If it is missing, Redis has lost data and
-    /// the updates cannot be replayed.
+    /// For each session, the ID of the Redis stream entry that its new updates are appended after.
+    /// If that entry is missing, Redis has lost data and the updates cannot be replayed.
     predecessors: Vec<(SessionId, EntryId)>,
     trim_points: Vec<TrimPoint>,
-    /// Sessions whose updates are not sent, because this node has no entry to append them to.
+    /// Sessions whose updates cannot be written to Redis, each with a `DataLost` error, because
+    /// this node has neither written a checkpoint for them nor acquired them, or no longer owns
+    /// them.
     failures: WriteFailures,
 }
 
-/// A stream entry that makes all earlier entries obsolete once it is written.
+/// The position of a new checkpoint or end marker in a session's Redis stream. Once it is written,
+/// all earlier entries are obsolete and can be removed.
 #[derive(Debug, Clone, Copy)]
 struct TrimPoint {
     session: SessionId,
@@ -203,8 +210,9 @@ impl RedisStorage {
         plan
     }
 
-    /// Interprets the reply to one write. If Redis rejected the entry, inspects the stream to find
-    /// out why.
+    /// Converts Redis's reply to one write for a session into success or a storage error. If Redis
+    /// rejected the write, inspects the session's stream to tell a takeover, data loss and a
+    /// harmless retry apart.
     fn check_reply(
         &mut self,
         session: SessionId,
@@ -230,7 +238,8 @@ impl RedisStorage {
         }
     }
 
-    /// Returns the sessions whose given entry is no longer in their stream.
+    /// Checks that each given entry ID still exists in its session's Redis stream, and returns the
+    /// sessions for which Redis has lost it.
     fn find_missing(
         &mut self,
         entries: &[(SessionId, EntryId)],
@@ -304,8 +313,8 @@ impl RedisStorage {
         })
     }
 
-    /// Starts `epoch` with this node as the owner. Returns `false` if another node started it first
-    /// or the stream changed concurrently.
+    /// Claims a session for this node by adding the first entry of `epoch` to its Redis stream.
+    /// Returns `false` if another node started that epoch first or the stream changed concurrently.
     fn begin_epoch(&mut self, session: SessionId, epoch: u64) -> Result<bool, StorageError> {
         let (id, owner) = (EntryId { epoch, number: 0 }, self.identity.owner());
         let mut begin = xadd(session, id, false);
@@ -321,8 +330,9 @@ impl RedisStorage {
         }
     }
 
-    /// Removes obsolete entries and refreshes the streams' expiry. Errors are ignored, since
-    /// leftover entries only use memory until the next trim.
+    /// Removes the entries before each session's new checkpoint or end marker from its Redis
+    /// stream, and refreshes the stream's expiry. Errors are ignored, since leftover entries only
+    /// use memory until the next trim.
     fn trim_streams(&mut self, trim_points: &[TrimPoint], failures: &WriteFailures) {
         let mut commands = vec![];
         for TrimPoint { session, before, has_ended } in trim_points {
@@ -361,8 +371,8 @@ impl RedisStorage {
         self.owned.retain(|session, _| failures.get(session) != Some(&StorageError::Fenced));
     }
 
-    /// Returns each other registered address with its lease, if any, and the lease's remaining time
-    /// in milliseconds.
+    /// Returns the address of every other node registered in Redis, with its lease, if it still has
+    /// one, and the lease's remaining time in milliseconds.
     fn leases(&mut self) -> Result<Vec<(SocketAddr, Option<Lease>, i64)>, StorageError> {
         let mut members = cmd("SMEMBERS");
         members.arg(NODES_KEY);
@@ -655,7 +665,8 @@ impl std::fmt::Display for EntryId {
 }
 
 impl EntryId {
-    /// Advances to the next entry ID and returns its `XADD` command. The caller appends the fields.
+    /// Increments this Redis stream entry ID and returns an `XADD` command that adds an entry with
+    /// the new ID to the session's stream. The caller appends the fields.
     fn next_xadd(&mut self, session: SessionId, create_stream: bool) -> Cmd {
         self.number += 1;
         xadd(session, *self, create_stream)

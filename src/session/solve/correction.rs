@@ -11,8 +11,8 @@ use crate::runtime::stopwatch::Stopwatch;
 use crate::session::query::RowSample;
 
 impl Solve {
-    /// Applies a correction and publishes the resulting state. Returns the stop reason if the solve
-    /// cannot be recovered.
+    /// Applies a drift correction, such as a restart or a repair of corrupted rows, and publishes
+    /// the resulting iterate. Returns the stop reason if the solve cannot be recovered.
     pub(super) fn correct(
         &mut self,
         correction: Correction,

@@ -28,27 +28,33 @@ pub struct Quantum {
     pub input: QuantumInput,
     pub lane: Lane,
     pub budget: Duration,
-    /// Gauge of the edits that are pending at the session while the quantum runs.
+    /// Shared count of the edits to `A` or `b` that are waiting at the session, so that the worker
+    /// can end its time slice sooner.
     pub pending_edits: QueueLength,
     pub requested_at: Moment,
     /// Cancelled when the session ends, so that the worker can skip the remaining work.
     pub cancel: CancelToken,
 }
 
-/// The work that a quantum does before it steps the solver.
+/// The updates, finished setup, correction and queries that a worker processes at the start of a
+/// time slice (quantum), before it steps the solver.
 #[derive(Default)]
 pub struct QuantumInput {
-    /// The time at which the quantum was requested.
+    /// The time at which the session requested this time slice (quantum) on a worker.
     pub now: Moment,
-    /// Updates to apply first, in order.
+    /// Updates to `A` or `b` that the worker applies in order, at the start of its time slice.
     pub updates: Vec<SourcedUpdate>,
-    /// The rule for merging the agent reports among `updates`.
+    /// The rule, such as mean or median, that combines several agents' values for one entry of `b`
+    /// when `updates` contains their reports.
     pub aggregation: CostAggregation,
-    /// Queries to run after the updates, the setup and the correction.
+    /// Client requests for entries of `x`, row checks or a copy of `A`, to run after the updates,
+    /// the setup and the correction.
     pub queries: Vec<Query>,
-    /// A finished background setup, to be installed after the updates.
+    /// A finished background setup, such as a factorization, to be installed in the solver after
+    /// the updates.
     pub setup: Option<FinishedSetup>,
-    /// A correction to apply after the setup is installed.
+    /// An action against drift, such as damping or a restart, to apply to the solver after any
+    /// finished setup is installed.
     pub correction: Option<Correction>,
     pub recording: RecordOptions,
 }
@@ -57,7 +63,8 @@ pub struct QuantumInput {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SourcedUpdate {
     pub update: Update,
-    /// An agent's report. If present, it replaces `update` and `source`.
+    /// An agent's values for entries of `b`, to be merged with those of other agents. If present,
+    /// it replaces `update` and `source`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Box<CostReport>>,
     /// The sender and idempotency key. Without them, a retry cannot be distinguished from a new
@@ -84,7 +91,8 @@ impl SourcedUpdate {
     }
 }
 
-/// The outcome of one update.
+/// What happened to one update to `A` or `b`: it was applied, was a duplicate, was rejected for a
+/// given reason, or its outcome is unknown.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum UpdateVerdict {
     /// The update was applied and produced this version.
@@ -108,19 +116,23 @@ pub enum UpdateVerdict {
     OwnedElsewhere(SessionId, NodeAddress),
 }
 
-/// The records that a quantum must produce for the store.
+/// Which data a worker must return from a time slice for the store: the accepted updates, a
+/// checkpoint, or both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RecordOptions {
-    /// Whether to record the accepted updates.
+    /// Whether the worker returns a record of each update that it applies, to be persisted or
+    /// certified.
     pub updates: bool,
-    /// Whether to take a checkpoint after the updates.
+    /// Whether the worker copies the system and `x` for the store after it has applied the updates.
     pub checkpoint: bool,
 }
 
-/// The result of a background setup, ready to be installed.
+/// The result of a background setup, such as a factorization, and its duration, ready to be
+/// installed in the solver.
 #[derive(Debug)]
 pub struct FinishedSetup {
-    /// The setup, or the failure if its worker panicked.
+    /// What the background setup built, such as a factorization, or the failure if its worker
+    /// panicked.
     pub result: Result<Box<SetupResult>, WorkerFailure>,
     pub elapsed: Duration,
 }

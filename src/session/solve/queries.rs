@@ -16,7 +16,8 @@ use crate::session::query::{
 use crate::session::solve::Solve;
 
 impl Solve {
-    /// Returns the scheduling lane for a quantum that runs `queries`.
+    /// Returns which workers, short or heavy, should run `queries`, from the number of matrix
+    /// entries that they are predicted to read.
     pub fn query_lane(&self, queries: &[Query]) -> Lane {
         let entries = queries.iter().map(|query| match query {
             Query::Entries(request) => request.entries.len(),

@@ -19,7 +19,8 @@ pub(super) struct LastPublished {
     pub residual_norm: f64,
 }
 
-/// An event during a quantum that is published to subscribers.
+/// A solver event to publish to subscribers: a finished setup, a new iterate, a method switch, a
+/// verification, a correction, or an unsolvable system.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Report {
     Prepared {
@@ -34,7 +35,7 @@ pub enum Report {
         preconditioner: PreconditionerName,
         iteration: u64,
     },
-    /// Every row of the final state was verified.
+    /// The result of checking the final `x` against every row of `A x = b`.
     Verified(ProbeResult),
     /// A correction was applied after drift or memory corruption.
     Corrected {
@@ -57,7 +58,8 @@ pub struct StateReport {
     pub iteration_time: Duration,
     /// Floating-point operations since the session was opened or last restored.
     pub flops: u64,
-    /// Additional fields for a live session.
+    /// The error bound, work statistics and latest solved version, which only a live session (one
+    /// that accepts updates) reports.
     pub live: Option<LiveReport>,
 }
 
@@ -67,27 +69,32 @@ pub struct LiveReport {
     pub work_stats: WorkStats,
     pub error_bound: ErrorBound,
     pub is_settled: bool,
-    /// The latest version that the state is known to solve.
+    /// The latest system version that this `x` is known to solve, with the residual norm and
+    /// threshold that showed it.
     pub settlement: Option<Settlement>,
 }
 
-/// The result of one quantum.
+/// What a worker returns after running a solver for one time slice: the verdicts on updates, query
+/// results, records to persist and events to publish.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QuantumReport {
-    /// One verdict per input update, in order.
+    /// Whether each update given to the worker was applied, a duplicate or rejected, in order.
     pub verdicts: Vec<UpdateVerdict>,
     pub accepted: UpdateStats,
-    /// Records of the accepted updates, if requested.
+    /// Records of the updates that the worker applied in this time slice, to be persisted or
+    /// certified. Empty unless requested.
     pub updates: Vec<UpdateRecord>,
-    /// A checkpoint taken after the updates, if requested.
+    /// A copy of the system and `x` for the store, taken after this time slice's updates, if
+    /// requested.
     pub checkpoint: Option<Box<Checkpoint>>,
-    /// One result per input query, in order.
+    /// The entries of `x`, row check or copy of `A` for each query given to the worker, in order.
     pub query_results: Vec<QueryResult>,
     pub reports: Vec<Report>,
     /// The outcome, if the solve ended. A live session reports one when it first meets its
     /// tolerance, and then continues.
     pub outcome: Option<Outcome>,
-    /// Largest relative gap between the tracked and the measured residual.
+    /// Largest relative gap between the residual that the solver maintains incrementally and the
+    /// recomputed `b − A x`.
     pub residual_gap: f64,
     pub elapsed: Duration,
 }

@@ -14,16 +14,19 @@ use crate::protocol::warning::Warning;
 use crate::session::effect::Effect;
 use crate::session::messages::{FromCoordinator, RequestCertificate, ToCoordinator};
 
-/// The certification state of a session that has a coordinator.
+/// A session's progress in getting its solution signed by validators: what its coordinator is
+/// waiting for, the latest voting result, and the waiting clients.
 #[derive(Debug, Default)]
 pub struct CertificationState {
     validators: usize,
-    /// Whether the coordinator is waiting for a solved state.
+    /// Whether the consensus coordinator is waiting for an `x` that solves the system, to have
+    /// validators certify it.
     coordinator_wants_state: bool,
-    /// Whether the coordinator has been sent the current state.
+    /// Whether the current `x` has already been sent to the consensus coordinator for
+    /// certification.
     coordinator_has_state: bool,
     consensus: SwarmConsensus,
-    /// The consensus reported in the last `iteration_update` frame.
+    /// The validators' voting result as last sent to subscribers in an `iteration_update` frame.
     published: SwarmConsensus,
     /// Counts the clients that are waiting for a certificate: the coordinator holds one clone of
     /// this `Arc` for each.
@@ -51,7 +54,8 @@ impl CertificationState {
         Arc::strong_count(&self.waiters) > 1
     }
 
-    /// Returns the consensus for the next iteration update and marks it as published.
+    /// Returns the validators' latest voting result for the next `iteration_update` frame, and
+    /// marks it as published.
     pub fn publish(&mut self) -> SwarmConsensus {
         self.published = self.consensus;
         self.published

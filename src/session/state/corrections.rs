@@ -14,13 +14,15 @@ use crate::session::query::ProbeResult;
 use crate::session::solve::{QuantumReport, Report, Solve};
 use crate::session::state::State;
 
-/// The drift and correction state of one session.
+/// Tracks the drift (a rising or wrong residual, or corrupted rows) detected in one session until a
+/// correction has been chosen and applied.
 #[derive(Default)]
 pub struct Corrections {
     corrector: Corrector,
-    /// Detected drift that has not been acted on yet.
+    /// A detected residual drift or row corruption for which no correction has been chosen yet.
     pending: Option<Drift>,
-    /// The drift that the quantum in flight is correcting.
+    /// The residual drift or row corruption that a worker is correcting now, retained to report it
+    /// as the correction's cause.
     in_flight: Option<Drift>,
     /// Whether the method was switched or a correction was applied since residuals were last sent
     /// to the drift detector, which makes the earlier ones irrelevant.
@@ -44,7 +46,9 @@ impl Corrections {
         self.pending.take_if(|pending| matches!(pending.kind, DriftKind::Trend | DriftKind::Gap));
     }
 
-    /// Takes the pending drift and returns the correction, if any, for the next quantum.
+    /// Takes the detected drift and returns the correction, such as a restart, to apply in the
+    /// solver's next time slice. `None` if there is no drift, or corrections are disabled or
+    /// rate-limited.
     pub fn take(&mut self, solve: &Solve, now: Duration) -> Option<Correction> {
         let drift = self.pending.take()?;
         let is_allowed = solve.solver().options().auto_correction && !solve.is_retired();

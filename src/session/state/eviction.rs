@@ -25,7 +25,7 @@ pub struct EvictionState {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum EvictionStage {
-    /// The directory considers the session active.
+    /// The session is not offered for eviction: the node's session directory considers it in use.
     Active,
     /// The directory has been notified that the session may be evicted.
     Idle,
@@ -156,7 +156,8 @@ impl State {
         EvictedSession { status, expires_after }
     }
 
-    /// Handles the directory's request to evict the session.
+    /// Starts evicting the session to the store at the directory's request, by taking a checkpoint.
+    /// Declines if the session is no longer idle.
     pub(super) fn on_evict(&mut self) {
         match self.eviction.stage {
             // The session became active and has notified the directory, or is already being

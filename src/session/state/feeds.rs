@@ -12,22 +12,27 @@ use crate::session::messages::{ApplyFeed, FeedStep};
 use crate::session::solve::UpdateVerdict;
 use crate::session::state::State;
 
-/// The feed batch that a session is processing, and its unpublished errors.
+/// The batch of updates from a feed (a shared update log) that a session is applying, and the error
+/// frames about it that are not yet published.
 #[derive(Default)]
 pub struct PendingFeed {
     batch: Option<Batch>,
-    /// Error frames to publish with the frames of the current quantum.
+    /// Error frames about missing or rejected feed updates, to publish with the other frames of the
+    /// current time slice.
     pub errors: Vec<FrameBody>,
 }
 
 struct Batch {
-    /// The batch's number in the update log.
+    /// Position of this batch of feed updates among all batches that the session has received,
+    /// counted from 1. Used to find its verdicts.
     number: u64,
     cursor: usize,
     end: FeedPosition,
-    /// The feed position of each update.
+    /// For each update in the batch, its position in the feed that it was read from, for reporting
+    /// rejections.
     positions: Vec<FeedPosition>,
-    /// Positions after which updates may be missing.
+    /// Feed positions after which updates may be missing, because entries were skipped, lost or
+    /// corrupt.
     gaps: Vec<FeedPosition>,
 }
 

@@ -5,11 +5,12 @@ use crate::session::messages::SolutionState;
 use crate::session::solve::Solve;
 use crate::session::state::State;
 
-/// The lifecycle state of a session, which also determines who holds its solve.
+/// Whether a session is running, ending or ended, and whether its solver is with the session or out
+/// on a worker.
 pub enum Lifecycle {
     /// The session holds the solve, and is either idle or about to request a quantum.
     Local(Box<Solve>),
-    /// A worker holds the solve.
+    /// The session is running, and its solver is out on a worker for a time slice.
     OnWorker(WorkerTask),
     /// A worker holds the solve, and the session will end when it returns.
     Ending(EndReason),
@@ -23,16 +24,20 @@ pub enum Lifecycle {
     },
 }
 
-/// The kind of work that a worker is doing on a solve.
+/// Whether a worker is running a session's iterations, which return soon, or a long setup, which
+/// reads and shutdown do not wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WorkerTask {
-    /// Iterations, which overrun the quantum by at most one iteration.
+    /// The worker is running solver iterations, so it overruns its time slice by at most one
+    /// iteration.
     Iterations,
-    /// A setup in the heavy lane, which may take a long time.
+    /// The worker is running a setup, such as a factorization, in the heavy lane, which may take a
+    /// long time.
     Setup,
 }
 
-/// The solve of an ended session.
+/// What has become of an ended session's solver: retained for verification, still on a worker, or
+/// dropped.
 pub enum EndedSolve {
     /// The solve is retained so that the solution can be verified against its system.
     Retired(Box<Solve>),
@@ -42,7 +47,8 @@ pub enum EndedSolve {
 }
 
 impl Lifecycle {
-    /// Returns the solve if the session holds it.
+    /// Returns the session's solver, or `None` if it is out on a worker or has been lost or
+    /// dropped.
     pub fn solve(&self) -> Option<&Solve> {
         match self {
             Self::Local(solve) | Self::Ended { solve: EndedSolve::Retired(solve), .. } => {
@@ -81,7 +87,7 @@ impl Lifecycle {
         }
     }
 
-    /// Records that a worker now holds the solve.
+    /// Records that the session's solver has been handed to a worker for `task`.
     pub fn mark_on_worker(&mut self, task: WorkerTask) {
         match self {
             Self::Ended { solve: ended, .. } => *ended = EndedSolve::OnWorker,
@@ -91,7 +97,7 @@ impl Lifecycle {
         }
     }
 
-    /// Returns whether a worker holds the solve.
+    /// Returns whether the session's solver is currently out on a worker for a time slice.
     pub fn is_on_worker(&self) -> bool {
         matches!(
             self,

@@ -16,17 +16,19 @@ use crate::session::state::lifecycle::{EndedSolve, Lifecycle};
 /// Maximum number of pending queries per session.
 const MAX_PENDING_QUERIES: usize = 64;
 
-/// The unanswered queries of one session.
+/// One session's requests for entries of `x`, row checks or a copy of `A` that are waiting for a
+/// worker or running on one.
 #[derive(Default)]
 pub struct PendingQueries {
     waiting: VecDeque<PendingQuery>,
-    /// Reply channels of the queries in the current quantum, in order.
+    /// Reply channels of the queries that a worker is running now, in the order of their results.
     in_flight: Vec<oneshot::Sender<QueryReply>>,
 }
 
 struct PendingQuery {
     query: Query,
-    /// Number of update batches received before this query.
+    /// Number of update batches received before this query. It runs only once they have all been
+    /// dispatched, so that it sees their effect.
     after_batch: u64,
     reply_to: oneshot::Sender<QueryReply>,
 }

@@ -22,9 +22,11 @@ use crate::session::state::summary::milliseconds;
 /// minimum version.
 const MAX_WAITING_READERS: usize = 256;
 
-/// A read that is waiting for the solution.
+/// A client's request for `x` that is waiting until the solver returns from a worker or a given
+/// system version is solved.
 pub struct PendingRead {
-    /// The version to wait for, if any.
+    /// The system version that `x` must solve before the read is served; `None` accepts the current
+    /// `x`.
     min_version: Option<SystemVersion>,
     reply_to: oneshot::Sender<ReadReply>,
 }
@@ -35,7 +37,8 @@ pub struct PendingRead {
 pub struct XCache(Weak<Vec<f64>>);
 
 impl XCache {
-    /// Clears the cache. Call this whenever the solve goes to a worker.
+    /// Forgets the shared copy of `x`. Call this whenever the solver goes to a worker, which may
+    /// change `x`.
     pub fn invalidate(&mut self) {
         self.0 = Weak::new();
     }
@@ -93,7 +96,8 @@ impl State {
         self.stuck_reason.as_ref().filter(|_| is_idle && !is_solved())
     }
 
-    /// Returns whether a read with this `min_version` can be served now.
+    /// Returns whether a request for `x` can be answered now, rather than wait for the solver to
+    /// return from a worker or to solve `min_version`.
     fn can_serve_read(&self, min_version: Option<SystemVersion>) -> bool {
         match (&self.lifecycle, min_version) {
             (Lifecycle::Ended { .. }, _) => true,

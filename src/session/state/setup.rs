@@ -7,7 +7,8 @@ use crate::session::effect::Effect;
 use crate::session::solve::FinishedSetup;
 use crate::session::state::State;
 
-/// The state of a background setup, with the bytes charged for it until it is installed.
+/// Whether a session's background setup, such as a factorization, is absent, running or finished,
+/// with the bytes charged for it until it is installed.
 pub enum PendingSetup {
     None,
     Running {

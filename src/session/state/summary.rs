@@ -48,7 +48,8 @@ impl Summary {
         }
     }
 
-    /// Refreshes the fields that an update or a method switch can change.
+    /// Copies from the solver those cached properties of the system and method that an update or a
+    /// method switch can change.
     pub fn refresh(&mut self, solve: &Solve) {
         self.method = solve.solver().selection().method;
         self.preconditioner = solve.solver().selection().preconditioner;

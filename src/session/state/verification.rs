@@ -20,18 +20,21 @@ use crate::session::messages::{Challenge, Verification};
 use crate::session::query::ProbeResult;
 use crate::session::state::State;
 
-/// The periodic verification state of one session.
+/// Decides when a session next checks its solution against sampled rows, and holds the time budget
+/// for such checks and the last result.
 pub struct VerificationState {
-    /// `None` if verification is disabled.
+    /// After how many iterations the solution is next verified automatically; `None` if
+    /// verification is disabled.
     schedule: Option<Schedule>,
     budget: CheckBudget,
     /// Number of states that a live session has published. Each counts as an iteration in the
     /// schedule, because most live work is not iterative.
     states: u64,
-    /// Whether a verification is in flight.
+    /// Whether the session has requested a periodic check of its solution and is still waiting for
+    /// the result.
     is_in_flight: bool,
     last: Option<LastVerification>,
-    /// The probe ID of the exhaustive verification at the end of a solve.
+    /// The ID reported for the check of the final solution against all rows at the end of a solve.
     final_probe_id: ProbeId,
 }
 
@@ -55,7 +58,8 @@ impl VerificationState {
         self.last.map(|last| LastVerification { verified: last.verified && is_settled, ..last })
     }
 
-    /// Counts one published state of a live session toward the schedule.
+    /// Counts an iterate that a live session published as one iteration toward its next automatic
+    /// verification.
     pub fn count_state(&mut self) {
         self.states += 1;
     }

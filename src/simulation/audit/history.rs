@@ -15,7 +15,8 @@ pub struct SystemHistory {
     sent: Vec<Update>,
     /// Index in `sent` of the update that produced each version, for acknowledged updates.
     applied: BTreeMap<u64, usize>,
-    /// The durable version from which each epoch after the first was restored.
+    /// For each restore of the session after a restart or failover, the durable system version that
+    /// it resumed from, keyed by the epoch that the restore started.
     epoch_bases: BTreeMap<u64, SystemVersion>,
 }
 

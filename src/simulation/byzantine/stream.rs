@@ -19,8 +19,9 @@ use super::Interceptor;
 /// Length of the handshake (protocol version and lease duration) that precedes the first chunk.
 const HANDSHAKE_BYTES: usize = 8;
 
-/// A connection whose messages pass through an interceptor. Writes are buffered until the next
-/// flush.
+/// A simulated Byzantine node's connection to another node, which decodes the messages so that an
+/// interceptor can observe incoming ones and falsify outgoing ones. Writes are buffered until the
+/// next flush.
 pub struct ByzantineStream {
     inner: Box<dyn ByteStream>,
     interceptor: Interceptor,
@@ -29,7 +30,8 @@ pub struct ByzantineStream {
     unsent: Vec<u8>,
 }
 
-/// Decodes the messages of one direction of a connection.
+/// Reassembles node-to-node messages from the bytes that flow in one direction of a connection,
+/// skipping the initial handshake.
 struct Decoder {
     handshake_bytes_left: usize,
     buffer: BytesMut,
@@ -65,7 +67,8 @@ impl Decoder {
         Self { handshake_bytes_left: HANDSHAKE_BYTES, buffer: BytesMut::new(), chunks }
     }
 
-    /// Buffers `bytes`, and returns the prefix that still belongs to the handshake.
+    /// Buffers a connection's `bytes` for decoding into messages, except for any prefix that still
+    /// belongs to the initial handshake, which it returns.
     fn feed<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let (handshake, rest) = bytes.split_at(self.handshake_bytes_left.min(bytes.len()));
         self.handshake_bytes_left -= handshake.len();

@@ -19,8 +19,8 @@ use crate::stream::outbound_queue::FrameBatch;
 const MEMORY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Checks a frame's sequence number, and checks a solution of the initial system against the
-    /// model.
+    /// Checks that a received frame is in sequence and, if it holds a solution of the initial
+    /// system, that its residual and error bound are true for the client's own copy of `A` and `b`.
     pub(super) fn check_frame(
         &self,
         frame: &Frame,

@@ -11,7 +11,8 @@ use crate::simulation::checker::ReferenceModel;
 use crate::simulation::findings::CheckFailure;
 use crate::simulation::machine::Process;
 
-/// Interval at which the client polls for the solved state.
+/// Interval at which a simulated client, after its last update, reads the session's solution until
+/// it has converged.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 impl CostSender {
@@ -90,7 +91,8 @@ impl CostSender {
         }
     }
 
-    /// Checks the final state, which must include all keyed updates.
+    /// Checks a session's final solution against the client's own copy of `A` and `b`, in which
+    /// every update with an idempotency key is applied exactly once.
     fn check_final_state(&mut self, state: &SolutionState, epoch: u64) -> Option<CheckFailure> {
         if self.may_have_lost() {
             self.unkeyed.allow_losses();
@@ -104,7 +106,8 @@ impl CostSender {
         self.model.check(state).map(|failure| self.diagnose(state).unwrap_or(failure))
     }
 
-    /// Tries to explain a wrong state by a single update that is missing or was applied twice.
+    /// Tries to explain a solution that does not match the client's copy of the system by a single
+    /// update that is missing or was applied twice.
     fn diagnose(&self, state: &SolutionState) -> Option<CheckFailure> {
         (0..self.sent.len()).find_map(|index| {
             let mut twice = self.model.clone();

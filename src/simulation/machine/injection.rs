@@ -10,10 +10,12 @@ use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::faults::{CLOCK_SKEW_MICROS, FaultKind, NodeFault, SLOW_COMMIT_DELAY};
 use crate::simulation::store::{Damage, Store};
 
-/// Delay before retrying a failed startup.
+/// Delay before a rebooted simulated node tries again to restore its sessions from the store after
+/// a failure.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 
-/// Time that a node has to catch up after a fault ends.
+/// Time after an injected fault ends during which a simulated node still counts as unhealthy, and
+/// is exempt from latency checks.
 const RECOVERY_MARGIN: Duration = Duration::from_millis(500);
 
 impl Machine {
@@ -92,7 +94,8 @@ impl Machine {
         current_phases.into_iter().for_each(|phase| *phases.entry(phase).or_default() += 1);
     }
 
-    /// Marks the machine as unhealthy for `duration` plus a recovery margin.
+    /// Exempts the simulated machine from latency checks for a fault's `duration` plus a recovery
+    /// margin.
     fn mark_unhealthy_for(&self, duration: Duration) {
         // With a shared store, recovery may have to wait for other nodes' leases to expire.
         let lease = self.0.store.as_ref().and_then(Store::lease).unwrap_or_default();

@@ -25,7 +25,8 @@ const SLOW_READ_PAUSE: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub struct Connection {
     nodes: [NodeId; 2],
-    /// The data sent by each of `nodes`.
+    /// The two one-way byte queues of a simulated connection; `pipes[i]` holds the data sent by
+    /// `nodes[i]`.
     pipes: [Pipe; 2],
     reset_at: Option<Moment>,
     open_ends: u8,
@@ -36,18 +37,21 @@ struct Pipe {
     /// Packets with their arrival times. An empty packet marks the end of the stream.
     packets: VecDeque<(Moment, Vec<u8>)>,
     unread_bytes: usize,
-    /// Whether further writes are discarded.
+    /// Whether further writes in this direction of a simulated connection are silently discarded,
+    /// because the sender has exited or its replies are being lost.
     drops_writes: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
 
-/// One end of a connection.
+/// One node's end of a simulated TCP-like connection, which reads and writes bytes subject to the
+/// network's latency and faults.
 #[derive(Debug)]
 pub struct Socket {
     network: Network,
     connection: u64,
-    /// Index of this end in the connection's `nodes`.
+    /// Which end of the simulated connection this socket is: 0 or 1, an index into the connection's
+    /// `nodes`.
     side: usize,
     next_read_at: Moment,
     read_timer: Timer,
@@ -89,7 +93,8 @@ impl Connection {
 }
 
 impl Pipe {
-    /// Reads up to `max_bytes` from the first packet.
+    /// Moves up to `max_bytes` from the oldest unread packet of a simulated connection into
+    /// `buffer`, and wakes a blocked writer.
     fn read(&mut self, buffer: &mut ReadBuf<'_>, max_bytes: usize) {
         let Some((_, packet)) = self.packets.front_mut() else { return };
         let length = packet.len().min(buffer.remaining()).min(max_bytes);

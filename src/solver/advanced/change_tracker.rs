@@ -7,7 +7,8 @@ pub enum PartialXLimit {
     /// Every entry that changed. A subscriber that applies all published entries has an exact copy
     /// of `x`.
     All,
-    /// At most this many entries, chosen by largest absolute change.
+    /// Publishes at most this many entries of `x` at a time: those with the largest absolute
+    /// change.
     AtMost(u32),
 }
 
@@ -22,7 +23,8 @@ impl PartialXLimit {
     }
 }
 
-/// The changed entries of `x`, in ascending order of index.
+/// The indices and new values of entries of `x` that changed since they were last published, in
+/// ascending order of index.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ChangedEntries {
     pub indices: Vec<u32>,
@@ -38,15 +40,18 @@ pub struct ChangedEntries {
 pub struct ChangeTracker {
     published: Vec<f64>,
     limit: PartialXLimit,
-    /// Scratch buffer for selecting the entries to publish.
+    /// Scratch buffer of changed entries of `x`, from which those with the largest change are
+    /// selected for publishing.
     candidates: Vec<Candidate>,
 }
 
-/// The absolute change, index and current value of an entry.
+/// An entry of `x` that may be published: its absolute change since it was last published, its
+/// index and its current value.
 type Candidate = (f64, u32, f64);
 
 impl ChangeTracker {
-    /// Creates a tracker that treats `x` as already published.
+    /// Creates a tracker of changes to the solution `x`, with the given values as the published
+    /// baseline that later ones are compared with.
     pub fn new(x: Vec<f64>, limit: PartialXLimit) -> Self {
         let published = if limit == PartialXLimit::AtMost(0) { Vec::new() } else { x };
         Self { published, limit, candidates: Vec::new() }

@@ -66,7 +66,8 @@ pub trait SolverExt: Sized {
         mode: Mode,
     ) -> Result<Self, Error>;
 
-    /// Returns the mode that the solver was created with.
+    /// Returns whether the solver was created for a single solve, for a system that will be
+    /// updated, or to resume from a stored `x`.
     fn mode(&self) -> Mode;
 
     /// Numbers the versions of the system from `version` instead of 0. Call it before the first
@@ -83,20 +84,22 @@ pub trait SolverExt: Sized {
     /// Returns `A` and `b`. Before the solver is live, they are not copied.
     fn into_parts(self) -> (CsrMatrix, Vec<f64>);
 
-    /// Returns the predicted next unit of work, or `None` if there is nothing to do until the next
-    /// update or the next [`install_setup`](Self::install_setup).
+    /// Returns the predicted cost of the solver's next step and whether it is a setup, or `None` if
+    /// there is nothing to do until the next update or the next
+    /// [`install_setup`](Self::install_setup).
     fn next(&self) -> Option<NextStep>;
 
     /// Recomputes the prediction that [`next`](Self::next) returns. Call it after a batch of
     /// updates or after measuring the residual. Does nothing before the solver is live.
     fn replan(&mut self);
 
-    /// Performs one unit of work and reports it to `timer`. The caller must check the cancel token
-    /// between calls.
+    /// Performs one unit of solver work, such as a setup, an iteration or a slice of relaxation,
+    /// and reports it to `timer`. The caller must check the cancel token between calls.
     fn advance(&mut self, timer: &mut dyn Timer) -> StepReport;
 
-    /// Installs the result of the job from [`StepReport::Detached`]. If the job was lost, pass
-    /// `Err` with the reason. `elapsed` is how long the job ran.
+    /// Hands the solver the result of a background setup, such as a factorization, that the caller
+    /// ran for [`StepReport::Detached`]. If the job was lost, pass `Err` with the reason. `elapsed`
+    /// is how long the job ran.
     ///
     /// # Panics
     /// May panic if `setup` is not the result of the outstanding job.
@@ -119,7 +122,8 @@ pub trait SolverExt: Sized {
     /// for a live solve.
     fn go_live(&mut self) -> Result<(), Error>;
 
-    /// Returns whether the solver is live.
+    /// Returns whether the solver has left its initial solve from scratch for the live phase, in
+    /// which it keeps `x` solved as updates arrive.
     fn is_live(&self) -> bool;
 
     /// Returns whether the caller should hold back a batch of `edits` pending edits while the
@@ -138,20 +142,24 @@ pub trait SolverExt: Sized {
     /// Converts the failure in a [`StepReport::Stuck`] into an [`Error`] with a hint.
     fn error_for(&self, stop: &StrategyError) -> Error;
 
-    /// Returns the accuracy of `x`, or `None` while a cold solve is running.
+    /// Returns the error bound and accuracy warnings for `x`, or `None` while the initial solve
+    /// from scratch is running.
     fn accuracy(&mut self) -> Option<Accuracy>;
 
     /// Returns the latest version of the system that `x` is known to solve. Always `None` before
     /// the solver is live.
     fn settlement(&self) -> Option<Settlement>;
 
-    /// Returns whether an iterative run of a live solver has replaced `x` since the last call.
+    /// Returns whether, since the last call, a live solver has finished running an iterative method
+    /// and replaced `x` with the result.
     fn take_run_ended(&mut self) -> bool;
 
-    /// Returns the update statistics accumulated since the last call.
+    /// Returns how many updates were applied since the last call, and how many entries of `A` and
+    /// `b` they edited.
     fn take_update_stats(&mut self) -> UpdateStats;
 
-    /// Returns the work statistics that a live solver has accumulated since the last call.
+    /// Returns the time spent, the matrix entries touched and the last strategy used by a live
+    /// solver to solve updates since the last call.
     fn take_work_stats(&mut self) -> WorkStats;
 
     /// Returns the entries of `x` that differ most from the values that `tracker` last published,
@@ -161,7 +169,8 @@ pub trait SolverExt: Sized {
     /// Returns the predicted work of calling [`Solver::residual_norm`] and [`Solver::error_bound`].
     fn publish_work(&self) -> Work;
 
-    /// Returns the analysis of `A`, or `None` once the solver is live.
+    /// Returns the properties found in `A`, such as symmetry and definiteness, or `None` once the
+    /// solver is live (accepting updates).
     fn analysis(&self) -> Option<&Analysis>;
 
     /// Returns the current method and preconditioner, with the reasons for the choice.
@@ -215,10 +224,12 @@ pub trait SolverExt: Sized {
     /// Returns whether a growing residual norm means that the current method diverges.
     fn growth_means_divergence(&self) -> bool;
 
-    /// Returns which corrections would have an effect.
+    /// Returns which remedies for a stagnating or diverging solve would have an effect now:
+    /// damping, preconditioning or switching the method.
     fn available_corrections(&self) -> AvailableCorrections;
 
-    /// Applies a drift correction. Returns `None` if a cold solve has already finished.
+    /// Applies a remedy, such as damping or a restart, to a solve that drifts, stagnates or
+    /// diverges. Returns `None` if a cold solve has already finished.
     ///
     /// # Errors
     /// Returns [`StopReason::Corrupted`] if the stored system is corrupted and cannot be repaired.
@@ -228,7 +239,8 @@ pub trait SolverExt: Sized {
     /// outcome. A live solver is left unchanged, and the result is `Outcome::Stopped(reason)`.
     fn revoke(&mut self, reason: StopReason) -> Outcome;
 
-    /// Injects a memory fault, for simulation.
+    /// Silently corrupts one stored value of `x`, `A` or `b`, so that a simulation can test whether
+    /// the corruption is detected.
     fn inject_fault(&mut self, fault: MemoryFault);
 }
 

@@ -6,10 +6,11 @@ use crate::sparse::system::Rows;
 
 /// Minimum number of columns for prefetching. With fewer, the sums stay in cache.
 const MIN_PREFETCHED_COLUMNS: usize = 1 << 15;
-/// Prefetch distance for the column sums, in entries.
+/// How many matrix entries ahead the column-sum pass prefetches the sum that it will add to.
 const PREFETCH_DISTANCE: usize = 32;
 
-/// Totals for one column, accumulated in row order.
+/// The absolute off-diagonal sum and the entry count of one column of `A`, accumulated in row
+/// order.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ColumnSum {
     /// Sum of the absolute values of the off-diagonal entries.
@@ -34,8 +35,8 @@ impl ColumnSum {
     }
 }
 
-/// Returns the totals of every column. One pass with a 16-byte random access per entry; allocates
-/// 16 n bytes.
+/// Returns the absolute off-diagonal sum and the entry count of every column of `A`. One pass with
+/// a 16-byte random access per entry; allocates 16 n bytes.
 pub(crate) fn sums(rows: Rows<'_>) -> Vec<ColumnSum> {
     let mut sums = vec![ColumnSum::default(); rows.count()];
     match rows.count() >= MIN_PREFETCHED_COLUMNS {

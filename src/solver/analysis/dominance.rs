@@ -26,7 +26,8 @@ pub enum DominanceKind {
     None,
 }
 
-/// Diagonal dominance by rows or by columns. A line is a row or a column, respectively.
+/// Whether, and by what margin, the diagonal entries of `A` outweigh the other entries of their
+/// rows, or of their columns. A line is a row or a column, respectively.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -200,8 +201,8 @@ impl DominanceCounts {
         self.first_violation = self.first_violation.or(later.first_violation);
     }
 
-    /// Returns the final result. Calls `connectivity` only if the gaps alone do not determine the
-    /// kind of dominance.
+    /// Turns the accumulated per-row (or per-column) counts into the [`Dominance`] of the whole
+    /// matrix. Calls `connectivity` only if the gaps alone do not determine the kind of dominance.
     pub fn finish(&self, connectivity: impl FnOnce() -> Connectivity) -> Dominance {
         Dominance {
             kind: self.kind(connectivity),

@@ -48,7 +48,8 @@ pub(crate) struct ColumnPattern {
 }
 
 impl ColumnPattern {
-    /// Builds the pattern in O(nnz) time.
+    /// Builds the column-wise nonzero pattern of a CSR matrix, omitting explicit zeros, in O(nnz)
+    /// time.
     pub fn new(matrix: Rows<'_>) -> Self {
         let nonzeros = || {
             (0..matrix.count()).flat_map(move |row| {

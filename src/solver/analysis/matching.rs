@@ -7,7 +7,8 @@
 
 use crate::sparse::system::Rows;
 
-/// Work limit of the search, in entry visits per stored entry or row.
+/// Work limit of the search for a maximum row-column matching (the structural rank), in entry
+/// visits per stored entry or row.
 const BUDGET_PER_ENTRY: usize = 50;
 const NONE: u32 = u32::MAX;
 
@@ -63,7 +64,8 @@ struct Matching<'a> {
     column_to_row: Vec<u32>,
     /// Distance of each row from the unmatched rows along alternating paths.
     layer: Vec<u32>,
-    /// For each row, the entry at which the depth-first search resumes.
+    /// For each row, the index of the stored matrix entry at which the depth-first search for an
+    /// augmenting path resumes.
     next_entry: Vec<u32>,
     matched: usize,
     budget: usize,
@@ -178,7 +180,8 @@ impl<'a> Matching<'a> {
         }
     }
 
-    /// Returns the next column of `row` that is unmatched or leads to the next layer.
+    /// Advances the search for an augmenting path: returns the next column with a nonzero in `row`
+    /// that is unmatched, or matched to a row in the next breadth-first layer.
     fn next_column(&mut self, row: usize) -> Option<usize> {
         while self.next_entry[row] < self.rows.pointers[row + 1] {
             if self.budget == 0 {

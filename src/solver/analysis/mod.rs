@@ -122,7 +122,8 @@ pub struct Diagonal {
     pub largest: f64,
 }
 
-/// The signs of the off-diagonal entries.
+/// How many off-diagonal entries of `A` are positive, and which is the first. With none, `A` is a
+/// Z-matrix.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -133,7 +134,7 @@ pub struct Signs {
     pub first_positive: Option<Entry>,
 }
 
-/// One entry of the matrix.
+/// The row, column and value of one entry of `A`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -163,7 +164,8 @@ pub struct Components {
     pub largest: usize,
 }
 
-/// Properties that depend only on the positions of the nonzeros.
+/// Properties of `A` that depend only on the positions of its nonzeros: empty rows, empty columns
+/// and the structural rank.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -277,7 +279,8 @@ impl Analysis {
         analysis
     }
 
-    /// Returns the suitability of `method` for this matrix.
+    /// Returns whether `method` is certain to work on this matrix, may work or cannot work, with
+    /// the reason.
     pub fn suitability_for(&self, method: MethodName) -> &Suitability {
         self.suitability
             .iter()
@@ -296,8 +299,8 @@ impl Analysis {
     }
 }
 
-/// Computes all properties that require a scan of the entries. The results do not depend on the
-/// order of the scans or on the number of threads.
+/// Scans `A` for its symmetry, connected components, column sums and row statistics. The results do
+/// not depend on the order of the scans or on the number of threads.
 fn scan_matrix(rows: Rows<'_>) -> (Symmetry, Components, Columns<'_>, stats::MatrixStats) {
     let likely_symmetric = symmetry::looks_symmetric(rows);
     let symmetric_columns = Columns::Symmetric;
@@ -324,7 +327,8 @@ fn scan_matrix(rows: Rows<'_>) -> (Symmetry, Components, Columns<'_>, stats::Mat
     (symmetry, components, columns, stats)
 }
 
-/// A result computed concurrently with the symmetry scan, based on a guess of its outcome.
+/// What is computed in parallel with the test of `A` for symmetry: the full statistics if `A` looks
+/// symmetric, otherwise its column sums.
 enum Speculation {
     /// Statistics that are valid only if the matrix is symmetric.
     Stats(Box<stats::MatrixStats>),

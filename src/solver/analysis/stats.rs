@@ -13,11 +13,12 @@ use crate::sparse::parallel::prelude::*;
 use crate::sparse::system::Rows;
 
 const BLOCK_ROWS: usize = 4096;
-/// Minimum number of entries for a parallel scan. A smaller scan takes no longer than waking a
-/// second thread.
+/// Minimum number of stored entries of `A` for its analysis to run in parallel. A smaller scan
+/// takes no longer than waking a second thread.
 pub(crate) const MIN_PARALLEL_ENTRIES: usize = 1 << 17;
 
-/// The source of column data during a pass over the rows.
+/// Where a pass over the rows of `A` gets its column sums: from the rows themselves if `A` is
+/// symmetric, otherwise from precomputed sums.
 pub(crate) enum Columns<'a> {
     /// The matrix is symmetric, so each column equals its row.
     Symmetric,
@@ -56,7 +57,8 @@ impl<'a> Columns<'a> {
     }
 }
 
-/// Statistics that can be computed from each row and the sums of the column with the same index.
+/// The diagonal dominance, signs, bandwidth, norms and empty rows and columns of `A`, computed from
+/// each row and the sums of the column with the same index.
 pub(crate) struct MatrixStats {
     pub row_counts: DominanceCounts,
     pub column_counts: DominanceCounts,
@@ -161,8 +163,8 @@ impl MatrixStats {
         }
     }
 
-    /// Records the row and the column with index `row`. Returns their diagonal entry and the
-    /// dominance of each.
+    /// Adds the row and the column with index `row` to the matrix statistics. Returns their
+    /// diagonal entry and the diagonal dominance of each.
     fn record_row(
         &mut self,
         row: usize,

@@ -22,18 +22,20 @@ pub enum Verdict {
     Impossible,
 }
 
-/// The suitability of one method for a matrix.
+/// Whether one solution method is certain to work on a matrix, may work or cannot work, with the
+/// reason.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Suitability {
     pub method: MethodName,
     pub verdict: Verdict,
-    /// Human-readable evidence for the verdict.
+    /// Human-readable evidence for why the method will, may or cannot work on this matrix.
     pub reason: String,
 }
 
-/// Assesses every method, in the order of [`MethodName::ALL`].
+/// Predicts from the matrix analysis whether each solution method will work, in the order of
+/// [`MethodName::ALL`].
 pub(crate) fn assess(analysis: &Analysis) -> Vec<Suitability> {
     MethodName::ALL
         .into_iter()

@@ -8,16 +8,19 @@ use super::{Asymmetry, Components, SYMMETRY_ROUNDING, Symmetry};
 use crate::sparse::kernel::prefetch;
 use crate::sparse::system::Rows;
 
-/// Minimum number of rows for prefetching. With fewer, the row cursors stay in cache.
+/// Minimum number of rows for the symmetry scan to prefetch. With fewer, its per-row cursors stay
+/// in cache.
 const MIN_PREFETCHED_ROWS: usize = 1 << 15;
-/// Prefetch distance for row cursors, in entries. The entries they point to are prefetched at half
-/// this distance.
+/// How many matrix entries ahead the symmetry scan prefetches its per-row cursors. The entries they
+/// point to are prefetched at half this distance.
 const PREFETCH_DISTANCE: usize = 32;
 
-/// Per-row state of the scan. The fields are accessed together, so they share a cache line.
+/// One row's state in the symmetry scan: a cursor into its entries and its union-find parent. The
+/// fields are accessed together, so they share a cache line.
 #[derive(Clone, Copy)]
 struct RowState {
-    /// Cursor: the first entry left of the diagonal that no earlier row has looked up.
+    /// Index of this row's first entry left of the diagonal that the symmetry scan has not yet
+    /// looked up from an earlier row.
     next: u32,
     /// Parent in the union-find forest. A root is its own parent.
     parent: u32,

@@ -9,7 +9,8 @@ use crate::bounds::rounding::{add_up, mul_up, sub_down};
 use crate::bounds::scaling_vector::ScalingVector;
 use crate::sparse::system::Rows;
 
-/// The work done by a repair.
+/// The cost of repairing a scaling vector `v` after `A` changed: how many times an entry of `v` was
+/// raised, and how many matrix entries were read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RepairStats {
     pub pushes: u64,

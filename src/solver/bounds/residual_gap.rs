@@ -4,11 +4,13 @@
 //! The limits were checked against more than a hundred solves of ill-conditioned, nonsymmetric and
 //! indefinite systems, with tolerances down to 10⁻¹³. None exceeded them (`tests/drift.rs`).
 
-/// Allowed gap, as a fraction of the largest residual norm seen during the iteration.
+/// How far rounding may move the residual norm tracked by a recurrence from the true `‖b − A x‖₂`,
+/// as a fraction of the largest residual norm seen during the iteration.
 const PEAK_FRACTION: f64 = 1e-10;
 
-/// Allowed gap per iteration, as a multiple of the rounding error of one residual computation. The
-/// margin covers intermediate iterates that were larger than the current `x`.
+/// How far the tracked residual norm may drift from the true one per iteration, as a multiple of
+/// the rounding error of one residual computation. The margin covers intermediate iterates that
+/// were larger than the current `x`.
 const ROUNDINGS_PER_ITERATION: f64 = 8.0;
 
 /// Gaps between the tracked and true residual norms are ignored up to this fraction of the `scale`
@@ -23,7 +25,8 @@ const MIN_RELATIVE_GAP: f64 = 0.05;
 /// methods*, 2000, §3.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ResidualGap {
-    /// The largest tracked residual norm.
+    /// The largest residual norm that the method's recurrence has reported since `b − A x` was last
+    /// computed.
     pub peak_norm: f64,
     pub iterations: u64,
 }

@@ -20,14 +20,16 @@ use crate::types::decimal::Decimal;
 #[derive(Debug, Clone, PartialEq)]
 pub struct ScalingVector {
     v: Vec<f64>,
-    /// Lower bounds on `⟨A⟩ v`.
+    /// For each row, a lower bound on `(⟨A⟩ v)_i = |a_ii| v_i − Σ_{j≠i} |a_ij| v_j`, its margin of
+    /// diagonal dominance under the weights `v`.
     w: Vec<f64>,
-    /// The value of `w` when `v` was verified, truncated to 16 bits. Degradation is measured
-    /// against it.
+    /// Each row's dominance margin `w_i = (⟨A⟩ v)_i` at the time when the scaling vector `v` was
+    /// verified, truncated to 16 bits. Degradation is measured against it.
     target: Vec<u16>,
     /// Upper bound on every `v_i`.
     v_max: f64,
-    /// Number of rows with `w_i ≤ 0`. The proof is valid only if there are none.
+    /// Number of rows whose dominance margin `w_i = (⟨A⟩ v)_i` is not positive. `v` proves that `A`
+    /// is an H-matrix only if there are none.
     violated_rows: usize,
 }
 
@@ -71,7 +73,8 @@ impl ScalingVectorError {
     }
 }
 
-/// The status of one row of a [`ScalingVector`] after an update.
+/// Whether a row of `A` is still diagonally dominant under the weights of a [`ScalingVector`] after
+/// an update: safely, by a much smaller margin, or not provably.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum RowStatus {
     Proven,
@@ -128,7 +131,8 @@ impl ScalingVector {
         self.v.len()
     }
 
-    /// Returns the positive vector `v`, of length n.
+    /// Returns the n positive column weights `v` that are meant to make every row of `A` strictly
+    /// diagonally dominant.
     pub fn v(&self) -> &[f64] {
         &self.v
     }
@@ -149,12 +153,13 @@ impl ScalingVector {
         self.violated_rows == 0
     }
 
-    /// Returns the number of rows in which `w` is not positive.
+    /// Returns the number of rows that are not provably diagonally dominant under the weights `v`,
+    /// because `w_i = (⟨A⟩ v)_i` is not positive.
     pub fn violated_rows(&self) -> usize {
         self.violated_rows
     }
 
-    /// Returns the row and value of the smallest entry of `w`. O(n).
+    /// Returns the row with the smallest dominance margin `w_i = (⟨A⟩ v)_i`, and that margin. O(n).
     pub fn w_min(&self) -> (usize, f64) {
         argmin(&self.w)
     }

@@ -18,8 +18,8 @@ use crate::types::outcome::Step;
 pub struct SearchLimits {
     /// Maximum number of matrix entries read or written.
     pub max_entries: u64,
-    /// Memory limit for the cold solve's method. Does not include the copy of `A` that the search
-    /// makes.
+    /// Memory limit for the solver that computes a candidate scaling vector from `⟨A⟩ v = 1`. Does
+    /// not include the copy of `A` that the search makes.
     pub max_memory_bytes: u64,
 }
 
@@ -33,7 +33,8 @@ impl Default for SearchLimits {
 /// without a search. Its error bound is then at most 64 times the best possible bound.
 const SUFFICIENT_GAP: f64 = 1.0 / 64.0;
 
-/// Maximum number of Gauss-Seidel sweeps before falling back to a cold solve.
+/// Maximum number of Gauss-Seidel sweeps on `⟨A⟩ v = 1` before the search for a scaling vector `v`
+/// falls back to a cold solve.
 const MAX_SWEEPS: u32 = 64;
 
 /// Largest amount by which an entry of `⟨A⟩ v` may fall short of 1 in an approximate solution of
@@ -57,7 +58,8 @@ pub fn find(rows: Rows, limits: SearchLimits) -> Result<ScalingVector, ScalingVe
     search(rows, limits).result
 }
 
-/// The result and cost of a search.
+/// The scaling vector that a search found, or why it found none, and the number of matrix entries
+/// that it read or wrote.
 #[derive(Debug)]
 pub(crate) struct SearchOutcome {
     pub result: Result<ScalingVector, ScalingVectorError>,
@@ -65,13 +67,15 @@ pub(crate) struct SearchOutcome {
     pub touched_entries: u64,
 }
 
-/// Searches like [`find`], and also reports the cost.
+/// Searches for a scaling vector that proves `A` to be an H-matrix, like [`find`], and also reports
+/// the number of entries read or written.
 pub(super) fn search(rows: Rows, limits: SearchLimits) -> SearchOutcome {
     search_cancellable(rows, limits, &Arc::default())
 }
 
-/// Searches like [`find`], and also reports the cost. Cancellation stops the cold solve, which then
-/// yields no candidate.
+/// Searches for a scaling vector that proves `A` to be an H-matrix, like [`find`], and also reports
+/// the number of entries read or written. Cancellation stops the cold solve, which then yields no
+/// candidate.
 pub(crate) fn search_cancellable(
     rows: Rows,
     limits: SearchLimits,
@@ -251,8 +255,8 @@ impl ComparisonMatrix {
     }
 }
 
-/// The result of the Gauss-Seidel sweeps: the last verified vector or, if there was none, the last
-/// error.
+/// The result of Gauss-Seidel sweeps on `⟨A⟩ v = 1`: the last `v` that was verified as a scaling
+/// vector or, if there was none, the last error.
 struct SweepOutcome {
     result: Result<ScalingVector, ScalingVectorError>,
     /// Whether `v` was verified and no entry of the row-scaled `⟨A⟩ v` is more than `MAX_SHORTFALL`

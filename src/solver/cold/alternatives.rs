@@ -6,8 +6,9 @@ use crate::method::Method;
 use crate::types::options::{MethodName, Options};
 use crate::types::outcome::{Outcome, Step, StopReason};
 
-/// Total number of entries that the trial solves may read or write. This blocks a worker for about
-/// 10 ms and uses at most 64 MB.
+/// Total number of matrix entries that may be read or written when other methods are tried after a
+/// failed solve, to find one to recommend. This blocks a worker for about 10 ms and uses at most 64
+/// MB.
 const MAX_TRIAL_ENTRIES: u64 = 8_000_000;
 
 /// The method to recommend after a failed solve.

@@ -11,7 +11,8 @@ use crate::method::snapshot::Snapshot;
 use crate::sparse::iterate::MethodStep;
 use crate::types::outcome::{Step, Work};
 
-/// Where the method's next setup step runs.
+/// Whether a method's preconditioner or factorization may be built in the background, is being
+/// built there, or must be built inline.
 #[derive(Debug, Default)]
 pub(super) enum SetupMode {
     /// The setup runs in the solve's next step, unless it is first detached as a background task.
@@ -39,7 +40,8 @@ impl ColdSolve {
             && self.background_setup_bytes() <= self.choice.options.max_memory_bytes
     }
 
-    /// Returns the peak memory of a background setup, including the snapshot.
+    /// Returns the peak memory in bytes of building the preconditioner or factorization in the
+    /// background, including the copy of `A` and `b` that this needs.
     fn background_setup_bytes(&self) -> u64 {
         let step_bytes = self.method.next_step_bytes(&self.problem());
         self.snapshot_bytes().saturating_add(self.method.memory_bytes()).saturating_add(step_bytes)
@@ -65,7 +67,8 @@ impl ColdSolve {
         Some(MethodSetupTask { method, snapshot, max_memory_bytes, generation: self.generation })
     }
 
-    /// Returns whether the solve is blocked on a background setup.
+    /// Returns whether the solve is waiting for a background task to build its preconditioner or
+    /// factorization.
     pub fn is_awaiting_setup(&self) -> bool {
         matches!(self.setup_mode, SetupMode::InBackground)
     }
@@ -87,7 +90,8 @@ impl ColdSolve {
         Some(self.after_method_step(method_step, Work::default(), Work::default()))
     }
 
-    /// Gives up on a lost background setup. The current method is set up inline instead.
+    /// Stops waiting for a background task that will never deliver its preconditioner or
+    /// factorization. The solve builds it inline instead.
     pub fn abandon_setup(&mut self) {
         self.setup_mode = SetupMode::Inline;
     }

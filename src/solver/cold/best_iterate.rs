@@ -3,7 +3,8 @@
 
 use crate::cold::ColdSolve;
 
-/// An iterate and its true residual norm, in the internal scale.
+/// A saved copy of the `x` with the smallest true residual norm so far, and that norm, to return to
+/// if the method diverges. Both are in the internal scale.
 #[derive(Debug)]
 pub(super) struct BestIterate {
     pub x: Vec<f64>,

@@ -58,7 +58,8 @@ impl ColdSolve {
         matches!(self.choice.candidate.method, MethodName::Jacobi | MethodName::GaussSeidel)
     }
 
-    /// Returns which corrections would have an effect.
+    /// Returns which remedies for a drifting solve would change anything now: more damping, ILU
+    /// preconditioning, or a switch of method.
     pub fn available_corrections(&self) -> AvailableCorrections {
         let is_running = self.outcome.is_none();
         let has_full_diagonal = self.analysis.diagonal.first_zero.is_none();
@@ -189,7 +190,8 @@ impl ColdSolve {
         self.reset_stall_detector();
     }
 
-    /// Returns `‖b‖₂` in the internal scale.
+    /// Returns `‖b‖₂` after the power-of-two scaling that the solver applies to systems of extreme
+    /// magnitude.
     fn scaled_rhs_norm(&self) -> f64 {
         kernel::norm2(self.problem().rhs)
     }

@@ -11,7 +11,8 @@ use crate::sparse::{convergence, kernel, residual};
 /// than the checkpoint's.
 const SAFETY_FACTOR: f64 = 10.0;
 
-/// An intermediate iterate and its residual norm, in the internal scale.
+/// A copy of `x` and its residual norm from midway through a solve, in the internal scale. How far
+/// `x` moves afterward gives an estimate of `‖A⁻¹‖`, and thus of the error.
 #[derive(Debug)]
 pub(super) struct Checkpoint {
     x: Vec<f64>,
@@ -28,8 +29,8 @@ impl Checkpoint {
 }
 
 impl ColdSolve {
-    /// Saves the first iterate whose residual norm is halfway to the threshold on a logarithmic
-    /// scale.
+    /// Saves the first `x` whose residual norm is halfway to the convergence threshold on a
+    /// logarithmic scale, as the reference point for estimating the final error.
     pub(super) fn update_checkpoint(&mut self) {
         let (norm, threshold) = (self.iterate.norm, self.threshold());
         let start_norm = match &self.checkpoint {
@@ -43,7 +44,8 @@ impl ColdSolve {
         }
     }
 
-    /// Restarts the history from the current iterate, after solved rows were masked.
+    /// Makes the current `x` the reference point for error estimates. Called after solved rows were
+    /// masked out of the residual.
     pub(super) fn reset_checkpoint(&mut self) {
         let (x, norm) = (self.iterate.x.clone(), self.iterate.norm);
         self.checkpoint = Some(Checkpoint { x, norm, is_start: true });

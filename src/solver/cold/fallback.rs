@@ -7,12 +7,12 @@ use crate::method::hybrid;
 use crate::types::options::{MethodName, PreconditionerName};
 use crate::types::outcome::{Step, StopReason};
 
-/// An iterative method is slow after this many iterations, or after half of `max_iterations` if
-/// that is fewer.
+/// Number of iterations after which `hybrid` considers an iterative method slow and tries a
+/// factorization. Half of `max_iterations` applies if that is fewer.
 const SLOW_ITERATIONS: u64 = 1_000;
 
-/// Fewer iterations than this are never slow: a caller who sets a low limit wants only that much
-/// work.
+/// Slowness never triggers a switch to a factorization before this many iterations: a caller who
+/// sets a low iteration limit wants only that much work.
 const MIN_SLOW_ITERATIONS: u64 = 100;
 
 impl ColdSolve {

@@ -1,25 +1,30 @@
 //! Counts false convergences, where the tracked residual meets the threshold but the true residual
 //! does not, and decides when they amount to stagnation.
 
-/// Number of false convergences without progress after which a method is abandoned.
+/// A method is abandoned after its tracked residual has met the threshold this many times while the
+/// true residual neither met it nor made progress.
 const MAX_FALSE_CONVERGENCES: u32 = 3;
 
-/// The count restarts when the true residual norm has decreased by more than this percentage since
-/// the first false convergence.
+/// Percentage decrease of the true residual norm since the first false convergence (only the
+/// tracked residual met the threshold) beyond which the count of false convergences restarts.
 const PROGRESS_PERCENT: u32 = 50;
 
-/// The false convergences of one method since it last made progress.
+/// Counts how often a method's tracked residual met the convergence threshold while the true
+/// residual did not, since the method last made progress.
 #[derive(Debug, Clone, Default)]
 pub(super) struct FalseConvergence {
     count: u32,
-    /// Iteration and true residual norm of the first false convergence.
+    /// The iteration and true residual norm at which the tracked residual first met the threshold
+    /// although the true one did not, since the last progress.
     first: Option<(u64, f64)>,
 }
 
-/// The evidence for stagnation after too many false convergences.
+/// Evidence that a method has stagnated after repeatedly appearing to converge: over how many
+/// iterations the true residual norm failed to fall, and by what percentage it should have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stall {
-    /// Iterations between the first and the last false convergence.
+    /// Number of iterations between the first and the last false convergence, in which the tracked
+    /// residual met the threshold but the true one did not.
     pub window: u64,
     /// The percentage decrease that the true residual norm failed to achieve in `window`.
     pub expected_fall_percent: u32,

@@ -7,7 +7,8 @@ use crate::method::choice::MethodChoice;
 use crate::sparse::system::LinearSystem;
 use crate::types::cancel::CancelToken;
 
-/// The parts of a cold solve, including its best `x`.
+/// What a solve from scratch passes to the live solve that handles later updates: the system, its
+/// analysis, the method with its factors, and the best `x`.
 pub(crate) struct Handover {
     pub system: LinearSystem,
     pub analysis: Analysis,
@@ -30,8 +31,9 @@ impl ColdSolve {
         self.scaled.is_none()
     }
 
-    /// Converts the solve, finished or not, into its parts. Costs one matrix-vector product, plus a
-    /// few solves if the matrix is singular.
+    /// Ends a solve from scratch, finished or not, and returns the system, method and best `x` for
+    /// a live solve to continue from. Costs one matrix-vector product, plus a few solves if the
+    /// matrix is singular.
     pub(crate) fn into_handover(mut self) -> Handover {
         if self.outcome.is_none() {
             self.sync_iterate();

@@ -49,7 +49,8 @@ pub(crate) use accuracy::MAX_SUSPECT_VERIFIED_ORDER;
 pub use alternatives::AlternativeMethod;
 pub(crate) use handover::Handover;
 
-/// A solve from scratch that can be paused and resumed between any two steps.
+/// Solves `A x = b` from scratch, one setup step or iteration at a time, so that the caller can
+/// pause and resume it between any two steps.
 #[derive(Debug)]
 pub struct ColdSolve {
     system: LinearSystem,
@@ -65,7 +66,8 @@ pub struct ColdSolve {
     iterate: Iterate,
     /// The iterate with the smallest true residual so far.
     best: Option<BestIterate>,
-    /// The cached solution as the caller sees it, if that differs from the iterate.
+    /// A cached copy of `x` and its residual norm for the caller, made when the working iterate
+    /// cannot be returned as it is, for example because it is scaled.
     view: Option<SolutionView>,
     monitor: ConvergenceMonitor,
     iteration: u64,
@@ -83,7 +85,8 @@ pub struct ColdSolve {
     pinned: Option<Box<PinnedSystem>>,
     released_pins: Option<Box<ReleasedPins>>,
     undetermined: Vec<Undetermined>,
-    /// Number of undetermined components omitted from `undetermined`.
+    /// Number of undetermined parts of a singular system's solution that were left out of the
+    /// `undetermined` list to limit its length.
     undetermined_omitted: usize,
     /// The final residual norm if the solve converged at the rounding floor, above the tolerance;
     /// otherwise 0.
@@ -91,8 +94,8 @@ pub struct ColdSolve {
     /// Factor in (0, 1] that tightens the threshold when that is needed to solve every row, or to
     /// decide whether a singular system is consistent.
     threshold_factor: f64,
-    /// Best-effort factor that tightens the threshold further; see
-    /// [`ColdSolve::tighten_for_updates`].
+    /// Best-effort factor on the residual threshold that makes the first solution of a live system
+    /// more accurate than its tolerance requires; see [`ColdSolve::tighten_for_updates`].
     target_factor: f64,
     /// Whether the search for a null space is disabled: the working matrix is known to be
     /// nonsingular, or its pins are final.
@@ -100,7 +103,8 @@ pub struct ColdSolve {
     /// Per-row limits at or below which a residual is masked to 0, so that the method works only on
     /// unsolved rows. Empty if no rows are masked.
     row_limits: Vec<f64>,
-    /// The residual norm threshold that applies while rows are masked.
+    /// The residual norm at which the iteration on the remaining rows stops, while rows that are
+    /// already solved are masked out of the residual.
     active_rows_threshold: f64,
     /// The caller's initial guess, if it was replaced by zero.
     replaced_guess: Option<Vec<f64>>,
@@ -108,7 +112,8 @@ pub struct ColdSolve {
     /// An estimate of `‖A⁻¹‖` from the factorization that checked an iterative solve; 0 without
     /// one.
     inverse_norm: f64,
-    /// The accuracy of the final `x`, cached on first use.
+    /// The error bound, accuracy warning and undetermined components of the final `x`, cached on
+    /// first use.
     accuracy: Option<Accuracy>,
     outcome: Option<Outcome>,
     cancel: CancelToken,
@@ -185,8 +190,8 @@ impl ColdSolve {
         Self::from_parts(working, scaling, (method, choice), x)
     }
 
-    /// Creates the current method, before its setup. A factorization is told if the matrix is known
-    /// to be nonsingular.
+    /// Creates a new instance of the selected solution method, without its preconditioner or
+    /// factors. A direct solver is told if the matrix is known to be nonsingular.
     fn fresh_method(&self) -> Method {
         let mut method = self.choice.new_method();
         if self.assumes_nonsingular {
@@ -255,7 +260,8 @@ impl ColdSolve {
         solve
     }
 
-    /// Runs the next unit of work: one setup step or one iteration.
+    /// Advances the solve by one iteration, or by one step of building the preconditioner or
+    /// factorization.
     pub fn step(&mut self) -> Step {
         if let Some(outcome) = &self.outcome {
             return Step::Finished(outcome.clone());
@@ -308,7 +314,8 @@ impl ColdSolve {
         }
     }
 
-    /// Runs the one-time initialization of the first step.
+    /// Prepares for a solve's first step: starts stall detection and, for an iterative method,
+    /// moves `A` and `b` to huge pages.
     fn begin(&mut self) {
         if !self.choice.is_direct() {
             self.move_to_huge_pages();
@@ -377,7 +384,8 @@ impl ColdSolve {
         self.iterate.norm <= self.threshold() && !self.method.is_refining() && !needs_rank_check
     }
 
-    /// Updates a deferred `x`, and replaces a tracked residual with the true one.
+    /// Brings `x` up to date if the method (GMRES) has deferred forming it, and replaces a residual
+    /// tracked by recurrence with the true `b − A x`.
     fn sync_iterate(&mut self) {
         let (problem, method, iterate) = self.split_mut();
         method.sync_iterate(&problem, iterate);
@@ -445,7 +453,8 @@ impl ColdSolve {
             && self.precision_limit(reason).is_none()
     }
 
-    /// Returns whether a row of the original system still matches its digest.
+    /// Returns whether a row of the original `A` and its entry of `b` still match the checksum
+    /// taken when the solve started. A mismatch means memory corruption.
     fn is_row_intact(&self, row: usize, rows: Rows<'_>, rhs: f64) -> bool {
         self.digests[row] == RowDigest::new(rows.entries(row), rhs)
     }
@@ -478,8 +487,8 @@ impl ColdSolve {
         }
     }
 
-    /// Returns the predicted work of the next [`step`](Self::step). This also serves as the work
-    /// done by a step that ends a method.
+    /// Returns the predicted matrix entries touched and flops of the solve's next
+    /// [`step`](Self::step). This also serves as the work done by a step that ends a method.
     pub fn next_step_work(&self) -> Work {
         if self.outcome.is_some() {
             return Work::default();
@@ -535,7 +544,8 @@ impl ColdSolve {
         self.method = self.fresh_method();
     }
 
-    /// Returns the token passed to [`set_cancel_token`](Self::set_cancel_token).
+    /// Returns the token that cancels this solve's factorization, as passed to
+    /// [`set_cancel_token`](Self::set_cancel_token).
     pub(crate) fn cancel_token(&self) -> CancelToken {
         self.cancel.clone()
     }
@@ -546,7 +556,8 @@ impl ColdSolve {
         self.cancel = cancel;
     }
 
-    /// Returns whether the method's setup is complete.
+    /// Returns whether the method has finished its setup, such as building a preconditioner or
+    /// factorization.
     pub fn is_ready(&self) -> bool {
         self.method.is_ready()
     }
@@ -558,7 +569,7 @@ impl ColdSolve {
         is_singular || self.has_uneven_rows() || self.attained_norm > 0.0
     }
 
-    /// Returns the outcome, or `None` while the solve is running.
+    /// Returns whether the solve converged or why it stopped, or `None` while it is running.
     pub fn outcome(&self) -> Option<&Outcome> {
         self.outcome.as_ref()
     }

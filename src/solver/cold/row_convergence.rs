@@ -14,8 +14,8 @@ const NEAR_MISS_RATIO: f64 = 10.0;
 /// It multiplies the threshold that would just suffice if all rows improved equally.
 const NEAR_MISS_TARGET: f64 = 0.7;
 
-/// A row is masked only if its residual is at most this fraction of its limit, so that it stays
-/// solved.
+/// A solved row is masked out of further iterations only if its residual is at most this fraction
+/// of its convergence limit, so that it stays solved.
 const MASK_FRACTION: f64 = 0.02;
 
 impl ColdSolve {
@@ -94,7 +94,8 @@ impl ColdSolve {
         self.reset_stall_detector();
     }
 
-    /// Unmasks all rows and recomputes the true residual.
+    /// Recomputes the true residual `b − A x` for every row, including rows that were masked out as
+    /// already solved, and clears the mask.
     pub(super) fn measure_all_rows(&mut self) {
         self.row_limits.clear();
         let (problem, method, iterate) = self.split_mut();

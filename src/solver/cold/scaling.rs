@@ -16,7 +16,8 @@ pub(crate) struct Scaling {
     rhs_exponent: i32,
 }
 
-/// The values of the scaled `Â` and `b̂`.
+/// Copies of the values of `A` and `b`, multiplied by powers of two so that the solve neither
+/// overflows nor underflows.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ScaledArrays {
     pub values: Vec<f64>,
@@ -26,12 +27,14 @@ pub(crate) struct ScaledArrays {
 impl Scaling {
     pub const NONE: Self = Self { matrix_exponent: 0, rhs_exponent: 0 };
 
-    /// Returns the scaling that a system needs. O(nnz).
+    /// Chooses the powers of two that bring the largest entries of `A` and of `b` close to 1. Each
+    /// is 1 unless that magnitude is extreme. O(nnz).
     pub fn for_system(rows: Rows, rhs: &[f64]) -> Self {
         Self { matrix_exponent: exponent(rows.values), rhs_exponent: exponent(rhs) }
     }
 
-    /// Returns the scaled arrays, or `None` if no scaling is needed.
+    /// Returns copies of the values of `A` and `b` multiplied by their power-of-two scale factors,
+    /// or `None` if no scaling is needed.
     pub fn apply(self, rows: Rows, rhs: &[f64]) -> Option<ScaledArrays> {
         if self.matrix_exponent == 0 && self.rhs_exponent == 0 {
             return None;
@@ -44,17 +47,20 @@ impl Scaling {
         })
     }
 
-    /// Converts an entry of `x` to `x̂`. The result may overflow to infinity or underflow to zero.
+    /// Converts an entry of the caller's `x` to the solution `x̂` of the internally scaled system.
+    /// The result may overflow to infinity or underflow to zero.
     pub fn scale_x(self, x: f64) -> f64 {
         ldexp(x, self.matrix_exponent - self.rhs_exponent)
     }
 
-    /// Converts an entry of `x̂` to `x`. The result may overflow to infinity.
+    /// Converts an entry of the internally scaled solution `x̂` back to the caller's `x`. The
+    /// result may overflow to infinity.
     pub fn unscale_x(self, x: f64) -> f64 {
         ldexp(x, self.rhs_exponent - self.matrix_exponent)
     }
 
-    /// Converts `‖r̂‖` to `‖r‖`, saturating at `f64::MAX`.
+    /// Converts a residual norm of the internally scaled system back to the caller's scale,
+    /// saturating at `f64::MAX`.
     pub fn unscale_norm(self, norm: f64) -> f64 {
         ldexp(norm, self.rhs_exponent).min(f64::MAX)
     }

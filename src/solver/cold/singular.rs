@@ -25,7 +25,8 @@ use crate::types::options::{MethodName, PreconditionerName};
 use crate::types::outcome::{Preparation, Step, StopReason, Work};
 use crate::types::undetermined::{Freedom, MAX_LISTED_UNKNOWNS, Undetermined};
 
-/// Maximum number of pins found by factorization. A matrix that needs more is reported as singular.
+/// Maximum number of unknowns that factorizations may pin (fix at 0) to make a singular matrix
+/// solvable. A matrix that needs more is reported as singular.
 const MAX_NUMERICAL_PINS: usize = 64;
 
 /// Maximum number of null vectors to compute. Each costs one solve.
@@ -38,8 +39,9 @@ const MIN_NONSINGULAR_GAP: f64 = 1e-10;
 /// fraction is allotted to all other rows together.
 const PIN_TOLERANCE_FRACTION: f64 = 0.5;
 
-/// The residual of a pinned row indicates an imbalance if it is at least this multiple of what the
-/// errors of the other rows could contribute.
+/// In a singular system, the residual of a dependent (pinned) row indicates that `b` is
+/// inconsistent if it is at least this multiple of what the errors of the other rows could
+/// contribute.
 const IMBALANCE_MARGIN: f64 = 100.0;
 
 /// The convergence threshold is tightened no further once `threshold_factor` is below this value.
@@ -49,30 +51,34 @@ const MIN_THRESHOLD_FACTOR: f64 = 1e-5;
 /// Rounding error of a sum, relative to the sum of the magnitudes of its terms.
 const ROUNDING_TOLERANCE: f64 = 64.0 * f64::EPSILON;
 
-/// Maximum number of components described in a message.
+/// Maximum number of undetermined components or pinned unknowns that a message about a singular
+/// system spells out.
 const MAX_DESCRIBED_COMPONENTS: usize = 5;
 
-/// Maximum number of undetermined components reported. Unbalanced components take priority.
+/// Maximum number of undetermined components (groups of unknowns without a unique value) reported
+/// for a singular system. Those on which `b` is inconsistent take priority.
 const MAX_LISTED_COMPONENTS: usize = 100;
 
 /// Entries of a null vector below this fraction of its largest entry are excluded from its support.
 const SUPPORT_THRESHOLD: f64 = 1e-9;
 
-/// The original system and its pins, retained while the pinned system is solved.
+/// The original singular system and its pins (entries added to `A` to make it nonsingular),
+/// retained while the pinned system is solved.
 #[derive(Debug)]
 pub(super) struct PinnedSystem {
     pub original: LinearSystem,
     pub analysis: Analysis,
     pins: Vec<(Pin, PinKind)>,
-    /// The null vectors of the pins, if an earlier solve has computed them.
+    /// The null vectors of the singular `A`, by pinned unknown, if an earlier solve with the same
+    /// matrix has computed them.
     null_vectors: Option<NullVectors>,
 }
 
 /// Null vectors `z` with `A z = 0`, keyed by the pinned column, at which `z` is 1.
 type NullVectors = BTreeMap<usize, Vec<f64>>;
 
-/// The pins of a finished solve and the analysis of the pinned matrix, retained so that its
-/// factorization can be reused.
+/// The pins (entries added to make a singular `A` nonsingular) of a finished solve and the analysis
+/// of the pinned matrix, retained so that its factorization can be reused for another `b`.
 #[derive(Debug)]
 pub(super) struct ReleasedPins {
     analysis: Analysis,
@@ -82,14 +88,16 @@ pub(super) struct ReleasedPins {
     is_imbalance_unproven: bool,
 }
 
-/// The system to solve and, if pins were added to it, the original system.
+/// The system that the method actually solves, with its analysis. If entries (pins) were added to
+/// make it nonsingular, also holds the original system.
 pub(super) struct WorkingSystem {
     pub system: LinearSystem,
     pub analysis: Analysis,
     pub pinned: Option<Box<PinnedSystem>>,
 }
 
-/// The kind of null-space direction that a pin removes.
+/// Why an unknown of a singular system was pinned (fixed at 0): it is in a floating component, is
+/// isolated, or a rank deficiency was found in the pattern or by a factorization.
 #[derive(Debug, Clone, PartialEq)]
 enum PinKind {
     /// A floating component: any constant can be added to all of these unknowns.
@@ -102,14 +110,15 @@ enum PinKind {
 }
 
 impl PinKind {
-    /// Returns whether the pin is a guess: its unknown is not yet known to be undetermined.
+    /// Returns whether fixing this unknown at 0 to remove a singularity is only a guess, because
+    /// the unknown is not yet known to be undetermined.
     fn is_tentative(&self) -> bool {
         matches!(self, Self::Structural | Self::Numerical)
     }
 }
 
-/// Returns the system to solve, with pins added if the sparsity pattern or zero row sums show that
-/// it is singular.
+/// Returns the system to solve. If the sparsity pattern or zero row sums show that it is singular,
+/// adds entries (pins) that fix undetermined unknowns at 0.
 pub(super) fn pin_if_singular(original: LinearSystem, analysis: Analysis) -> WorkingSystem {
     let may_be_singular = analysis.row_dominance.min_relative_gap <= MIN_NONSINGULAR_GAP;
     let pins = if may_be_singular { structural_pins(original.rows(), &analysis) } else { vec![] };
@@ -127,7 +136,8 @@ pub(super) fn pin_if_singular(original: LinearSystem, analysis: Analysis) -> Wor
     }
 }
 
-/// Returns the system to solve for a new `b`, with the pins of the previous solve.
+/// Returns the system to solve for a new `b`, adding the same entries (pins) that made the singular
+/// `A` nonsingular in the previous solve.
 pub(super) fn reapply_pins(
     original: LinearSystem,
     analysis: Analysis,
@@ -210,12 +220,14 @@ fn add_pins(system: &LinearSystem, pins: &[(Pin, PinKind)]) -> Option<LinearSyst
 }
 
 impl ColdSolve {
-    /// Returns the original system, without pins.
+    /// Returns `A` and `b` as the caller gave them, without any entries (pins) added to make `A`
+    /// nonsingular.
     pub fn system(&self) -> &LinearSystem {
         self.pinned.as_ref().map_or(&self.system, |pinned| &pinned.original)
     }
 
-    /// Consumes the solve and returns its [`system`](Self::system) without copying.
+    /// Consumes the solve and returns the caller's original `A` and `b` (see
+    /// [`system`](Self::system)) without copying.
     pub fn into_system(self) -> LinearSystem {
         self.pinned.map_or(self.system, |pinned| pinned.original)
     }
@@ -253,8 +265,9 @@ impl ColdSolve {
         self.released_pins.as_ref().is_some_and(|released| released.is_imbalance_unproven)
     }
 
-    /// Adds the pins found by a factorization and restarts the solve. Returns `None` if there are
-    /// none, or if no more can be added.
+    /// Adds entries (pins) to `A` that fix at 0 the unknowns that a factorization found
+    /// undetermined, and restarts the solve. Returns `None` if there are none, or if no more can be
+    /// added.
     pub(super) fn pin_and_restart(&mut self, pins: Vec<Pin>, work: Work) -> Option<Step> {
         let pinned = self.pinned.get_or_insert_with(|| {
             let (original, analysis) = (self.system.clone(), self.analysis.clone());
@@ -329,8 +342,9 @@ impl ColdSolve {
         self.reset_stall_detector();
     }
 
-    /// Returns the predicted work of the solves that verify the pins and that
-    /// [`release_pins`](Self::release_pins) needs.
+    /// Returns the predicted work of the extra solves at the end of a singular solve: those that
+    /// verify the pinned unknowns, and those that [`release_pins`](Self::release_pins) needs for
+    /// null vectors.
     pub(super) fn release_pins_work(&self) -> Work {
         let Some(pinned) =
             self.pinned.as_ref().filter(|_| matches!(self.method, Method::Direct(_)))
@@ -474,8 +488,8 @@ impl ColdSolve {
         found.collect()
     }
 
-    /// Computes the null vector of each tentative pin from the factorization. Returns none if there
-    /// are too many pins or no factorization.
+    /// Computes from the factorization a vector `z` with `A z = 0` for each unknown that was
+    /// tentatively pinned at 0. Returns none if there are too many pins or no factorization.
     fn null_vectors(&mut self, pinned: &PinnedSystem) -> NullVectors {
         let is_tentative =
             |kind: &PinKind| matches!(kind, PinKind::Structural | PinKind::Numerical);
@@ -509,7 +523,8 @@ pub(super) fn cancelled_step() -> Step {
     Step::Prepared(Preparation { description, work: Work::default() })
 }
 
-/// Returns the step reported when a matrix that appeared singular needs no pins.
+/// Returns the progress report saying that a matrix that appeared singular has no clear rank
+/// deficiency and is solved as nonsingular.
 fn nonsingular_step(work: Work) -> Step {
     let description = "the matrix is nearly singular but has no clear rank deficiency, so it is treated as \
          nonsingular";
@@ -527,7 +542,8 @@ fn pinned_step(pinned: &PinnedSystem, work: Work) -> Step {
 }
 
 impl PinnedSystem {
-    /// Returns whether the pins are known to cover the whole null space.
+    /// Returns whether the pins (entries added to a singular `A`) are known to remove its whole
+    /// null space, because an earlier solve has finished with them.
     pub fn is_complete(&self) -> bool {
         self.null_vectors.is_some()
     }

@@ -8,7 +8,8 @@ use crate::sparse::iterate::Iterate;
 use crate::types::outcome::Work;
 use crate::types::probe::{RowProbe, probe_row};
 
-/// A finite `x` and its true residual norm, in the caller's scale.
+/// An owned copy of `x` (finite, in the caller's scale) and its true residual norm. It is cached
+/// until the next step, for when the working iterate or its norm cannot be returned as is.
 #[derive(Debug)]
 pub(super) struct SolutionView {
     x: Vec<f64>,
@@ -81,7 +82,8 @@ impl ColdSolve {
         }
     }
 
-    /// Returns whether `iterate.x` can be returned to the caller as it is.
+    /// Returns whether the working `x` can be returned to the caller without a converted copy: it
+    /// is unscaled, up to date and finite.
     fn is_iterate_visible(&self) -> bool {
         let is_same_vector = self.scaled.is_none() && !self.method.has_deferred_solution();
         // A finite true residual norm implies a finite `x`.

@@ -23,8 +23,8 @@ use pulp::Simd;
 use crate::types::cancel::CancelToken;
 
 thread_local! {
-    /// The token of the computation running on this thread. It is thread-local because `one_impl`
-    /// takes no arguments.
+    /// The cancellation token of the factorization or solve running on this thread. It is
+    /// thread-local because `one_impl`, which checks it, takes no arguments.
     static CANCEL_TOKEN: RefCell<Option<CancelToken>> = const { RefCell::new(None) };
 }
 
@@ -66,13 +66,13 @@ pub(crate) fn check_cancelled() {
 pub(crate) struct CancellableF64(f64);
 
 impl CancellableF64 {
-    /// Reinterprets `values` without copying.
+    /// Views a slice of `f64` as a slice of `CancellableF64`, without copying.
     pub fn from_slice(values: &[f64]) -> &[Self] {
         // SAFETY: `CancellableF64` is `repr(transparent)` over `f64`.
         unsafe { std::slice::from_raw_parts(values.as_ptr().cast(), values.len()) }
     }
 
-    /// Reinterprets `values` without copying.
+    /// Views a mutable slice of `f64` as a mutable slice of `CancellableF64`, without copying.
     pub fn from_mut_slice(values: &mut [f64]) -> &mut [Self] {
         // SAFETY: `CancellableF64` is `repr(transparent)` over `f64`, and every bit pattern is
         // valid for both.
@@ -255,7 +255,8 @@ impl ComplexField for CancellableF64 {
         Self(0.0)
     }
 
-    /// Cancellation point for LU and for all dense blocks.
+    /// Returns 1, or unwinds if the factorization was cancelled. faer calls this at every column of
+    /// LU and before every dense block, which makes those cancellable.
     fn one_impl() -> Self {
         check_cancelled();
         Self(1.0)
@@ -290,13 +291,15 @@ impl ComplexField for CancellableF64 {
         mul_pow2_impl(left, right);
     }
 
-    /// Cancellation point for simplicial LLᵀ.
+    /// Returns the square root, or unwinds if the factorization was cancelled. faer calls this for
+    /// every pivot of simplicial LLᵀ, which makes it cancellable.
     fn sqrt_impl(value: &Self) -> Self {
         check_cancelled();
         Self(f64::sqrt_impl(&value.0))
     }
 
-    /// Cancellation point for simplicial LDLᵀ.
+    /// Returns whether `value` is finite, or unwinds if the factorization was cancelled. faer calls
+    /// this for every pivot of simplicial LDLᵀ, which makes it cancellable.
     fn is_finite_impl(value: &Self) -> bool {
         check_cancelled();
         value.0.is_finite()

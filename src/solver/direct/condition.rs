@@ -6,7 +6,8 @@ use crate::sparse::iterate::Problem;
 use crate::sparse::system::Rows;
 use crate::sparse::{convergence, kernel};
 
-/// Maximum number of iterations of Hager's method, which nearly always converges in two.
+/// Maximum number of iterations of Hager's condition number estimator, which nearly always
+/// converges in two.
 const MAX_STEPS: usize = 4;
 
 /// Estimates `‖|A⁻¹| (|A| |x| + |b|)‖∞ / ‖x‖∞`, Skeel's condition number, from below as LAPACK's

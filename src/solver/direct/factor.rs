@@ -88,8 +88,9 @@ impl Factor {
         matches!(self, Self::General { symbolic, .. } if symbolic.nrows() > n)
     }
 
-    /// Solves the stretched system for the right-hand side `(r, 0)` and overwrites `r` with the
-    /// first n unknowns.
+    /// Overwrites `r` with the solution for `r`, using the factor of a stretched matrix (one
+    /// enlarged by splitting its dense rows): pads `r` with zeros, solves, and keeps the first n
+    /// unknowns.
     fn solve_stretched(&self, r: &mut [f64], solve: fn(&Self, &mut [f64])) {
         let Self::General { symbolic, .. } = self else { return };
         let mut stretched = r.to_vec();

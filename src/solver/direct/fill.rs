@@ -36,7 +36,7 @@ pub(crate) struct FillEstimate {
     /// Number of entries in the factors. A float because the bound for LU can overflow any integer
     /// type.
     pub entries: f64,
-    /// Floating-point operations in the numeric phase.
+    /// Predicted number of floating-point operations to compute the values of the matrix factors.
     pub flops: f64,
     pub symbolic_bytes: u64,
     pub factor_bytes: u64,
@@ -45,7 +45,8 @@ pub(crate) struct FillEstimate {
 }
 
 impl FillEstimate {
-    /// Computes the exact cost from the column counts of the symbolic factor. O(n + supernodes).
+    /// Computes the exact entries, flops and memory of a Cholesky factorization from the column
+    /// counts of its symbolic factor. O(n + supernodes).
     pub fn for_cholesky(symbolic: &SymbolicCholesky<u32>, scratch_bytes: u64) -> Self {
         let (mut entries, mut flops, mut indices) = (0.0, 0.0, 0_u64);
         let mut add_column = |count: f64| {
@@ -103,7 +104,8 @@ impl FillEstimate {
         Self { entries, flops, symbolic_bytes, factor_bytes, peak_bytes }
     }
 
-    /// Returns the work of the numeric phase.
+    /// Returns the predicted cost, in entries accessed and flops, of computing the values of the
+    /// matrix factors once the ordering is known.
     pub fn numeric_work(&self) -> Work {
         // Dense blocks reuse each entry about ten times while it is in cache.
         Work { nonzeros: (self.flops / 10.0 + self.entries) as u64, flops: self.flops as u64 }

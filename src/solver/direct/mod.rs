@@ -47,7 +47,8 @@ use refinement::Refinement;
 pub(crate) use singularity::Pin;
 use singularity::{CheckOptions, Singularity};
 
-/// The matrix properties that determine which factorization is tried first.
+/// Whether a matrix is symmetric with a positive diagonal, merely symmetric, or general. Determines
+/// which factorization is tried first: LLᵀ, LDLᵀ or LU, respectively.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SymmetryClass {
     /// Symmetric with a positive diagonal, and therefore possibly positive definite.
@@ -77,7 +78,7 @@ pub(crate) struct DirectSolver {
     max_flops: f64,
     phase: Phase,
     refinement: Refinement,
-    /// Whether the initial guess has been corrected at least once.
+    /// Whether the direct solver has applied its factorization to correct `x` at least once.
     has_solved: bool,
     perturbation: Perturbation,
     /// Estimated worst-case relative change in `x` caused by rounding the entries of `A`. `None`
@@ -100,7 +101,8 @@ enum Phase {
         fill: FillEstimate,
         kind: CholeskyKind,
     },
-    /// Ordered for LU. `matrix` caches the CSC form of `A` if it was built for the ordering.
+    /// The column ordering for an LU factorization is known, but the factors are not yet computed.
+    /// `matrix` caches the CSC form of `A` if it was built for the ordering.
     General {
         matrix: Option<CsrMatrix>,
         symbolic: Arc<SymbolicLu<u32>>,
@@ -115,7 +117,8 @@ enum Phase {
 enum Perturbation {
     NotTried,
     Active,
-    /// The perturbed factor revealed no null vector.
+    /// Factorizing a slightly perturbed `A` revealed no null vector, so `A` is treated as
+    /// nonsingular and is not perturbed again.
     Done,
 }
 
@@ -144,8 +147,8 @@ impl DirectSolver {
         }
     }
 
-    /// Returns a new solver that reuses this ordering for a matrix with the same pattern, or `None`
-    /// if there is no factor yet.
+    /// Returns a new, unfactorized direct solver that reuses this one's fill-reducing ordering for
+    /// a matrix with the same sparsity pattern, or `None` if there is no factor yet.
     pub fn reuse_ordering(&self) -> Option<Self> {
         let phase = match &self.phase {
             Phase::Factorized(Factor::Symmetric { symbolic, kind, fill, .. }) => {
@@ -171,7 +174,8 @@ impl DirectSolver {
         self.is_stale = true;
     }
 
-    /// Performs the next setup or refinement step. See [`Method::step`](super::Method::step).
+    /// Advances the direct solve by one stage: ordering `A`, factorizing it, searching for its null
+    /// space, or one iterative refinement of `x`. See [`Method::step`](super::Method::step).
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         match std::mem::replace(&mut self.phase, Phase::Unordered) {
             Phase::Unordered => self.compute_ordering(problem),
@@ -289,7 +293,8 @@ impl DirectSolver {
         step
     }
 
-    /// Checks the predicted cost against the memory and operation limits.
+    /// Fails if the predicted factorization exceeds the memory or operation limit, and otherwise
+    /// reports the ordering step as complete.
     fn check_budgets(&mut self, problem: &Problem, fill: FillEstimate, name: &str) -> MethodStep {
         if fill.peak_bytes > self.max_memory_bytes {
             return self.too_large(fill.peak_bytes);
@@ -388,7 +393,8 @@ impl DirectSolver {
         }
     }
 
-    /// Discards the setup after cancellation. A further step starts from scratch.
+    /// Discards the ordering and any partial factor after the factorization was cancelled. A
+    /// further step starts from scratch.
     fn abort(&mut self) -> MethodStep {
         self.phase = Phase::Unordered;
         let description = "the factorization was cancelled".to_owned();
@@ -602,7 +608,8 @@ impl DirectSolver {
         self.refinement.has_converged()
     }
 
-    /// Restarts refinement and retains the factor.
+    /// Resets the convergence history of iterative refinement, so that `x` is refined again with
+    /// the existing factorization.
     pub fn restart(&mut self) {
         self.refinement = Refinement::INITIAL;
     }
@@ -632,7 +639,8 @@ impl DirectSolver {
         Some(refinement::solve_refined(|r| factor.solve_transposed(r), &problem, rhs))
     }
 
-    /// Returns the predicted work of the next step.
+    /// Returns the predicted cost, in entries accessed and flops, of the direct solver's next
+    /// stage: ordering, factorization, null space search or one refinement solve.
     pub fn next_work(&self, problem: &Problem) -> Work {
         match &self.phase {
             Phase::Unordered => ordering_work(problem),

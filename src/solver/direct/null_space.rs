@@ -23,7 +23,8 @@ const GRADED_THRESHOLD: f64 = 1e-2;
 /// Largest relative perturbation of the entries that is attributed to rounding.
 const ROUNDING_PERTURBATION: f64 = 64.0 * f64::EPSILON;
 
-/// Number of row and column scaling passes. Source: Ruiz 2001.
+/// Number of passes that scale the rows and columns of a matrix toward a largest magnitude of 1
+/// before its null space is searched. Source: Ruiz 2001.
 const EQUILIBRATION_PASSES: usize = 4;
 
 /// A right and a left null vector: `A z = 0` and `wᵀ A = 0`.
@@ -132,7 +133,8 @@ pub(crate) fn search_bytes(n: usize) -> u64 {
     workspace_bytes(n, INITIAL_BLOCK_SIZE)
 }
 
-/// Returns the size of three blocks of vectors: the left basis, the right basis and a working copy.
+/// Returns the bytes that a null space search needs for three sets of `block_size` vectors of
+/// length `n`: the left basis, the right basis and a working copy.
 fn workspace_bytes(n: usize, block_size: usize) -> u64 {
     (3 * size_of::<f64>() * n * block_size) as u64
 }

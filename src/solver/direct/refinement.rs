@@ -22,12 +22,13 @@ const SAFETY_FACTOR: f64 = 32.0;
 /// The convergence state of iterative refinement.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Refinement {
-    /// Infinity norm of the last correction, or `None` before the first.
+    /// Infinity norm of the last correction that iterative refinement added to `x`, or `None`
+    /// before the first.
     correction: Option<f64>,
     /// Largest ratio of successive corrections so far, which estimates the fraction of the error
     /// that remains after a solve.
     contraction: f64,
-    /// Number of corrections so far.
+    /// Number of corrections that iterative refinement has added to `x` so far.
     count: u32,
     /// Whether refinement has converged or stalled.
     pub is_done: bool,
@@ -36,13 +37,14 @@ pub(super) struct Refinement {
 impl Refinement {
     pub const INITIAL: Self = Self { correction: None, contraction: 0.0, count: 0, is_done: false };
 
-    /// Returns whether no correction has been made yet.
+    /// Returns whether iterative refinement has not yet corrected `x`.
     pub fn is_at_start(&self) -> bool {
         self.correction.is_none()
     }
 
-    /// Records a correction. `correction` and `x_norm` are the infinity norms of the correction and
-    /// of the corrected `x`.
+    /// Records one step of iterative refinement and decides whether refinement has converged or
+    /// stalled. `correction` and `x_norm` are the infinity norms of the correction and of the
+    /// corrected `x`.
     pub fn record(&mut self, correction: f64, x_norm: f64) {
         self.count += 1;
         // If the unknowns are scaled very differently, the second correction may undo most of the

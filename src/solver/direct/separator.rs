@@ -16,8 +16,8 @@ use crate::sparse::system::Rows;
 /// a 1000² grid, the whole factorization takes 2 s.
 pub(crate) const FRONT_COST_FACTOR: f64 = 16.0;
 
-/// Smallest matrix order for which the front is estimated. Smaller matrices are cheap enough to
-/// order directly.
+/// Smallest number of unknowns for which the largest dense block (front) of a factorization is
+/// estimated before ordering. Smaller matrices are cheap enough to order directly.
 pub(crate) const MIN_ORDER: usize = 50_000;
 
 /// Unknowns of at most this degree are eliminated before the front is estimated. This removes
@@ -68,7 +68,8 @@ fn hub_degree(count: usize) -> usize {
     10 * count.isqrt()
 }
 
-/// Applies [`widest_slice`] to the directed graph of `rows`. The pattern is not symmetrized, so the
+/// Estimates the order of a factorization's largest dense block by applying [`widest_slice`], a
+/// breadth-first search, to the directed graph of `rows`. The pattern is not symmetrized, so the
 /// search may miss part of the graph.
 fn widest_row_slice(rows: Rows, cutoff: usize) -> usize {
     widest_slice(rows.count(), cutoff, |row| rows.cols(row as usize).iter().copied())
@@ -126,7 +127,8 @@ const UNVISITED: u32 = u32::MAX;
 struct LevelStructure {
     /// Nodes in the order in which they were visited.
     order: Vec<u32>,
-    /// Start of each level in `order`, followed by the end of the last level.
+    /// Offset in `order` at which each level of the breadth-first search begins, followed by the
+    /// end of the last level.
     starts: Vec<usize>,
 }
 

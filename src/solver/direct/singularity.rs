@@ -36,7 +36,8 @@ pub(crate) struct Pin {
     pub col: usize,
 }
 
-/// The result of a singularity check.
+/// Whether a factorized matrix is nonsingular, suspected to be singular, or singular with known
+/// null vectors.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Singularity {
     /// `A` is nonsingular. `sensitivity` estimates the relative change in `x` caused by rounding
@@ -49,13 +50,16 @@ pub(super) enum Singularity {
     Singular(Vec<Pin>),
 }
 
-/// Options for [`check`].
+/// What the singularity test [`check`] may assume: whether the matrix is symmetric, was perturbed
+/// before factorization, or is already known to be nonsingular.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CheckOptions {
     pub is_symmetric: bool,
-    /// Whether the factor was computed from values returned by [`perturb`].
+    /// Whether the factor belongs to a copy of `A` whose entries were slightly randomized by
+    /// [`perturb`] to reveal its null space.
     pub is_perturbed: bool,
-    /// Whether to skip the test because the null space is known to be trivial or fully pinned.
+    /// Whether to skip the singularity test because `A` is known to have no null vectors, or they
+    /// have all been removed by adding entries (pins).
     pub assume_nonsingular: bool,
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The required accuracy of a computed entry.
+/// The largest absolute or relative error allowed in a single computed entry of the solution `x`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum AccuracyTarget {
@@ -29,7 +29,8 @@ impl AccuracyTarget {
         self.max_error(magnitude, 0.0)
     }
 
-    /// Returns the numeric limit, whether absolute or relative.
+    /// Returns the allowed error as a plain number, whether the accuracy target is absolute or
+    /// relative.
     pub fn value(self) -> f64 {
         match self {
             Self::Absolute(value) | Self::Relative(value) => value,

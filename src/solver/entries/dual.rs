@@ -5,7 +5,8 @@ use crate::bounds::componentwise::Residual;
 use crate::bounds::rounding::{add_up, mul_up, sum_slack};
 use crate::entries::EntrySource;
 
-/// A corrected entry of `x` with a bound on its absolute error.
+/// An entry `x_i` of an approximate solution, improved by adding `zᵀ r` (where `Aᵀ z ≈ e_i` and
+/// `r = b − A x`), with a bound on its absolute error.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct CorrectedEntry {
     pub value: f64,

@@ -10,13 +10,16 @@ use crate::entries::walk::{WalkSample, WalkStats, walk};
 use crate::entries::{AccuracyTarget, EntryEstimate, EntryOutcome, EntryQuery, EntrySource};
 use crate::sparse::random::uniform;
 
-/// Maximum number of accuracy checks. The number of walks doubles between checks.
+/// Maximum number of times that a random-walk estimate of a solution entry is checked against its
+/// accuracy target. The number of walks doubles between checks.
 const MAX_CHECKS: u32 = 32;
 
-/// Number of walks before the first accuracy check.
+/// Number of random walks sampled before the estimate of a solution entry is first checked against
+/// its accuracy target.
 const MIN_WALKS: u64 = 64;
 
-/// Number of trial walks used to estimate the cost of a walk.
+/// Number of trial random walks, whose samples are discarded, used to estimate how many matrix
+/// entries a walk reads.
 const TRIAL_WALKS: u64 = 32;
 
 /// Pushing stops once the predicted cost of the walks is at most this fraction of the cost so far.
@@ -181,9 +184,11 @@ fn finish_with_walks<S: EntrySource>(
     EntryEstimate { touched_entries, walks: stats.walks, outcome, ..best }
 }
 
-/// The sampling schedule and budget of the random walks.
+/// Limits for the random walks that estimate a solution entry: how many accuracy checks to make,
+/// the failure probability of each, and how many matrix entries may be read.
 struct WalkPlan {
-    /// Number of checks at which sampling may stop. Each gets an equal share of the failure
+    /// Number of times that the random-walk estimate is tested against the accuracy target, with
+    /// the number of walks doubling in between. Each test gets an equal share of the failure
     /// probability.
     checks: u32,
     failure_per_check: f64,
@@ -191,7 +196,8 @@ struct WalkPlan {
 }
 
 impl WalkPlan {
-    /// Plans enough checks that Hoeffding's bound meets the accuracy target at the last one.
+    /// Plans the random walks for one solution entry, with enough doublings of their number that
+    /// Hoeffding's bound meets the accuracy target after the last one.
     fn new<S: EntrySource>(
         query: &EntryQuery<S>,
         push: &BackwardPush<S>,

@@ -15,11 +15,12 @@ use crate::types::outcome::{Outcome, Step, StopReason};
 const TOLERANCE_FACTOR: f64 = 1e-5;
 const MIN_TOLERANCE: f64 = 1e-14;
 
-/// Maximum number of solves. Each is warm-started from the previous `x` and has a tighter
-/// tolerance.
+/// Maximum number of solves of the whole system to bring requested entries of `x` within their
+/// accuracy target. Each is warm-started from the previous `x` and has a tighter tolerance.
 const MAX_ROUNDS: u32 = 3;
 
-/// The work and time that remain for a query.
+/// What a query for entries of `x` may still spend on solving the whole system: a number of matrix
+/// entries to read or write, and a deadline.
 #[derive(Debug)]
 pub(super) struct Budget<'a> {
     /// Number of matrix entries that may still be read or written.
@@ -27,14 +28,16 @@ pub(super) struct Budget<'a> {
     pub deadline: Deadline<'a>,
 }
 
-/// A solution of the whole system, from which entries are read.
+/// The whole solution `x` with its error bound, computed to answer queries for single entries when
+/// local estimation does not apply or is too expensive.
 #[derive(Debug)]
 pub(super) struct FullSolve {
     solve: ColdSolve,
     x: Vec<f64>,
     /// Error bound that applies to every entry of `x`.
     bound: ErrorBound,
-    /// How the solve ended.
+    /// Whether the solve of the whole system converged, ran out of work budget or time, or was
+    /// limited by rounding.
     outcome: EntryOutcome,
     rounds: u32,
 }
@@ -162,7 +165,8 @@ impl FullSolve {
 }
 
 impl Budget<'_> {
-    /// Deducts work from the budget, saturating at 0.
+    /// Deducts `entries` matrix entries read or written from the query's remaining work budget,
+    /// saturating at 0.
     fn charge(&mut self, entries: u64) {
         self.entries = self.entries.saturating_sub(entries);
     }

@@ -31,7 +31,8 @@ use crate::bounds::scaling_vector::ScalingVector;
 #[derive(Debug, Clone, Copy)]
 pub struct EntryQuery<'a, S = CsrSource<'a>> {
     pub source: S,
-    /// A scaling vector that is valid for the matrix of `source`.
+    /// Positive weights `v` under which the matrix of `source` is strictly diagonally dominant by
+    /// rows. They bound the influence of the rows that the query does not visit.
     pub scaling: &'a ScalingVector,
     /// Upper bound on `max_k |b − A x|_k / w_k` for the known `x`, or for `x = 0` if there is none.
     /// `w` is that of `scaling`. See
@@ -41,7 +42,8 @@ pub struct EntryQuery<'a, S = CsrSource<'a>> {
     pub accuracy: AccuracyTarget,
     /// Hard limit on the number of matrix entries read.
     pub max_entries: u64,
-    /// Relaxation factor of a push, in (0, 2). 1 is safe; larger values are faster if `A` is an
+    /// Factor in (0, 2) that multiplies each backward-push step `s_k / a_kk`, as in SOR. 1 always
+    /// converges; larger values (over-relaxation) may be faster, but may diverge, even if `A` is an
     /// M-matrix.
     pub relaxation: f64,
     pub deadline: Deadline<'a>,
@@ -64,7 +66,8 @@ pub struct EntryEstimate {
     pub outcome: EntryOutcome,
 }
 
-/// Why the computation of an entry ended. The reported bound is valid in every case.
+/// Why the computation of one entry of `x` ended, such as reaching the requested accuracy or
+/// running out of work budget or time. The reported error bound is valid in every case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -83,7 +86,8 @@ pub enum EntryOutcome {
 }
 
 impl EntryOutcome {
-    /// Returns the name used in JSON.
+    /// Returns why the computation of a solution entry ended, as the name used in JSON, such as
+    /// `over_budget`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Reached => "reached",
@@ -95,7 +99,8 @@ impl EntryOutcome {
     }
 }
 
-/// Why an entry query is invalid.
+/// Why a query for one entry of `x` is invalid: an index or option is out of range, a vector has
+/// the wrong length, or the scaling vector is no longer valid.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EntryQueryError {
     #[error("expected an entry index less than {order}, found {entry}")]

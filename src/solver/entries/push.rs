@@ -10,15 +10,17 @@ use crate::entries::{EntryQuery, EntrySource};
 /// weight of row `k` is `|s_k| v_k`, where `s` is the push residual and `v` is the scaling vector.
 const THRESHOLD_FRACTION: f64 = 0.5;
 
-/// Number of entries read between deadline checks.
+/// Number of matrix entries that a backward push reads between checks of the query's deadline.
 const DEADLINE_CHECK_INTERVAL: u64 = 1 << 16;
 
-/// Reusable scratch memory for queries on systems of the same order. Takes 16 bytes per row, of
-/// which a query accesses only the rows it reaches, plus 8 bytes per row reached.
+/// Scratch memory for estimating single entries of `x` by backward push, reusable across queries on
+/// systems of the same order. Takes 16 bytes per row, of which a query accesses only the rows it
+/// reaches, plus 8 bytes per row reached.
 #[derive(Debug, Default)]
 pub struct PushWorkspace {
     nodes: Vec<Node>,
-    /// Rows whose node must be reset before the next query.
+    /// The rows that the current backward push has reached. Only their state must be reset before
+    /// the next query.
     pub(super) touched: Vec<u32>,
     queue: Vec<u32>,
 }
@@ -48,7 +50,8 @@ impl PushWorkspace {
     }
 }
 
-/// Why a backward push stopped.
+/// Why the local estimation of a solution entry by backward push stopped: the caller was satisfied,
+/// work or time ran out, or no further push was possible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PushStop {
     /// The caller's stopping condition was met.
@@ -59,7 +62,8 @@ pub(super) enum PushStop {
     Exhausted,
 }
 
-/// The state of a backward push in progress.
+/// A running estimate of one solution entry `x*_i`, obtained by solving `Aᵀ z = e_i` one row (one
+/// push) at a time, with the sums that bound its error.
 pub(super) struct BackwardPush<'a, S> {
     query: &'a EntryQuery<'a, S>,
     workspace: &'a mut PushWorkspace,
@@ -106,8 +110,9 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         }
     }
 
-    /// Pushes in rounds until `should_stop` returns true or a limit is reached. Each round covers
-    /// the rows whose weight exceeds half of the mean.
+    /// Improves the estimate of a solution entry by pushing rows until `should_stop` returns true
+    /// or a limit is reached. Each round covers the rows whose weighted residual `|s_k| v_k`
+    /// exceeds half of the mean.
     pub fn run(&mut self, should_stop: impl Fn(&Self) -> bool) -> PushStop {
         loop {
             self.potential = self.remainder().0;
@@ -220,7 +225,8 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         (base + self.estimate, self.potential * self.query.quotient)
     }
 
-    /// Returns the current estimate with rigorous bounds on the remainder and the rounding errors.
+    /// Returns the backward push's current estimate of a solution entry, with rigorous bounds on
+    /// the part not yet computed and on the rounding errors.
     pub fn bounds(&self) -> PushBounds {
         let quotient = self.query.quotient;
         // Each write to `s` rounds a product and a sum. `2 ε` covers both, and the rounding of
@@ -238,7 +244,8 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         }
     }
 
-    /// Returns each touched row `k` with its residual `s_k`.
+    /// Returns each row `k` that the backward push has reached, with its entry `s_k` of the
+    /// residual `s = e_i − Aᵀ z`.
     pub fn residuals(&self) -> impl Iterator<Item = (u32, f64)> + '_ {
         self.workspace.touched.iter().map(|&row| (row, self.workspace.nodes[row as usize].s))
     }

@@ -15,14 +15,16 @@ use crate::sparse::system::LinearSystem;
 use crate::types::accuracy;
 use crate::types::outcome::{MethodError, StopReason};
 
-/// The accuracy target for each entry, and the resource limits for all entries together.
+/// Options for computing selected entries of `x`: the accuracy target for each, and the work and
+/// memory limits for all of them together.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryOptions {
     pub accuracy: AccuracyTarget,
     /// Allowed probability that a bound does not hold. 0 disables probabilistic bounds.
     pub failure_probability: f64,
-    /// Seed for the random walks.
+    /// Seed for the random walks that estimate entries of `x` when probabilistic error bounds are
+    /// allowed.
     pub seed: u64,
     /// Maximum number of matrix and factor entries read or written. This is a hard limit for pushes
     /// and walks; a full solve checks it between steps.
@@ -31,7 +33,8 @@ pub struct EntryOptions {
     pub max_memory_bytes: u64,
 }
 
-/// How reliable the error bound of an entry is.
+/// Whether the error bound of a computed entry of `x` is proven, holds with a given probability, is
+/// only an estimate, or is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -56,7 +59,7 @@ impl From<accuracy::BoundKind> for BoundKind {
 }
 
 impl BoundKind {
-    /// Returns the name used in JSON.
+    /// Returns the kind of error bound as the name used in JSON, such as `proven`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Proven => "proven",
@@ -67,7 +70,9 @@ impl BoundKind {
     }
 }
 
-/// The method by which an entry was computed.
+/// How one entry of the solution `x` was obtained: read as already known, estimated locally by
+/// backward push (with or without random walks), or solved for with an existing factorization or a
+/// full solve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -85,7 +90,8 @@ pub enum EntryMethod {
 }
 
 impl EntryMethod {
-    /// Returns the name used in JSON.
+    /// Returns the method that computed a solution entry as the name used in JSON, such as
+    /// `backward_push`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -102,7 +108,8 @@ impl EntryMethod {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryResult {
     pub entry: usize,
-    /// The value of the entry. `None` if the query ended before there was a usable estimate.
+    /// The computed value of the requested entry of `x`. `None` if the query ended before there was
+    /// a usable estimate.
     pub value: Option<f64>,
     pub kind: BoundKind,
     /// Bound on `|x*_i − value|`, with the reliability given by `kind`. Infinite if `kind` is
@@ -111,7 +118,7 @@ pub struct EntryResult {
     /// Upper bound on the probability that a probabilistic bound does not hold. 0 for other kinds.
     pub failure_probability: f64,
     pub method: EntryMethod,
-    /// Human-readable explanations of the result, most important first.
+    /// Human-readable notes on how this entry of `x` was computed, most important first.
     pub reasons: Vec<String>,
     /// Number of matrix and factor entries read or written for this entry.
     pub touched_entries: u64,
@@ -120,15 +127,18 @@ pub struct EntryResult {
     pub outcome: EntryOutcome,
 }
 
-/// The setup work done before the first entry was computed.
+/// The summary and cost of the check for diagonal dominance that decides whether entries of `x` can
+/// be estimated locally or need a full solve.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EntrySetup {
-    /// Human-readable summary of the setup.
+    /// Human-readable statement of whether the rows are diagonally dominant enough to estimate
+    /// entries of `x` locally.
     pub description: String,
     pub touched_entries: u64,
 }
 
-/// Why an entry could not be computed.
+/// Why an entry of `x` could not be computed: the query is invalid, or the full solve that it needs
+/// failed or could not start.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EntrySolveError {
     #[error(transparent)]
@@ -165,7 +175,8 @@ pub struct EntrySolver<'a> {
     deadline: Deadline<'a>,
     order: usize,
     setup: EntrySetup,
-    /// `None` once the full solve has started.
+    /// The system `A x = b`, while entries can still be estimated locally or a full solve is yet to
+    /// start. `None` once the full solve has taken it.
     unsolved: Option<UnsolvedSystem>,
     solved: Option<Result<FullSolve, EntrySolveError>>,
     touched_entries: u64,
@@ -174,14 +185,16 @@ pub struct EntrySolver<'a> {
 #[derive(Debug)]
 struct UnsolvedSystem {
     system: LinearSystem,
-    /// Present if the rows are diagonally dominant by a margin.
+    /// The data for estimating entries of `x` locally by backward push. Present if the rows are
+    /// diagonally dominant by a margin.
     push_context: Option<PushContext>,
 }
 
-/// The state shared by all backward pushes on one system.
+/// What all local (backward push) estimates of entries of one system's solution share: the proof of
+/// diagonal dominance, a bound on `|x|`, scratch memory and the remaining work budget.
 #[derive(Debug)]
 struct PushContext {
-    /// The scaling vector `v = 1`.
+    /// The all-ones scaling vector, which holds the proven diagonal dominance gap of each row.
     scaling: ScalingVector,
     relative_gap: f64,
     /// `max_k |b_k| / w_k`, where `w_k` is the diagonal dominance gap of row `k`. An upper bound on
@@ -323,8 +336,8 @@ impl<'a> EntrySolver<'a> {
 }
 
 impl PushContext {
-    /// Returns `None` unless the rows are diagonally dominant by at least `MIN_RELATIVE_GAP`. One
-    /// pass over `A`.
+    /// Prepares the data for estimating entries of `x` by backward push. Returns `None` unless the
+    /// rows are diagonally dominant by at least `MIN_RELATIVE_GAP`. One pass over `A`.
     fn new(system: &LinearSystem) -> Option<Self> {
         let rows = system.rows();
         let scaling = ScalingVector::verify(rows, vec![1.0; system.order()]).ok()?;

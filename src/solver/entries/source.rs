@@ -4,7 +4,8 @@
 use crate::bounds::componentwise::Residual;
 use crate::sparse::system::Rows;
 
-/// Row access to an n × n system, for entry queries.
+/// Row-by-row read access to an n × n matrix `A` and its right-hand side (or the residual of a
+/// known `x`), for estimating single entries of the solution.
 pub trait EntrySource: Copy {
     /// Returns the number of unknowns, n.
     fn order(self) -> usize;
@@ -21,22 +22,24 @@ pub trait EntrySource: Copy {
     /// Returns one entry of the effective right-hand side: `b`, or `b − A x` if an `x` is known.
     fn rhs(self, row: usize) -> Residual;
 
-    /// Returns the value to which the computed correction is added: the entry of the known `x`, or
-    /// 0.
+    /// Returns entry `entry` of the known approximate solution `x`, or 0 if there is none. The
+    /// estimated correction is added to it.
     fn base(self, entry: usize) -> f64;
 
     /// Returns the name and length of each vector that must have length n.
     fn lengths(self) -> Vec<(&'static str, usize)>;
 }
 
-/// An [`EntrySource`] backed by a CSR matrix.
+/// Supplies the rows of a CSR matrix and its right-hand side for estimating single entries of `x`;
+/// an [`EntrySource`].
 #[derive(Debug, Clone, Copy)]
 pub struct CsrSource<'a> {
     pub rows: Rows<'a>,
     pub basis: Basis<'a>,
 }
 
-/// The starting point from which entries are computed.
+/// Whether single entries of the solution are computed from `b` alone, or as corrections to a known
+/// approximate `x`.
 #[derive(Debug, Clone, Copy)]
 pub enum Basis<'a> {
     /// No approximate solution is known, so entries are computed from `b`.

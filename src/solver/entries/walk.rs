@@ -8,7 +8,8 @@ use crate::bounds::rounding::sum_slack;
 use crate::entries::{EntryQuery, EntrySource};
 use crate::sparse::random::uniform;
 
-/// The sample produced by one random walk.
+/// One random walk's Monte Carlo estimate of a scaled solution entry `x*_k / v_k`, with a bound on
+/// its rounding error.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WalkSample {
     /// The sampled value. For walks from row `k`, its expectation is `x*_k / v_k`, where `x*` is

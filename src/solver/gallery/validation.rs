@@ -2,7 +2,7 @@
 
 use super::MAX_ENTRIES;
 
-/// A generator parameter that is out of range.
+/// The error for an out-of-range parameter of a test-system generator, such as a grid size.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{kind}: `{parameter}` must be {expected}, found {found}")]
 pub struct GalleryError {

@@ -25,7 +25,7 @@ pub enum Strategy {
 impl Strategy {
     pub const ALL: [Self; 3] = [Self::Relaxation, Self::FactorUpdate, Self::Iteration];
 
-    /// Returns the name used in JSON.
+    /// Returns the strategy's name as used in JSON: `relaxation`, `factor_update` or `iteration`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Relaxation => "relaxation",
@@ -47,22 +47,26 @@ pub struct CostEstimate {
     pub strategy: Strategy,
     /// The work until the system is settled, excluding the setup. Zero while the system is settled.
     pub predicted: Work,
-    /// The work of the setup that must run first. Zero if the strategy is ready.
+    /// The work of the preparation, such as a factorization or a preconditioner, that must run
+    /// before the strategy can solve. Zero if the strategy is ready.
     pub setup: Work,
-    /// The smallest amount of work that is worth requesting in one call.
+    /// The smallest work limit worth giving the strategy in one call, such as the cost of one
+    /// iteration.
     pub step: Work,
     /// The [`Solver::version`](crate::Solver::version) that the estimate is for.
     pub version: u64,
 }
 
-/// The result of one call of a strategy.
+/// How much work a solving strategy did in one call, and whether it settled the system, paused,
+/// finished a setup or failed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WorkReport {
     pub work: Work,
     pub end: WorkEnd,
 }
 
-/// Why a call of a strategy ended.
+/// Why a solving strategy returned: it settled the system, reached its work limit, finished a
+/// setup, or failed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum WorkEnd {
     /// The system is solved: `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`.
@@ -79,7 +83,8 @@ pub enum WorkEnd {
 /// Why a strategy cannot settle the current system.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum StrategyError {
-    /// The last available method stopped for this reason.
+    /// The last solver method left to try stopped without converging, for example because it
+    /// stagnated or reached the iteration limit.
     #[error(transparent)]
     Method(#[from] StopReason),
     /// The updated matrix is unsuitable for the requested method.
@@ -104,7 +109,8 @@ pub enum StrategyError {
     SetupLost { method: MethodName, reason: String },
 }
 
-/// A [`RelaxationEnd`] that is reported as an error.
+/// A [`RelaxationEnd`], such as divergence or a zero diagonal entry, wrapped so that it displays as
+/// an error message.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RelaxationFailure(pub RelaxationEnd);
 
@@ -133,7 +139,8 @@ impl fmt::Display for RelaxationFailure {
     }
 }
 
-/// Why a solver cannot accept updates.
+/// Why a solver cannot start accepting updates to `A` and `b`: their values are too large or too
+/// small, or `A` has too many entries.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum LiveStartError {
     /// The values are so large or so small that their squares could overflow or underflow.
@@ -151,18 +158,20 @@ pub struct Settlement {
     /// An upper bound on `‖b − A x‖₂` for that version. For an earlier version, it includes
     /// rounding errors.
     pub residual_norm: f64,
-    /// `tolerance · ‖b‖₂` for that version, up to rounding.
+    /// The residual norm that `x` had to reach to solve this version of the system:
+    /// `tolerance · ‖b‖₂`, up to rounding.
     pub residual_threshold: f64,
 }
 
 /// Why relaxation ended. In every case, `(x, r)` and the set of active rows remain valid.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum RelaxationEnd {
-    /// Every row is below its threshold.
+    /// The residual of every row is below the threshold, so nothing is left to relax.
     Settled,
     /// The measured `‖r‖₂` meets the goal. Some rows may still be at or above their threshold.
     NormReached { norm: f64 },
-    /// The next step would have exceeded the work limit.
+    /// Relaxation paused because relaxing further would have exceeded its limit on matrix entries
+    /// touched.
     OverBudget,
     /// The remaining steps are smaller than the spacing of floats in `x`. `rows` rows stay at or
     /// above their threshold.
@@ -172,16 +181,18 @@ pub enum RelaxationEnd {
     NeedsMeasurement,
     /// The row has no diagonal entry to divide by, so the relaxation proof was wrong.
     ZeroDiagonal { row: usize },
-    /// The step or its result is NaN or infinite.
+    /// Relaxing `row` met a NaN or infinite value, in its residual or in its new entry of `x`.
     NotFinite { row: usize },
     /// The residual of the row exceeded the divergence limit, so the relaxation proof was wrong.
     Diverging { row: usize, residual: f64 },
 }
 
-/// The kind of a background setup.
+/// What a background job is building: a method's preconditioner or factor, a matrix analysis, an
+/// updatable factorization, or an H-matrix proof.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SetupKind {
-    /// The setup of the current method or of its replacement.
+    /// Building the preconditioner or factorization of the current solver method or of its
+    /// replacement.
     Method,
     /// A new analysis of the matrix, to choose a method.
     Analysis,

@@ -15,28 +15,33 @@ use crate::types::outcome::{MethodSwitch, Outcome, Preparation, Progress, StopRe
 use crate::types::timer::Timer;
 use crate::types::update::{Update, UpdateError};
 
-/// Entries touched between two readings of the timer, about 0.2 ms of work.
+/// The work limit for one step of a live solve, in matrix entries. The timer is read after each
+/// step, about every 0.2 ms.
 const SLICE_ENTRIES: u64 = 1 << 17;
 
-/// The state of a live system together with its planner.
+/// The loop that keeps `A x = b` solved under updates: lets the planner choose a strategy, runs it
+/// briefly, and reports its duration back.
 pub(crate) struct LiveSolve {
     state: LiveState,
     planner: Planner,
     deferral: Deferral,
     update_stats: UpdateStats,
     work_stats: WorkStats,
-    /// Why no strategy settles the current version.
+    /// The error with which the solver gave up on the current version of the system. Cleared by the
+    /// next update or correction.
     stop: Option<StrategyError>,
     /// The latest failure of a strategy. A failure of the warm-started method takes precedence.
     failure: Option<(Strategy, StrategyError)>,
     /// Whether an iterative run has replaced `x` since the last call of `take_run_ended`.
     has_run_ended: bool,
-    /// The planner's choice, cached until the state changes.
+    /// The planner's choice of the next strategy, with the cost estimates behind it, cached until
+    /// the system or the solver's state changes.
     decision: Option<Decision>,
     next: Option<NextStep>,
 }
 
-/// The cost estimates for the current state, and the planner's choice among them.
+/// The cost estimates of the available solving strategies, and the planner's choice of which one
+/// runs next.
 #[derive(Debug)]
 struct Decision {
     estimates: Vec<CostEstimate>,
@@ -46,17 +51,20 @@ struct Decision {
 /// The work that a live solver did to settle updates during some period.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct WorkStats {
-    /// The strategy that ran last.
+    /// The strategy (relaxation, factor update or iteration) that most recently worked on settling
+    /// updates, if any did.
     pub strategy: Option<Strategy>,
     /// The longest time until settled that the planner predicted during the period.
     pub predicted: Duration,
-    /// The time spent.
+    /// The time that the solver spent settling updates since these statistics were last taken.
     pub elapsed: Duration,
-    /// Matrix entries touched.
+    /// The matrix entries that strategies processed to settle updates since these statistics were
+    /// last taken.
     pub touched_entries: u64,
 }
 
-/// Counts of the updates applied during some period.
+/// How many updates were applied since the statistics were last taken, and how many entries of `A`
+/// and `b` they edited.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct UpdateStats {
     pub updates: u64,
@@ -68,7 +76,8 @@ pub struct UpdateStats {
     pub new_entries: u64,
 }
 
-/// A prediction of the next piece of work.
+/// The predicted cost of the solver's next step, and whether it is a potentially long setup such as
+/// a factorization.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NextStep {
     pub work: Work,
@@ -76,7 +85,8 @@ pub struct NextStep {
     pub is_setup: bool,
 }
 
-/// The result of one piece of work.
+/// What one step of the solver did: for example, built a preconditioner, iterated, settled the
+/// system, got stuck, or had nothing to do.
 #[derive(Debug)]
 pub enum StepReport {
     /// A preconditioner, factorization or proof was set up.
@@ -86,11 +96,11 @@ pub enum StepReport {
     Detached(Box<SetupJob>),
     /// There is nothing to do until the next update arrives or a detached setup completes.
     Idle,
-    /// A cold solve did one iteration.
+    /// A solve from scratch did one iteration. Holds its progress and the time taken.
     Iterated { progress: Progress, elapsed: Duration },
-    /// A cold solve switched to another method.
+    /// A solve from scratch gave up on its current method and continues with another.
     Switched { switch: MethodSwitch, elapsed: Duration },
-    /// A cold solve has ended.
+    /// A solve from scratch has ended, by converging or by stopping for the reason in `outcome`.
     Finished { outcome: Outcome, elapsed: Duration },
     /// A live solve did work without settling the system. `has_moved` is whether `x` may have
     /// changed: an iterative method changes it only at the end of its run.
@@ -179,7 +189,8 @@ impl LiveSolve {
         self.next = None;
     }
 
-    /// Returns the next piece of work as of the last [`replan`](Self::replan).
+    /// Returns the predicted cost of the solver's next step as of the last
+    /// [`replan`](Self::replan), or `None` if there is nothing to do.
     pub fn next(&self) -> Option<NextStep> {
         self.next
     }
@@ -188,7 +199,8 @@ impl LiveSolve {
         self.next = self.plan_next();
     }
 
-    /// Does one piece of work with the best strategy, or detaches its setup.
+    /// Runs the strategy that the planner chose for one short step toward settling the system, or
+    /// returns its long setup as a background job.
     pub fn advance(&mut self, timer: &mut dyn Timer) -> StepReport {
         let report = self.work(timer);
         self.replan();
@@ -247,7 +259,8 @@ impl LiveSolve {
         })
     }
 
-    /// Takes the cached decision, or makes a new one.
+    /// Returns the planner's choice of the next strategy: takes the cached one, or chooses from
+    /// fresh cost estimates.
     fn decide(&mut self) -> Decision {
         self.decision.take().unwrap_or_else(|| {
             let estimates = self.cost_estimates();
@@ -346,7 +359,8 @@ impl LiveSolve {
         }
     }
 
-    /// Does one piece of a cold solve.
+    /// Runs one short step of the fallback solve from scratch, times it, and converts its result
+    /// into a `StepReport`.
     fn advance_cold_solve(&mut self, timer: &mut dyn Timer) -> StepReport {
         match self.state_mut().advance_cold_solve(SLICE_ENTRIES) {
             FallbackStep::Advanced(work) => {

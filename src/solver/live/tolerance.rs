@@ -7,7 +7,7 @@ use crate::sparse::kernel;
 /// by 10%.
 const HYSTERESIS: f64 = 0.9;
 
-/// `‖b‖₂` may grow by this factor before thresholds are loosened.
+/// `‖b‖₂` may grow by this factor before the per-row residual threshold derived from it is raised.
 const MAX_GROWTH: f64 = 1.5;
 
 /// The residual limit of the update tolerance may exceed the limit in use by this factor before

@@ -33,10 +33,12 @@ pub(crate) struct Bicgstab {
     v: Vec<f64>,
     /// `A M⁻¹ s`, where `s = r − α v` is the residual after the first half of an iteration.
     t: Vec<f64>,
-    /// `M⁻¹ p` and `M⁻¹ s`; empty without a preconditioner.
+    /// The preconditioned search direction `M⁻¹ p` of BiCGStab; `s_hat` is likewise `M⁻¹ s`. Both
+    /// are empty without a preconditioner.
     p_hat: Vec<f64>,
     s_hat: Vec<f64>,
-    /// Coefficients of the previous iteration; `None` if the next iteration restarts.
+    /// The scalars ρ, α and ω of the previous BiCGStab iteration; `None` if the next iteration
+    /// restarts.
     previous: Option<Coefficients>,
     /// Whether the current iteration started by resetting the shadow residual `r̂` to the residual
     /// `r`.
@@ -48,7 +50,8 @@ struct Coefficients {
     rho: f64,
     alpha: f64,
     omega: f64,
-    /// `r̂ · r` for the current residual, if the previous iteration already computed it.
+    /// The dot product `r̂ · r` of BiCGStab's shadow residual and current residual, if the previous
+    /// iteration already computed it.
     rho_next: Option<f64>,
 }
 
@@ -70,7 +73,8 @@ impl Bicgstab {
         }
     }
 
-    /// See [`Method::step`](super::Method::step).
+    /// Builds the preconditioner on the first call, and runs one BiCGStab iteration on each later
+    /// call.
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         let work = self.next_work(problem);
         let Some(mut preconditioner) = self.preconditioner.take() else {
@@ -112,7 +116,8 @@ impl Bicgstab {
         MethodStep::Prepared(preparation)
     }
 
-    /// Runs one iteration. On a fatal breakdown, returns the name of the quantity that became zero.
+    /// Runs one BiCGStab iteration, updating `x` and the residual. On a fatal breakdown, returns
+    /// the name of the quantity that became zero.
     fn iterate(
         &mut self,
         preconditioner: &mut Preconditioner,
@@ -249,14 +254,16 @@ impl Bicgstab {
         })
     }
 
-    /// Schedules a restart after a breakdown. Returns `quantity` if the method had just restarted,
-    /// which makes the breakdown fatal.
+    /// Makes the next BiCGStab iteration restart after a breakdown (a zero divisor). Returns
+    /// `quantity`, the divisor's name, if the method had just restarted, which makes the breakdown
+    /// fatal.
     fn restart_after_breakdown(&mut self, quantity: &'static str) -> Option<&'static str> {
         self.previous = None;
         self.just_restarted.then_some(quantity)
     }
 
-    /// See [`Method::next_work`](super::Method::next_work).
+    /// Returns the predicted cost of building the preconditioner or, once it is built, of one
+    /// BiCGStab iteration.
     pub fn next_work(&self, problem: &Problem) -> Work {
         match &self.preconditioner {
             None => self.spec.build_work(problem),
@@ -278,19 +285,21 @@ impl Bicgstab {
         self.previous = None;
     }
 
-    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    /// Updates a Jacobi preconditioner, if one is in use, for the rows whose diagonal entry of `A`
+    /// has changed.
     pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
         self.preconditioner
             .iter_mut()
             .for_each(|preconditioner| preconditioner.refresh_diagonal(rows, dirty));
     }
 
-    /// See [`Method::is_ready`](super::Method::is_ready).
+    /// Returns whether the preconditioner has been built, so that BiCGStab can iterate.
     pub fn is_ready(&self) -> bool {
         self.preconditioner.is_some()
     }
 
-    /// See [`Method::next_step_bytes`](super::Method::next_step_bytes).
+    /// Returns the predicted peak bytes of building a multigrid preconditioner, or 0 if it is
+    /// already built or another kind is used.
     pub fn next_step_bytes(&self, problem: &Problem) -> u64 {
         if self.is_ready() { 0 } else { self.spec.peak_bytes(problem) }
     }
@@ -302,7 +311,8 @@ impl Bicgstab {
     }
 }
 
-/// Computes `p = next(p, i)` and `p̂ = M⁻¹ p` for diagonal `M` in one pass.
+/// Replaces each entry `i` of the search direction `p` with `next(p, i)`, and computes `p̂ = M⁻¹ p`
+/// for the diagonal preconditioner `M` in the same pass.
 #[inline(always)]
 fn update_scaled(
     p: &mut [f64],

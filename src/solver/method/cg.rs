@@ -36,11 +36,13 @@ pub(crate) struct Cg {
     q: Vec<f64>,
     /// The preconditioned residual `M⁻¹ r`; empty if it is computed on the fly.
     z: Vec<f64>,
-    /// `r · z` of the previous iteration; `None` at the start and after a restart.
+    /// The dot product `r · z` of the residual and the preconditioned residual in the previous CG
+    /// iteration; `None` at the start and after a restart.
     rho: Option<f64>,
-    /// `pᵀ A p` of the previous iteration.
+    /// `pᵀ A p` for the search direction `p` of the previous CG iteration.
     curvature: f64,
-    /// `r · z` for the current residual, if the previous iteration already computed it.
+    /// The dot product `r · z` of the current residual and its preconditioned form, if the previous
+    /// CG iteration already computed it.
     rho_next: Option<f64>,
 }
 
@@ -59,7 +61,8 @@ impl Cg {
         }
     }
 
-    /// See [`Method::step`](super::Method::step).
+    /// Builds the preconditioner on the first call, and runs one conjugate gradient iteration on
+    /// each later call.
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         let work = self.next_work(problem);
         let Some(mut preconditioner) = self.preconditioner.take() else {
@@ -110,7 +113,8 @@ impl Cg {
         None
     }
 
-    /// Computes `p = z + β p` and returns `ρ = r · z`.
+    /// Computes the next CG search direction `p = z + β p` from the preconditioned residual `z`,
+    /// and returns `ρ = r · z`.
     fn next_direction(&mut self, preconditioner: &mut Preconditioner, iterate: &Iterate) -> f64 {
         let r = &iterate.r;
         let rho = match (&mut *preconditioner, self.rho_next.take()) {
@@ -161,7 +165,8 @@ impl Cg {
         iterate.track(kernel::norm_from_square(square, &iterate.r));
     }
 
-    /// See [`Method::next_work`](super::Method::next_work).
+    /// Returns the predicted cost of building the preconditioner or, once it is built, of one
+    /// conjugate gradient iteration.
     pub fn next_work(&self, problem: &Problem) -> Work {
         match &self.preconditioner {
             None => self.spec.build_work(problem),
@@ -181,19 +186,21 @@ impl Cg {
         self.rho_next = None;
     }
 
-    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    /// Updates a Jacobi preconditioner, if one is in use, for the rows whose diagonal entry of `A`
+    /// has changed.
     pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
         self.preconditioner
             .iter_mut()
             .for_each(|preconditioner| preconditioner.refresh_diagonal(rows, dirty));
     }
 
-    /// See [`Method::is_ready`](super::Method::is_ready).
+    /// Returns whether the preconditioner has been built, so that conjugate gradients can iterate.
     pub fn is_ready(&self) -> bool {
         self.preconditioner.is_some()
     }
 
-    /// See [`Method::next_step_bytes`](super::Method::next_step_bytes).
+    /// Returns the predicted peak bytes of building a multigrid preconditioner, or 0 if it is
+    /// already built or another kind is used.
     pub fn next_step_bytes(&self, problem: &Problem) -> u64 {
         if self.is_ready() { 0 } else { self.spec.peak_bytes(problem) }
     }

@@ -13,11 +13,13 @@ use crate::types::outcome::StopReason;
 pub struct Selection {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
-    /// Human-readable reasons, most important first.
+    /// Human-readable explanations of why the solution method and preconditioner were chosen, most
+    /// important first.
     pub reasons: Vec<String>,
 }
 
-/// The current candidate, and the queue of candidates to try if it fails.
+/// The solution method and preconditioner in use for a system, and the queue of alternatives to try
+/// if they fail.
 #[derive(Debug)]
 pub(crate) struct MethodChoice {
     pub options: Options,
@@ -36,7 +38,8 @@ impl MethodChoice {
         Self { options, candidate, candidates, selection }
     }
 
-    /// Creates the method of the current candidate, not yet set up.
+    /// Creates a solver for the currently chosen method and preconditioner. Its preconditioner or
+    /// factorization is not yet built.
     pub fn new_method(&self) -> Method {
         Method::new(&self.candidate, &self.options)
     }
@@ -45,7 +48,8 @@ impl MethodChoice {
         self.candidate.method == MethodName::Direct
     }
 
-    /// Makes `next` the current candidate, and prepends its reason to the selection.
+    /// Makes `next` the method and preconditioner in use, and puts its reason first among those
+    /// reported for the choice.
     pub fn switch_to(&mut self, next: Candidate) {
         self.selection.method = next.method;
         self.selection.preconditioner = next.preconditioner;
@@ -53,19 +57,21 @@ impl MethodChoice {
         self.candidate = next;
     }
 
-    /// Dequeues the next candidate that differs from the current one in method or preconditioner.
+    /// Dequeues the next fallback that differs in method or preconditioner from the one in use, or
+    /// returns `None` if none is left.
     pub fn pop_next(&mut self) -> Option<Candidate> {
         let failed = (self.candidate.method, self.candidate.preconditioner);
         std::iter::from_fn(|| self.candidates.pop_front())
             .find(|next| (next.method, next.preconditioner) != failed)
     }
 
-    /// Lowers the memory limit to at most `max_bytes`.
+    /// Lowers the memory limit for solution methods created from now on to at most `max_bytes`.
     pub fn limit_memory(&mut self, max_bytes: u64) {
         self.options.max_memory_bytes = self.options.max_memory_bytes.min(max_bytes.max(1));
     }
 
-    /// Adjusts the remaining candidates if the current one failed because of its preconditioner.
+    /// Adjusts the queue of fallback methods if the method in use failed because its preconditioner
+    /// does not suit the matrix.
     ///
     /// If an incomplete factorization (ILU(0) or IC(0)) failed and was not explicitly requested,
     /// the same method is retried, and it and all other candidates that use that factorization

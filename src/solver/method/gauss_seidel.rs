@@ -27,8 +27,8 @@ pub(crate) struct GaussSeidel {
     /// `ω / aᵢᵢ`; empty before the first step. Precomputed to keep the division out of the
     /// dependency chain between rows.
     scaled_inverse_diagonal: Vec<f64>,
-    /// `[ahead, iterate]` for each unknown: its values after and before the look-ahead sweep,
-    /// interleaved so that one load fetches both.
+    /// `[ahead, iterate]` for each unknown: its values after and before the Gauss-Seidel sweep that
+    /// is computed one step in advance, interleaved so that one load fetches both.
     states: Vec<Pair>,
     is_ahead: bool,
 }
@@ -38,7 +38,8 @@ impl GaussSeidel {
         Self { weight, sweep, scaled_inverse_diagonal: vec![], states: vec![], is_ahead: false }
     }
 
-    /// See [`Method::step`](super::Method::step).
+    /// Inverts the diagonal of `A` on the first call, and advances `x` by one Gauss-Seidel sweep on
+    /// each later call.
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         if self.scaled_inverse_diagonal.is_empty() {
             return MethodStep::Prepared(self.prepare(problem));
@@ -66,8 +67,8 @@ impl GaussSeidel {
         Preparation { description: "diagonal".to_owned(), work: problem.vector_work(1) }
     }
 
-    /// Runs the look-ahead sweep, computes `r = b − A x` for the iterate before that sweep, and
-    /// returns `r · r`.
+    /// Computes the next Gauss-Seidel sweep in advance. The same pass computes `r = b − A x` for
+    /// the `x` before that sweep, and returns `r · r`.
     fn sweep_ahead(&mut self, problem: &Problem, r: &mut [f64]) -> f64 {
         match problem.rows.access_pattern() {
             AccessPattern::Cached => self.sweep::<{ AccessPattern::CACHED }>(problem, r),
@@ -103,7 +104,8 @@ impl GaussSeidel {
         squares
     }
 
-    /// See [`Method::next_work`](super::Method::next_work).
+    /// Returns the predicted cost of inverting the diagonal or, once that is done, of the next
+    /// Gauss-Seidel iteration.
     pub fn next_work(&self, problem: &Problem) -> Work {
         if self.scaled_inverse_diagonal.is_empty() {
             return problem.vector_work(1);
@@ -116,19 +118,21 @@ impl GaussSeidel {
         if self.is_ahead { sweep } else { sweep + sweep }
     }
 
-    /// Discards the look-ahead sweep, so that the next step starts from the iterate.
+    /// Discards the Gauss-Seidel sweep that was computed in advance, so that the next step starts
+    /// from the current `x`.
     pub fn restart(&mut self) {
         self.is_ahead = false;
     }
 
-    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    /// Recomputes the stored `ω / aᵢᵢ` for the rows whose diagonal entry of `A` has changed.
     pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
         if self.is_ready() {
             refresh_diagonal(&mut self.scaled_inverse_diagonal, self.weight, rows, dirty);
         }
     }
 
-    /// See [`Method::is_ready`](super::Method::is_ready).
+    /// Returns whether the inverse diagonal of `A` has been computed, so that Gauss-Seidel sweeps
+    /// can begin.
     pub fn is_ready(&self) -> bool {
         !self.scaled_inverse_diagonal.is_empty()
     }
@@ -138,7 +142,8 @@ impl GaussSeidel {
     }
 }
 
-/// Relaxes unknown `i` of the look-ahead state. Returns `bᵢ − aᵢ · x` for the current iterate.
+/// Applies the Gauss-Seidel update to unknown `i` in the sweep that is computed in advance. Returns
+/// the row's residual `bᵢ − aᵢ · x` for the `x` before that sweep.
 ///
 /// # Safety
 /// `i` must be less than n, and all vectors must have length n.

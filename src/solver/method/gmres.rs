@@ -13,7 +13,8 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 /// Source: Daniel, Gragg, Kaufman and Stewart, *Math. Comp.* 30 (1976) 772.
 const REORTHOGONALIZATION_THRESHOLD: f64 = 0.1;
 
-/// Smallest length to which a restart cycle is shortened to fit the memory limit.
+/// Fewest iterations between GMRES restarts to which the restart length may be shortened to fit the
+/// memory limit.
 const MIN_CYCLE_LEN: usize = 5;
 
 /// GMRES(m) for general `A`. The residual norm never increases.
@@ -32,10 +33,12 @@ const MIN_CYCLE_LEN: usize = 5;
 pub(crate) struct Gmres {
     spec: PreconditionerSpec,
     preconditioner: Option<Preconditioner>,
-    /// The restart length m. The setup shortens it if the basis would not fit in memory.
+    /// The number m of GMRES iterations between restarts. The setup shortens it if the Krylov basis
+    /// would not fit in memory.
     restart: usize,
     max_memory_bytes: u64,
-    /// Memory reserved by the setup for `basis` and `corrections`.
+    /// Bytes reserved for the Krylov basis of GMRES and its preconditioned vectors, which are
+    /// allocated on first use.
     reserved_bytes: u64,
     /// The orthonormal basis `v₀ … vⱼ`. Vectors are allocated on first use and reused across
     /// cycles.
@@ -45,9 +48,11 @@ pub(crate) struct Gmres {
     corrections: Vec<Vec<f64>>,
     /// Columns of the triangular factor of the Hessenberg matrix. Column `j` has `j + 1` entries.
     triangle: Vec<Vec<f64>>,
-    /// The (cosine, sine) of each column's Givens rotation.
+    /// The (cosine, sine) of the Givens rotation that made each column of the GMRES Hessenberg
+    /// matrix triangular.
     rotations: Vec<(f64, f64)>,
-    /// The rotated right-hand side `‖r₀‖ e₁`, with one more entry than there are columns.
+    /// The right-hand side `‖r₀‖ e₁` of the GMRES least-squares problem after the Givens rotations,
+    /// with one more entry than there are columns. The magnitude of the last is the residual norm.
     rotated_rhs: Vec<f64>,
 }
 
@@ -67,7 +72,8 @@ impl Gmres {
         }
     }
 
-    /// See [`Method::step`](super::Method::step).
+    /// Builds the preconditioner on the first call, and runs one GMRES iteration on each later
+    /// call. `x` is updated only at the end of a restart cycle.
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         let work = self.next_work(problem);
         let Some(mut preconditioner) = self.preconditioner.take() else {
@@ -103,8 +109,8 @@ impl Gmres {
         Ok(preparation)
     }
 
-    /// Reserves memory for the longest cycle that fits in addition to `used_bytes`, and returns its
-    /// length.
+    /// Reserves memory for the longest GMRES restart cycle whose basis fits in addition to
+    /// `used_bytes`, and returns its number of iterations.
     ///
     /// # Errors
     /// Returns [`StopReason::OutOfMemoryBudget`] if not even [`MIN_CYCLE_LEN`] steps fit.
@@ -134,7 +140,8 @@ impl Gmres {
         Ok(steps)
     }
 
-    /// Ends the current cycle: updates `x` and computes the true residual.
+    /// Ends the current GMRES restart cycle: updates `x` from the Krylov basis and recomputes the
+    /// residual `b − A x`.
     pub fn finish_cycle(&mut self, problem: &Problem, iterate: &mut Iterate) {
         iterate.x = self.form_solution(iterate);
         iterate.measure(problem);
@@ -182,7 +189,8 @@ impl Gmres {
         self.triangle[column][column] == 0.0
     }
 
-    /// Starts a cycle with `v₀ = r / ‖r‖`.
+    /// Starts a GMRES restart cycle with the normalized residual as the first basis vector,
+    /// `v₀ = r / ‖r‖`.
     fn begin_cycle(&mut self, iterate: &Iterate) {
         if self.basis.is_empty() {
             self.basis.push(huge_pages::zeros(iterate.r.len()));
@@ -224,12 +232,13 @@ impl Gmres {
         self.restart.min(problem.order())
     }
 
-    /// Returns the restart length m.
+    /// Returns m, the number of GMRES iterations between restarts.
     pub fn restart_len(&self) -> u64 {
         self.restart as u64
     }
 
-    /// See [`Method::has_deferred_solution`](super::Method::has_deferred_solution).
+    /// Returns whether GMRES is in the middle of a restart cycle, so that the stored `x` does not
+    /// yet reflect its latest iterations.
     pub fn has_deferred_solution(&self) -> bool {
         !self.triangle.is_empty()
     }
@@ -259,7 +268,8 @@ impl Gmres {
         x
     }
 
-    /// Returns the work of [`form_solution`](Self::form_solution).
+    /// Returns the cost of computing the current `x` from the GMRES basis with
+    /// [`form_solution`](Self::form_solution).
     pub fn form_solution_work(&self, problem: &Problem) -> Work {
         problem.vector_work(self.triangle.len() as u64 + 2)
     }
@@ -279,7 +289,8 @@ impl Gmres {
         y
     }
 
-    /// See [`Method::next_work`](super::Method::next_work).
+    /// Returns the predicted cost of building the preconditioner or, once it is built, of the next
+    /// GMRES iteration, including the update of `x` if that ends a cycle.
     pub fn next_work(&self, problem: &Problem) -> Work {
         let Some(preconditioner) = &self.preconditioner else {
             return self.spec.build_work(problem);
@@ -300,19 +311,21 @@ impl Gmres {
         self.rotated_rhs.clear();
     }
 
-    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    /// Updates a Jacobi preconditioner, if one is in use, for the rows whose diagonal entry of `A`
+    /// has changed.
     pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
         self.preconditioner
             .iter_mut()
             .for_each(|preconditioner| preconditioner.refresh_diagonal(rows, dirty));
     }
 
-    /// See [`Method::is_ready`](super::Method::is_ready).
+    /// Returns whether the preconditioner has been built, so that GMRES can iterate.
     pub fn is_ready(&self) -> bool {
         self.preconditioner.is_some()
     }
 
-    /// See [`Method::next_step_bytes`](super::Method::next_step_bytes).
+    /// Returns the predicted peak bytes of building a multigrid preconditioner, or 0 if it is
+    /// already built or another kind is used.
     pub fn next_step_bytes(&self, problem: &Problem) -> u64 {
         if self.is_ready() { 0 } else { self.spec.peak_bytes(problem) }
     }

@@ -15,11 +15,12 @@ use crate::sparse::system::Rows;
 /// iterations converge slowly.
 const MAX_BFS_DEPTH: usize = 64;
 
-/// The diameter is small if the search depth is at most this multiple of log₂ of the component
-/// size.
+/// The diameter of a matrix graph is classified as small if a breadth-first search is at most this
+/// many times log₂ of the component size deep.
 const MAX_LOG_DEPTH_RATIO: f64 = 1.5;
 
-/// Number of unknowns in the subgraph whose fill-in is sampled.
+/// Number of unknowns in the subgraph that is symbolically factorized as a sample, to predict
+/// whether the whole matrix has little fill-in.
 const SAMPLE_SIZE: usize = 512;
 
 /// Largest factorization cost, in flops per row of a sample of [`SAMPLE_SIZE`] unknowns, that is
@@ -105,7 +106,8 @@ fn sample_pattern(rows: Rows) -> (Vec<u32>, Vec<u32>) {
 struct BreadthFirstSearch {
     is_visited: Vec<bool>,
     order: Vec<u32>,
-    /// Offset from n/2 at which the scan for an unvisited unknown resumes.
+    /// Offset from the middle unknown (n/2) at which the scan resumes for an unvisited unknown to
+    /// start the next breadth-first search from.
     next: usize,
 }
 

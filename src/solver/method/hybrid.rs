@@ -12,12 +12,14 @@ use crate::types::decimal::Decimal;
 use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::MethodError;
 
-/// A method and preconditioner to try.
+/// One way to solve a system, in a list that is tried in order: a method and preconditioner, with a
+/// flop budget and the reason for choosing them.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Candidate {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
-    /// Human-readable reason for the choice.
+    /// Human-readable explanation of why this solution method and preconditioner are tried,
+    /// prefixed with their names.
     pub reason: String,
     /// The symmetry that a factorization or preconditioner may assume.
     pub symmetry_class: SymmetryClass,
@@ -50,7 +52,8 @@ const MAX_ALWAYS_DIRECT_ORDER: usize = 200;
 /// vectorize, whereas a sparse product is memory-bound.
 const DENSE_SPEEDUP: f64 = 12.0;
 
-/// Minimum flop budget of a factorization: about 0.1 s.
+/// Lower bound on the flops that a factorization is allowed before an iterative method is
+/// preferred: about 0.1 s.
 const MIN_DIRECT_FLOPS_BUDGET: f64 = 5e8;
 
 /// Smallest order for which multigrid is considered. Smaller systems are factorized in
@@ -76,8 +79,8 @@ const MAX_MULTIGRID_ITERATIONS: f64 = 200.0;
 /// Number of matrix-vector products that may be spent on proving that a matrix is not an H-matrix.
 const MAX_REFUTATION_PRODUCTS: u64 = 512;
 
-/// Returns the candidates for a system in the order in which they are tried. The list is never
-/// empty.
+/// Returns the combinations of method and preconditioner for solving a system, in the order in
+/// which they are tried. The list is never empty.
 ///
 /// # Errors
 /// Returns a [`MethodError`] if the requested method cannot work on this matrix.
@@ -103,7 +106,8 @@ pub(crate) fn candidates(
     Ok(vec![candidate(analysis, method, preconditioner, &reason, f64::INFINITY)])
 }
 
-/// Returns the larger of the relative row and column dominance margins.
+/// Returns how diagonally dominant the matrix is: the smallest relative margin of the diagonal over
+/// all rows, or over all columns, whichever is larger.
 fn dominance_gap(analysis: &Analysis) -> f64 {
     analysis.row_dominance.min_relative_gap.max(analysis.column_dominance.min_relative_gap)
 }
@@ -122,7 +126,8 @@ fn symmetry_class(analysis: &Analysis) -> SymmetryClass {
     }
 }
 
-/// Creates a candidate, prefixing `reason` with the names of the method and preconditioner.
+/// Creates an entry for the list of solution methods to try, prefixing `reason` with the names of
+/// the method and preconditioner.
 pub(crate) fn candidate(
     analysis: &Analysis,
     method: MethodName,
@@ -141,8 +146,8 @@ pub(crate) fn candidate(
     }
 }
 
-/// Returns the candidates of `hybrid` in the order in which they are tried. The list ignores any
-/// requested preconditioner and excludes [`last_resort`].
+/// Returns the methods and preconditioners that automatic selection (`hybrid`) tries on this
+/// matrix, in order. The list ignores any requested preconditioner and excludes [`last_resort`].
 fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
     let gap = dominance_gap(analysis);
     let is_strongly_dominant =
@@ -238,15 +243,19 @@ fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
 /// A quick classification of the matrix that determines which method is tried first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ProblemClass {
-    /// Strong diagonal dominance: few iterations are needed.
+    /// The matrix is strongly diagonally dominant, so a Jacobi-preconditioned Krylov method needs
+    /// few iterations and is tried first.
     StronglyDominant,
-    /// A small graph diameter: few iterations are needed.
+    /// The matrix graph has a small diameter, so an ILU-preconditioned Krylov method needs few
+    /// iterations and is tried first.
     SmallDiameter,
-    /// A factorization causes little fill-in.
+    /// Factorizing the matrix causes little fill-in, so the direct solver is tried first.
     LowFill,
-    /// A moderate graph diameter: few iterations may be enough.
+    /// The matrix graph has a moderate diameter, so few iterations may be enough: a
+    /// Jacobi-preconditioned Krylov method is tried first, on a flop budget.
     MediumDiameter,
-    /// No structure that favors a particular method.
+    /// The matrix has no structure that favors a particular method, so multigrid is tried first if
+    /// it suits, and otherwise a factorization.
     Other,
 }
 

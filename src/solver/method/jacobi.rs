@@ -17,7 +17,8 @@ use crate::types::outcome::{Preparation, Work};
 #[derive(Debug)]
 pub(crate) struct Jacobi {
     damping: f64,
-    /// `ω / aᵢᵢ`, empty before the first step.
+    /// The damping factor divided by each diagonal entry of `A`, `ω / aᵢᵢ`; empty before the first
+    /// step.
     scaled_inverse_diagonal: Vec<f64>,
 }
 
@@ -26,7 +27,8 @@ impl Jacobi {
         Self { damping, scaled_inverse_diagonal: vec![] }
     }
 
-    /// See [`Method::step`](super::Method::step).
+    /// Inverts the diagonal of `A` on the first call, and runs one Jacobi iteration on each later
+    /// call.
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         if self.scaled_inverse_diagonal.is_empty() {
             self.scaled_inverse_diagonal = inverse_diagonal(problem.rows);
@@ -47,7 +49,8 @@ impl Jacobi {
         MethodStep::Iterated(work)
     }
 
-    /// See [`Method::next_work`](super::Method::next_work).
+    /// Returns the predicted cost of inverting the diagonal or, once that is done, of one Jacobi
+    /// iteration.
     pub fn next_work(&self, problem: &Problem) -> Work {
         if self.scaled_inverse_diagonal.is_empty() {
             return problem.vector_work(1);
@@ -55,14 +58,15 @@ impl Jacobi {
         problem.product_work() + problem.vector_work(2)
     }
 
-    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    /// Recomputes the stored `ω / aᵢᵢ` for the rows whose diagonal entry of `A` has changed.
     pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
         if self.is_ready() {
             refresh_diagonal(&mut self.scaled_inverse_diagonal, self.damping, rows, dirty);
         }
     }
 
-    /// See [`Method::is_ready`](super::Method::is_ready).
+    /// Returns whether the inverse diagonal of `A` has been computed, so that Jacobi iterations can
+    /// begin.
     pub fn is_ready(&self) -> bool {
         !self.scaled_inverse_diagonal.is_empty()
     }

@@ -42,7 +42,8 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    /// Creates the method for `candidate`. O(1): the first step allocates the vectors.
+    /// Creates the iterative or direct solver that `candidate` names. O(1): the first step
+    /// allocates the vectors.
     pub fn new(candidate: &Candidate, options: &Options) -> Self {
         let spec = preconditioner_spec(candidate);
         match candidate.method {
@@ -99,7 +100,8 @@ impl Method {
         }
     }
 
-    /// Runs one setup step or one iteration.
+    /// Advances the solve: builds the next part of the preconditioner or factorization if it is
+    /// incomplete, and otherwise runs one iteration on `x`.
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         match self {
             Self::Jacobi(method) => method.step(problem, iterate),
@@ -111,7 +113,8 @@ impl Method {
         }
     }
 
-    /// Returns the predicted work of the next [`step`](Self::step).
+    /// Returns the predicted cost, in entries accessed and flops, of the next [`step`](Self::step):
+    /// building a preconditioner or factorization, or one iteration.
     pub fn next_work(&self, problem: &Problem) -> Work {
         match self {
             Self::Jacobi(method) => method.next_work(problem),
@@ -186,7 +189,8 @@ impl Method {
         matches!(self, Self::Direct(method) if method.has_converged())
     }
 
-    /// Updates `x` and `r` if the method has deferred them.
+    /// Brings `x` and the residual `r` up to date by ending the current GMRES cycle, within which
+    /// they lag behind. Does nothing for other methods.
     pub fn sync_iterate(&mut self, problem: &Problem, iterate: &mut Iterate) {
         match self {
             Self::Gmres(method) if method.has_deferred_solution() => {
@@ -214,7 +218,8 @@ impl Method {
         }
     }
 
-    /// Returns the work of [`form_solution`](Self::form_solution).
+    /// Returns the cost of computing the current `x` with [`form_solution`](Self::form_solution),
+    /// which is zero except for GMRES.
     pub fn form_solution_work(&self, problem: &Problem) -> Work {
         match self {
             Self::Gmres(method) => method.form_solution_work(problem),

@@ -14,10 +14,12 @@ const MEASURE_INTERVAL: u64 = 50;
 /// below this fraction of the last true norm.
 const MEASURE_REDUCTION: f64 = 1e-10;
 
-/// The convergence history of the current method.
+/// Tracks an iterative method's residual norm, to decide when to recompute `b − A x` and whether
+/// the method has stagnated or diverged.
 #[derive(Debug)]
 pub(crate) struct ConvergenceMonitor {
-    /// `None` before the first step.
+    /// Watches the residual norm for stagnation and divergence. `None` before the method's first
+    /// step.
     pub stall_detector: Option<StallDetector>,
     /// The iteration at which the true residual was last computed.
     pub measured_at: u64,
@@ -26,24 +28,29 @@ pub(crate) struct ConvergenceMonitor {
     pub peak_norm: f64,
 }
 
-/// The result of [`ConvergenceMonitor::after_iteration`].
+/// What [`ConvergenceMonitor::after_iteration`] did and found: whether it recomputed the residual
+/// `b − A x`, and whether the method has stagnated or diverged.
 pub(crate) struct MonitorReport {
-    /// The work of computing the true residual, if that was due.
+    /// The cost of recomputing the residual `b − A x` after this iteration, or `None` if that was
+    /// not due.
     pub measurement_work: Option<Work>,
-    /// If the true residual replaced the tracked one: the tracked norm, and the iterations since
-    /// the previous replacement.
+    /// Set if the residual that the method updates incrementally was replaced by a recomputed
+    /// `b − A x`: the norm before, and the iterations since the previous replacement.
     pub replaced: Option<(f64, u64)>,
-    /// The reason to abandon the method, if any.
+    /// Set if the residual norm has stagnated or diverged, so that the iterative method should be
+    /// abandoned.
     pub stop_reason: Option<StopReason>,
 }
 
 impl ConvergenceMonitor {
-    /// Creates a monitor, given the true residual norm before the first iteration.
+    /// Creates a convergence monitor for an iterative method, given the norm of `b − A x` before
+    /// its first iteration.
     pub fn new(stall_detector: Option<StallDetector>, norm: f64) -> Self {
         Self { stall_detector, measured_at: 0, measured_norm: norm, peak_norm: 0.0 }
     }
 
-    /// Runs the checks after iteration `context.iteration`.
+    /// Recomputes the residual `b − A x` if that is due after iteration `context.iteration`, and
+    /// checks its norm for stagnation and divergence.
     pub fn after_iteration(
         &mut self,
         problem: &Problem,

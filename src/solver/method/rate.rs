@@ -8,25 +8,29 @@ use crate::types::outcome::Work;
 /// error, whatever the asymptotic rate.
 const WARMUP_ITERATIONS: u64 = 4;
 
-/// Number of iterations over which the rate is measured.
+/// Number of iterations over which the decrease of the residual norm is measured to estimate the
+/// convergence rate.
 const WINDOW: u64 = 6;
 
-/// A convergence rate estimator for a method with a flop budget.
+/// Measures how fast an iterative method's residual norm falls, to abandon the method early if
+/// converging would exceed its flop budget.
 #[derive(Debug, Clone)]
 pub(super) struct ConvergenceRate {
     max_flops: f64,
-    /// Iteration and residual norm at the start of the current window, which lies in the future
-    /// during warm-up.
+    /// Iteration number and residual norm from which the convergence rate is currently measured.
+    /// During the warm-up iterations, that iteration lies in the future.
     window_start: Option<(u64, f64)>,
 }
 
 impl ConvergenceRate {
-    /// Creates an estimator. An infinite `max_flops` accepts any rate.
+    /// Creates a convergence rate estimator that rejects a method predicted to need more than
+    /// `max_flops` to converge. An infinite `max_flops` accepts any rate.
     pub fn with_budget(max_flops: f64) -> Self {
         Self { max_flops, window_start: None }
     }
 
-    /// Discards the history and starts a new warm-up.
+    /// Discards the convergence rate measurement in progress. The next one begins after a few
+    /// warm-up iterations.
     pub fn restart(&mut self) {
         self.window_start = None;
     }

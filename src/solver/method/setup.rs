@@ -7,7 +7,8 @@ use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
-/// One step of a method's setup, packaged to run on another thread.
+/// One step of building a factorization or preconditioner, packaged with a snapshot of the system
+/// to run on another thread.
 #[derive(Debug)]
 pub(crate) struct MethodSetupTask {
     pub method: Box<Method>,
@@ -17,17 +18,20 @@ pub(crate) struct MethodSetupTask {
     pub generation: u64,
 }
 
-/// The result of one setup step.
+/// What a background step of building a factorization or preconditioner hands back: the method with
+/// whatever was built, and whether the step succeeded.
 #[derive(Debug)]
 pub(crate) struct MethodSetupResult {
     pub method: Box<Method>,
-    /// The snapshot, retained if another setup step is needed.
+    /// The copy of `A` and `b` that the background setup worked on, retained only if the
+    /// factorization or preconditioner needs another step.
     pub snapshot: Option<Box<Snapshot>>,
     pub outcome: Result<Preparation, MethodSetupError>,
     pub generation: u64,
 }
 
-/// The reason why a setup did not complete.
+/// Why a factorization or preconditioner was not built: the attempt failed, or was predicted to
+/// exceed its flop budget.
 #[derive(Debug)]
 pub(crate) enum MethodSetupError {
     Failed(StopReason),
@@ -52,17 +56,20 @@ impl MethodSetupTask {
         MethodSetupResult { method, snapshot, outcome, generation }
     }
 
-    /// Returns the system version of the snapshot.
+    /// Returns the version (number of applied updates) of the copy of `A` and `b` that this
+    /// background task works on.
     pub fn version(&self) -> u64 {
         self.snapshot.version()
     }
 
-    /// Returns the predicted work of the task.
+    /// Returns the predicted cost, in entries accessed and flops, of this background step of
+    /// building a factorization or preconditioner.
     pub fn work(&self, cancel: &CancelToken) -> Work {
         self.method.next_work(&self.problem(cancel))
     }
 
-    /// Returns the predicted peak memory of the task, including the snapshot.
+    /// Returns the predicted peak bytes of this background step of building a factorization or
+    /// preconditioner, including its copy of `A` and `b`.
     pub fn peak_bytes(&self, cancel: &CancelToken) -> u64 {
         let step_bytes = self.method.next_step_bytes(&self.problem(cancel));
         self.snapshot.memory_bytes() + self.method.memory_bytes() + step_bytes
@@ -73,7 +80,8 @@ impl MethodSetupTask {
     }
 }
 
-/// Builds the `Problem` for a setup. A setup reads only the matrix, so the threshold is arbitrary.
+/// Wraps a snapshot of `A` and `b` as the `Problem` for building a factorization or preconditioner.
+/// That reads only the matrix, so the convergence threshold is arbitrary.
 fn snapshot_problem<'a>(
     snapshot: &'a Snapshot,
     max_memory_bytes: u64,
@@ -89,7 +97,8 @@ impl MethodSetupResult {
         self.method.memory_bytes() + snapshot
     }
 
-    /// Returns the work done, or zero if the setup failed.
+    /// Returns the entries accessed and flops spent by a background step of building a
+    /// factorization or preconditioner, or zero if it failed.
     pub fn work(&self) -> Work {
         self.outcome.as_ref().map_or(Work::default(), |preparation| preparation.work)
     }

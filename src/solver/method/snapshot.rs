@@ -21,7 +21,8 @@ impl Snapshot {
         self.version
     }
 
-    /// Returns the size in bytes of a snapshot with the given dimensions.
+    /// Returns the size in bytes of a copy of `A` and `b` with `order` rows and `nonzeros` matrix
+    /// entries.
     pub fn predicted_bytes(order: usize, nonzeros: usize) -> u64 {
         12 * (nonzeros + order + 1) as u64
     }

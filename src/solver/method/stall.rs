@@ -8,7 +8,7 @@ use crate::types::outcome::StopReason;
 /// at the end of each window of iterations, unless the method is on track to converge.
 const MAX_WINDOW_GROWTH: f64 = 1e3;
 
-/// Growth over the initial residual norm that is treated as divergence immediately.
+/// A method has diverged as soon as its residual norm exceeds this multiple of the initial norm.
 const MAX_TOTAL_GROWTH: f64 = 1e12;
 
 /// The best residual norm must decrease by at least this percentage per window of iterations. Less
@@ -16,8 +16,8 @@ const MAX_TOTAL_GROWTH: f64 = 1e12;
 /// norm is recovering from a peak.
 const MIN_REDUCTION_PERCENT: u32 = 1;
 
-/// Maximum number of consecutive windows in which recovering from a residual peak is accepted as
-/// progress.
+/// Maximum number of consecutive windows of iterations in which a residual norm that is merely
+/// falling back from a peak counts as progress rather than stagnation.
 const MAX_DESCENTS: u32 = 3;
 
 /// Number of consecutive windows without a new best residual after which even a method with a
@@ -31,13 +31,16 @@ pub(crate) struct StallDetector {
     window_len: u64,
     initial: f64,
     best: f64,
-    /// Iteration and best norm at the start of the current window.
+    /// The iteration number, and the smallest residual norm until then, at the start of the current
+    /// window of iterations over which progress is judged.
     window_start: (u64, f64),
-    /// Largest norm in the current window.
+    /// Largest residual norm in the current window of iterations over which progress is judged.
     peak: f64,
-    /// Consecutive stalled windows that ended below half their peak norm.
+    /// Number of consecutive windows of iterations that barely improved the best residual norm, but
+    /// were tolerated because the norm ended below half its peak.
     descents: u32,
-    /// Consecutive windows without a new best residual.
+    /// Number of consecutive windows of iterations in which the residual norm did not reach a new
+    /// minimum.
     stalled_windows: u32,
 }
 
@@ -50,8 +53,8 @@ pub(crate) struct IterationContext {
 }
 
 impl StallDetector {
-    /// Creates a detector for a method that starts at `iteration` with residual norm `norm`.
-    /// `window_len` is in iterations.
+    /// Creates a stagnation and divergence detector for a method that starts at `iteration` with
+    /// residual norm `norm`. Progress is judged every `window_len` iterations.
     pub fn new(method: MethodName, window_len: u64, iteration: u64, norm: f64) -> Self {
         Self {
             method,
@@ -117,8 +120,8 @@ impl StallDetector {
     }
 }
 
-/// Returns whether shrinking by the factor `ratio` per window reaches the threshold within the
-/// remaining iterations.
+/// Returns whether the residual norm `best`, shrinking by the factor `ratio` every `window`
+/// iterations, reaches the convergence threshold within the remaining iterations.
 fn converges_in_time(ratio: f64, best: f64, window: u64, context: IterationContext) -> bool {
     let windows_left = context.iterations_left as f64 / window as f64;
     ratio < 1.0 && best.ln() + windows_left * ratio.ln() <= context.threshold.ln()

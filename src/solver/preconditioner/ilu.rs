@@ -15,7 +15,8 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 /// A pivot below this fraction of its row's largest entry is treated as zero.
 const MIN_PIVOT: f64 = 1e-14;
 
-/// Number of leading entries per row that are summed without branching.
+/// Number of leading entries per row that an ILU triangular solve sums without branching, masking
+/// out those beyond the end of a shorter row.
 const MASKED_ENTRIES: usize = 4;
 
 /// Bit masks for `Triangle::dot`. The window of [`MASKED_ENTRIES`] masks that starts at
@@ -41,14 +42,16 @@ pub(crate) struct IncompleteFactor {
     inverse_pivots: Vec<f64>,
 }
 
-/// The unacceptable pivot that stopped a factorization.
+/// The row and value of the pivot that stopped an incomplete factorization because it was
+/// numerically zero, not finite or, for IC(0), negative.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct PivotError {
     pub row: usize,
     pub value: f64,
 }
 
-/// Which pivots are acceptable.
+/// What an incomplete factorization requires of its pivots: nonzero for ILU(0), or positive for
+/// IC(0).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PivotRule {
     NonZero,
@@ -261,13 +264,14 @@ impl IncompleteFactor {
         }
     }
 
-    /// Returns the number of stored entries, excluding padding.
+    /// Returns the number of entries in the incomplete factors `L`, `D` and `U`, excluding padding.
     pub fn entries(&self) -> usize {
         let stored = |triangle: &Triangle| triangle.pointers.last().map_or(0, |&end| end as usize);
         stored(&self.lower) + stored(&self.upper) + self.inverse_pivots.len()
     }
 
-    /// Returns the work of one call to [`solve`](Self::solve).
+    /// Returns the cost, in entries accessed and flops, of applying the incomplete factorization
+    /// once with [`solve`](Self::solve).
     pub fn solve_work(&self) -> Work {
         let entries = self.entries() as u64;
         Work { nonzeros: entries, flops: 2 * entries }
@@ -282,8 +286,8 @@ impl IncompleteFactor {
 }
 
 impl Triangle {
-    /// Returns the entry range of row `i`. If `STREAMED`, also prefetches the entries ahead of it
-    /// in `DIRECTION`.
+    /// Returns the offsets of row `i` in the CSR arrays. If `STREAMED`, also prefetches the entries
+    /// ahead of it in `DIRECTION`.
     ///
     /// # Safety
     /// Row `i` must exist.

@@ -11,7 +11,8 @@ pub(crate) fn inverse_diagonal(rows: Rows) -> Vec<f64> {
     inverse
 }
 
-/// Rows whose diagonal entry has changed.
+/// The rows of `A` whose diagonal entry has changed, so that its cached reciprocal must be
+/// recomputed: a list of rows, or all of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum DirtyDiagonal {
     Rows(Vec<u32>),
@@ -19,7 +20,8 @@ pub(crate) enum DirtyDiagonal {
 }
 
 impl DirtyDiagonal {
-    /// Maximum number of rows tracked individually. Beyond it, the whole diagonal is marked dirty.
+    /// Maximum number of changed diagonal entries that are listed by row. Beyond it, the whole
+    /// inverse diagonal is recomputed.
     const MAX_ROWS: usize = 1 << 15;
 
     pub const fn empty() -> Self {
@@ -38,7 +40,8 @@ impl DirtyDiagonal {
         }
     }
 
-    /// Returns the number of entries to refresh in a matrix with `order` rows.
+    /// Returns how many cached reciprocals of diagonal entries must be recomputed after updates, in
+    /// a matrix with `order` rows.
     pub fn count(&self, order: usize) -> usize {
         match self {
             Self::Rows(rows) => rows.len(),

@@ -16,20 +16,23 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 pub(crate) use ilu::IncompleteFactor;
 pub(crate) use jacobi::{DirtyDiagonal, inverse_diagonal, refresh_diagonal};
 
-/// The parameters for building a preconditioner.
+/// Which kind of preconditioner to build (none, Jacobi, ILU or multigrid), and whether it may
+/// assume that `A` is symmetric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PreconditionerSpec {
     pub name: PreconditionerName,
     pub symmetry: Symmetry,
 }
 
-/// The operator `M⁻¹`, built for one matrix `A`.
+/// A cheap approximation `M⁻¹` of `A⁻¹` that speeds up an iterative method, built for one matrix:
+/// the identity, the inverse diagonal, an incomplete factorization or multigrid.
 #[derive(Debug)]
 pub(crate) enum Preconditioner {
     Identity,
-    /// The inverse of the diagonal.
+    /// The Jacobi preconditioner, stored as the reciprocal `1 / aᵢᵢ` of each diagonal entry of `A`.
     Jacobi(Vec<f64>),
-    /// ILU(0) or IC(0).
+    /// A preconditioner that is an incomplete LU or Cholesky factorization on the sparsity pattern
+    /// of `A`: ILU(0) or IC(0).
     Incomplete(IncompleteFactor),
     /// One multigrid V-cycle. Rounding to f32 makes it a slightly different operator for each `r`.
     Multigrid(Box<Hierarchy>),
@@ -81,7 +84,7 @@ impl Preconditioner {
         }
     }
 
-    /// Computes `z = M⁻¹ r`.
+    /// Applies the preconditioner to the residual `r`: `z = M⁻¹ r`.
     pub fn apply(&mut self, r: &[f64], z: &mut [f64]) {
         match self {
             Self::Identity => z.copy_from_slice(r),
@@ -100,7 +103,8 @@ impl Preconditioner {
         }
     }
 
-    /// Returns the work of one call to [`apply`](Self::apply).
+    /// Returns the cost, in entries accessed and flops, of applying the preconditioner once with
+    /// [`apply`](Self::apply).
     pub fn apply_work(&self) -> Work {
         match self {
             Self::Identity => Work::default(),
@@ -155,7 +159,8 @@ impl PreconditionerSpec {
         }
     }
 
-    /// Returns the predicted work of [`build`](Preconditioner::build).
+    /// Returns the predicted cost, in entries accessed and flops, of constructing the
+    /// preconditioner with [`build`](Preconditioner::build).
     pub fn build_work(self, problem: &Problem) -> Work {
         match self.name {
             PreconditionerName::None => Work::default(),

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::sparse::system::Rows;
 
-/// Returns the floating components, each as a sorted list of unknowns. O(nnz); for a connected
-/// matrix it stops at the first row with a nonzero sum.
+/// Returns the floating components of `A`: connected sets of unknowns whose rows all sum to 0, each
+/// as a sorted list. O(nnz); for a connected matrix it stops at the first row with a nonzero sum.
 pub(crate) fn components(rows: Rows, is_connected: bool) -> Vec<Vec<u32>> {
     let n = rows.count();
     if is_connected {

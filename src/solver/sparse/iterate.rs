@@ -7,7 +7,8 @@ use crate::types::cancel::CancelToken;
 use crate::types::options::MethodName;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
-/// A method's view of the n × n system `A x = b`, after the solver's scaling.
+/// What a solution method gets for each step: the n × n system `A x = b` after the solver's
+/// scaling, the convergence threshold, the memory limit and the cancel token.
 #[derive(Clone, Copy)]
 pub(crate) struct Problem<'a> {
     pub rows: Rows<'a>,
@@ -44,7 +45,8 @@ impl EntryDifference {
 }
 
 impl<'a> Problem<'a> {
-    /// Creates a problem with no row limits, corrections or memory limit, and a threshold of 0.
+    /// Wraps `A` and `b` as input for a solution method, with no row limits, corrections or memory
+    /// limit, and a convergence threshold of 0.
     pub fn new(rows: Rows<'a>, rhs: &'a [f64], cancel: &'a CancelToken) -> Self {
         Self {
             rows,
@@ -102,7 +104,8 @@ impl<'a> Problem<'a> {
         kernel::norm2(r)
     }
 
-    /// Computes `r −= (A − rows) x`.
+    /// Adjusts a residual computed from the stored matrix `rows` for the entries in which `A`
+    /// differs from it: `r −= (A − rows) x`.
     pub fn subtract_corrections(&self, x: &[f64], r: &mut [f64]) {
         for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             r[row] -= term;
@@ -114,13 +117,13 @@ impl<'a> Problem<'a> {
         self.rhs.len()
     }
 
-    /// Returns the work of one product with `A`.
+    /// Returns the cost of one matrix-vector product with `A`, in entries read and flops.
     pub fn product_work(&self) -> Work {
         let nonzeros = self.rows.values.len() as u64;
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
-    /// Returns the work of `count` passes over a vector.
+    /// Returns the cost of `count` passes over a vector of length n, in entries touched and flops.
     pub fn vector_work(&self, count: u64) -> Work {
         let entries = count * self.order() as u64;
         Work { nonzeros: entries, flops: 2 * entries }
@@ -188,7 +191,8 @@ impl Iterate {
     }
 }
 
-/// The result of one step of a method.
+/// What one step of a solution method did: it performed setup work, ran an iteration, failed, or
+/// found itself too expensive to continue.
 #[derive(Debug)]
 pub(crate) enum MethodStep {
     Prepared(Preparation),

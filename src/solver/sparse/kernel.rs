@@ -20,7 +20,8 @@ pub(crate) use vectors::{
     norm2, subtract_combination,
 };
 
-/// Rows per partial sum.
+/// Number of rows or vector entries in each chunk of a pass. Each chunk yields one partial sum, so
+/// results do not depend on the number of threads.
 pub(crate) const CHUNK: usize = 4_096;
 
 /// Minimum number of entries for a parallel pass. Measured: starting one costs about 10 µs, as much
@@ -70,7 +71,7 @@ fn prefetch_l2<T>(slice: &[T], index: usize) {
     let _ = (slice, index);
 }
 
-/// Two values that are loaded and stored together.
+/// Two `f64` values, aligned to 16 bytes so that one instruction loads or stores both.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, align(16))]
 pub(crate) struct Pair(pub [f64; 2]);
@@ -117,7 +118,8 @@ pub(crate) enum AccessPattern {
 }
 
 impl AccessPattern {
-    /// The variants as `u8`, for use as const generic arguments.
+    /// The variants of [`AccessPattern`] as `u8`, so that a const generic argument can select how a
+    /// matrix-vector product prefetches.
     pub const CACHED: u8 = Self::Cached as u8;
     pub const STREAMED: u8 = Self::Streamed as u8;
     pub const SCATTERED: u8 = Self::Scattered as u8;
@@ -313,8 +315,9 @@ impl Rows<'_> {
         fold_chunks(y, self.values.len(), chunk)
     }
 
-    /// Processes a chunk like [`map_csr_chunk`](Self::map_csr_chunk), but derives the column
-    /// indices from stencils.
+    /// Computes the products `aᵢ · x` for a chunk of rows and passes each to `row`, like
+    /// [`map_csr_chunk`](Self::map_csr_chunk), but derives the column indices from repeated row
+    /// patterns (stencils).
     #[inline(always)]
     fn map_stencil_chunk<const K: usize>(
         &self,
@@ -366,7 +369,8 @@ impl Rows<'_> {
     }
 }
 
-/// Consecutive rows with the same stencil.
+/// Consecutive matrix rows whose entries have the same offsets from the diagonal (a stencil), so
+/// that they can be multiplied by `x` without reading column indices.
 struct StencilRun<'a> {
     rows: Range<usize>,
     /// The matrix values, starting at the first row of the run.
@@ -410,8 +414,8 @@ impl StencilRun<'_> {
         }
     }
 
-    /// Processes a run like [`map_fixed_width`](Self::map_fixed_width), for a stencil width known
-    /// only at run time.
+    /// Calls `row(i, aᵢ · x, out)` for consecutive rows with the same stencil, like
+    /// [`map_fixed_width`](Self::map_fixed_width), for a stencil width known only at run time.
     #[inline(always)]
     fn map_any_width<const K: usize>(
         &self,
@@ -458,7 +462,8 @@ pub(crate) fn fold_chunks<const K: usize>(
     sum_in_order(sums.into_iter())
 }
 
-/// Runs like [`fold_chunks`], but over two vectors of equal length.
+/// Processes two vectors of equal length in matching chunks, in parallel if worthwhile, and adds
+/// the returned sums in chunk order, like [`fold_chunks`].
 #[inline(always)]
 pub(crate) fn fold_chunks_pair<const K: usize>(
     y: &mut [f64],

@@ -7,11 +7,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Minimum mean number of entries per run for stencils to pay off. Measured with 7 entries per row:
-/// the break-even point is 2 rows per run, both in cache and from memory.
+/// Minimum mean number of entries per run of consecutive rows with the same pattern (stencil) for
+/// stencil-based products to pay off. Measured with 7 entries per row: the break-even point is 2
+/// rows per run, both in cache and from memory.
 const MIN_MEAN_RUN_ENTRIES: usize = 18;
 
-/// Number of runs to collect before detection may give up because they are too short.
+/// Number of runs (consecutive rows with the same shifted pattern) to collect before stencil
+/// detection may give up because they are too short.
 const MIN_SAMPLE_RUNS: usize = 1 << 10;
 
 /// Maximum total number of offsets in all stencils. A matrix with more is not treated as a grid.
@@ -20,11 +22,13 @@ const MAX_OFFSETS: usize = 1 << 14;
 /// The offsets `column − row` of a row's stored entries, in ascending order.
 type Offsets = Box<[isize]>;
 
-/// Runs of consecutive rows with the same stencil. Takes 8 bytes per run, plus the distinct
+/// The runs of consecutive rows of `A` whose entries have the same offsets from the diagonal (a
+/// stencil), which let products skip the column indices. Takes 8 bytes per run, plus the distinct
 /// stencils.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stencils {
-    /// Sorted by first row. The last run is a sentinel that starts at n.
+    /// The first row and stencil ID of each range of consecutive rows that share a stencil, sorted
+    /// by first row. The last is a sentinel that starts at n.
     runs: Vec<Run>,
     stencils: Vec<Offsets>,
 }
@@ -63,8 +67,8 @@ impl Stencils {
         Some(Self { runs, stencils: table.into_vec() })
     }
 
-    /// Returns the runs that overlap `rows`, clipped to that range, with their offsets. Finding the
-    /// first takes O(log runs).
+    /// Returns the ranges of rows within `rows` that each share one stencil, with that stencil's
+    /// `column − row` offsets. Finding the first takes O(log runs).
     pub(crate) fn runs_in(
         &self,
         rows: Range<usize>,
@@ -86,10 +90,12 @@ impl Stencils {
     }
 }
 
-/// The distinct stencils found so far, numbered in order of first occurrence.
+/// The distinct row patterns (stencils, as `column − row` offsets) found so far in a matrix,
+/// numbered in order of first occurrence.
 struct StencilTable {
     ids: BTreeMap<Offsets, u32>,
-    /// Number of further offsets that may be stored.
+    /// How many more `column − row` offsets of new stencils may be stored before stencil detection
+    /// gives up.
     remaining: usize,
 }
 

@@ -24,7 +24,8 @@ pub enum MatrixArrays {
     Dense { values: Vec<f64> },
 }
 
-/// The input field that a [`SystemError`] refers to.
+/// The part of the input for `A` or `b`, such as an index or value array, that a [`SystemError`]
+/// refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -51,12 +52,13 @@ pub struct SystemError {
 }
 
 impl SystemError {
-    /// Creates an error about a whole field.
+    /// Creates a validation error about a whole field of the input for `A` or `b`, rather than one
+    /// of its elements.
     pub(crate) fn new(field: SystemField, expected: String, found: String) -> Self {
         Self { field, index: None, expected, found }
     }
 
-    /// Creates an error about one element of a field.
+    /// Creates a validation error about the element at `index` of an input array for `A` or `b`.
     pub(crate) fn at(field: SystemField, index: usize, expected: String, found: String) -> Self {
         Self { field, index: Some(index), expected, found }
     }
@@ -70,7 +72,7 @@ impl SystemError {
 }
 
 impl SystemField {
-    /// Returns the field's name in a request.
+    /// Returns the name that this part of the input for `A` or `b` has in a request.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Rows => "rows",

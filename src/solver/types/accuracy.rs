@@ -9,7 +9,8 @@ use crate::types::undetermined::Undetermined;
 const NO_DIGITS_ERROR: f64 = 0.5;
 const THREE_DIGITS_ERROR: f64 = 1e-3;
 
-/// The accuracy of a solution `x`.
+/// How far a solution `x` can be trusted: its error bound, a warning if few digits are guaranteed,
+/// and the unknowns that a singular `A` leaves undetermined.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Accuracy {
@@ -22,7 +23,8 @@ pub struct Accuracy {
     pub rounding_limited: bool,
     /// For a singular `A`, the groups of unknowns that it does not determine (at most 100).
     pub undetermined: Vec<Undetermined>,
-    /// The number of groups omitted from `undetermined`.
+    /// The number of further groups of unknowns that a singular `A` does not determine, beyond
+    /// those listed in `undetermined`.
     pub undetermined_omitted: usize,
 }
 
@@ -59,7 +61,7 @@ impl Accuracy {
     }
 }
 
-/// How reliable an error bound is.
+/// Whether a bound on the error of `x` is proven, estimated or unavailable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -68,14 +70,15 @@ pub enum BoundKind {
     /// A rigorous bound that includes rounding errors. Requires an H-matrix, such as a strictly
     /// diagonally dominant matrix.
     Proven,
-    /// An estimate from iterative refinement or from the convergence history.
+    /// The bound on the error of `x` is not guaranteed: it is estimated from iterative refinement
+    /// or from the convergence history.
     Estimated,
-    /// No bound is known.
+    /// No bound on the error of `x` is known.
     None,
 }
 
 impl BoundKind {
-    /// Returns the name used in JSON.
+    /// Returns the name used in JSON: `proven`, `estimated` or `none`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Proven => "proven",
@@ -110,7 +113,8 @@ impl fmt::Display for ErrorBound {
 }
 
 impl ErrorBound {
-    /// The absence of a bound.
+    /// The value that means that no bound on the error of `x` is known. Its absolute bound is
+    /// infinite.
     pub const NONE: Self = Self { kind: BoundKind::None, absolute: f64::INFINITY, relative: None };
 
     /// Returns whether the bound guarantees three significant digits, so that `x` needs no warning.

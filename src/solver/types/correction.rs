@@ -17,21 +17,23 @@ pub enum Correction {
     /// Recomputes the residual. The method continues with its existing preconditioner or
     /// factorization.
     Measure,
-    /// Multiplies the relaxation weight by 0.8.
+    /// Multiplies the relaxation weight of Jacobi or Gauss-Seidel by 0.8, so that each iteration
+    /// takes a smaller step.
     Damp,
     /// Restarts from the current `x` with an ILU preconditioner, or rebuilds the existing
     /// preconditioner.
     Precondition,
     /// Restarts from the best known `x` and rebuilds everything derived from `A` and `b`.
     Restart,
-    /// Continues with the method that `hybrid` would choose.
+    /// Continues the solve with the method that automatic selection (`hybrid`) would choose for the
+    /// matrix.
     SwitchMethod,
     /// Restores corrupted rows of `A` from the second copy of the matrix, if there is one.
     Repair,
 }
 
 impl Correction {
-    /// Returns the name used in JSON.
+    /// Returns the name of this corrective action in JSON, such as `restart`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Measure => "measure",
@@ -44,7 +46,8 @@ impl Correction {
     }
 }
 
-/// The corrections that would have an effect in the solver's current state.
+/// Which remedies for a stagnating or diverging solve would have an effect now: damping,
+/// preconditioning or switching the method.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AvailableCorrections {
     pub can_damp: bool,
@@ -52,7 +55,8 @@ pub struct AvailableCorrections {
     pub can_switch_method: bool,
 }
 
-/// The state of the solver after a correction.
+/// The solver's method, preconditioner, damping and residual norm after a corrective action, such
+/// as a restart, was applied to a failing solve.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CorrectionReport {
     pub method: MethodName,
@@ -63,6 +67,6 @@ pub struct CorrectionReport {
     /// recomputed after the correction.
     pub tracked_norm: f64,
     pub residual_norm: f64,
-    /// Number of corrupted rows that were restored.
+    /// Number of corrupted rows of `A` that were restored from the second copy of the matrix.
     pub repaired_rows: usize,
 }

@@ -2,24 +2,25 @@
 //! injects these faults to check that the solver detects them; they are never injected in
 //! production.
 
-/// A silent corruption of one stored value.
+/// A simulated memory error that silently adds an amount to one stored value of `x`, `A` or `b`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MemoryFault {
     pub target: FaultTarget,
-    /// The affected row, taken modulo n.
+    /// The row of the system in which a value is corrupted, taken modulo the number of unknowns.
     pub row: usize,
-    /// The amount added to the value.
+    /// The amount that the simulated memory error adds to the stored value of `x`, `A` or `b`.
     pub delta: f64,
 }
 
-/// The value in a row that a [`MemoryFault`] corrupts.
+/// Whether a simulated [`MemoryFault`] corrupts a value of `x`, `A` or `b`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultTarget {
-    /// The row's entry of `x`.
+    /// The simulated memory error corrupts the chosen row's entry of `x`.
     Solution,
-    /// The row's first stored entry of `A`. Only the row-wise copy is altered, not a column-wise
-    /// copy.
+    /// The simulated memory error corrupts the chosen row's first stored entry of `A`. Only the
+    /// row-wise copy is altered, not a column-wise copy.
     Matrix,
-    /// The row's entry of `b`, as if an accepted update had been lost.
+    /// The simulated memory error corrupts the chosen row's entry of `b`, as if an accepted update
+    /// had been lost.
     Rhs,
 }

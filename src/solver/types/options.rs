@@ -33,7 +33,7 @@ impl MethodName {
         Self::Hybrid,
     ];
 
-    /// Returns the name used in JSON and on the command line.
+    /// Returns the method's name in JSON and on the command line, such as `gauss_seidel`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Jacobi => "jacobi",
@@ -54,7 +54,8 @@ impl MethodName {
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum PreconditionerName {
     None,
-    /// `M = diag(A)`.
+    /// Diagonal preconditioning, `M = diag(A)`: divides each entry of the residual by the diagonal
+    /// entry of its row.
     Jacobi,
     /// Incomplete LU factorization, ILU(0). With `cg`, incomplete Cholesky factorization, IC(0).
     Ilu,
@@ -65,7 +66,7 @@ pub enum PreconditionerName {
 impl PreconditionerName {
     pub const ALL: [Self; 4] = [Self::None, Self::Jacobi, Self::Ilu, Self::Amg];
 
-    /// Returns the name used in JSON and on the command line.
+    /// Returns the preconditioner's name in JSON and on the command line, such as `ilu`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -82,14 +83,15 @@ impl PreconditionerName {
 #[cfg_attr(feature = "schemars", schemars(rename_all = "snake_case"))]
 pub enum Sweep {
     Forward,
-    /// Forward, then backward.
+    /// Each Gauss-Seidel iteration visits the rows first to last, then last to first.
     Symmetric,
 }
 
 impl Sweep {
     pub const ALL: [Self; 2] = [Self::Forward, Self::Symmetric];
 
-    /// Returns the name used in JSON and on the command line.
+    /// Returns the name of this Gauss-Seidel row order in JSON and on the command line, such as
+    /// `forward`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Forward => "forward",
@@ -141,9 +143,11 @@ named!(Sweep);
 /// ```
 #[derive(Debug, Clone, PartialEq)]
 pub struct Options {
-    /// The method. Default: [`MethodName::Hybrid`], which chooses one.
+    /// The algorithm that solves `A x = b`. Default: [`MethodName::Hybrid`], which chooses one from
+    /// an analysis of `A`.
     pub method: MethodName,
-    /// The preconditioner. Default: `None`, which lets the method choose.
+    /// The preconditioner that speeds up an iterative method, such as incomplete LU. Default:
+    /// `None`, which lets the method choose.
     pub preconditioner: Option<PreconditionerName>,
     /// Relative residual tolerance, in `(0, 1)`. A solution has `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`,
     /// and the residual of each row is small relative to the scale of that row. Default: 1e-8.

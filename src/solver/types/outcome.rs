@@ -4,10 +4,12 @@
 use crate::types::decimal::{ByteSize, Decimal};
 use crate::types::options::{MethodName, PreconditionerName};
 
-/// The actual or predicted cost of a step.
+/// The actual or predicted cost of a solver computation, in stored entries touched and
+/// floating-point operations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Work {
-    /// Stored entries read or written. Simulated time is charged in this unit.
+    /// Number of stored matrix or vector entries that a computation reads or writes. Simulated time
+    /// is charged in this unit.
     pub nonzeros: u64,
     /// Floating-point additions and multiplications.
     pub flops: u64,
@@ -41,7 +43,8 @@ impl std::ops::AddAssign for Work {
     }
 }
 
-/// The result of one call of [`ColdSolve::step`](crate::cold::ColdSolve::step).
+/// What one call of [`ColdSolve::step`](crate::cold::ColdSolve::step) did in a solve from scratch:
+/// a setup, an iteration, a method switch, or ending the solve.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Step {
     /// A preconditioner or factorization was set up. Does not count as an iteration.
@@ -57,12 +60,14 @@ pub enum Step {
 /// A completed setup of a preconditioner or factorization.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Preparation {
-    /// Human-readable summary, such as "ILU(0), 49,988 entries".
+    /// Human-readable summary of the preconditioner or factorization that was built, such as
+    /// "ILU(0), 49,988 entries".
     pub description: String,
     pub work: Work,
 }
 
-/// The progress that a method reports after one iteration.
+/// What a solution method reports after one iteration: the iteration count, the residual norm and
+/// the work done.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Progress {
     /// Iterations so far, summed over all methods used in this solve.
@@ -86,7 +91,7 @@ pub struct MethodSwitch {
     pub reason: String,
 }
 
-/// How a solve ended.
+/// How a solve ended: it converged, or it stopped short of the tolerance for a given reason.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
     /// The true residual `b − A x`, recomputed at the end, meets the tolerance or is as small as

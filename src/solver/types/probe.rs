@@ -13,7 +13,7 @@ pub struct RowProbe {
     /// the row counts as converged.
     pub rhs: f64,
     pub norm: f64,
-    /// Number of stored entries in the row.
+    /// Number of stored entries in the checked row of `A`.
     pub entries: usize,
     /// Whether the residual that the solver maintains incrementally for this row agrees with
     /// `residual` up to rounding. True if it maintains none.

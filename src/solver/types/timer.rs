@@ -7,11 +7,12 @@ use crate::types::outcome::Work;
 /// Assumed single-core time per matrix entry, used when no clock is supplied.
 const NANOSECONDS_PER_ENTRY: u64 = 2;
 
-/// Upper limit on one measured lap. A longer lap is taken to be a jump of the caller's clock and is
-/// clamped, which keeps sums of laps from overflowing.
+/// Upper limit on the measured duration of one piece of solver work. A longer one is taken to be a
+/// jump of the caller's clock and is clamped, which keeps sums of durations from overflowing.
 const MAX_LAP: Duration = Duration::from_secs(86_400);
 
-/// Measures or models how long each piece of work took.
+/// Tells the solver how long each piece of its work took, either from a clock or from the number of
+/// matrix entries touched.
 pub trait Timer {
     /// Returns the time since the previous call, during which `work` was done.
     fn lap(&mut self, work: Work) -> Duration;
@@ -27,7 +28,8 @@ pub(crate) type Clock = Box<dyn Fn() -> Duration + Send + Sync>;
 
 /// The timer for one call of [`Solver::step`](crate::Solver::step). Also accumulates the work done.
 pub(crate) struct StepTimer<'a> {
-    /// The caller's clock and its last reading.
+    /// The caller's clock function and its last reading, or `None` if time is estimated from the
+    /// matrix entries touched.
     clock: Option<(&'a Clock, Duration)>,
     total: Work,
 }

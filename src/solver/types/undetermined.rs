@@ -7,7 +7,8 @@ use crate::types::decimal::Decimal;
 /// Maximum number of unknowns named in a message. The rest are only counted.
 const MAX_NAMED_UNKNOWNS: usize = 5;
 
-/// Maximum length of [`Undetermined::unknowns`].
+/// Maximum number of indices listed in [`Undetermined::unknowns`] for one group of unknowns that a
+/// singular matrix does not determine.
 pub const MAX_LISTED_UNKNOWNS: usize = 100;
 
 /// A group of unknowns that a singular `A` does not determine: one direction of its null space.
@@ -17,11 +18,13 @@ pub const MAX_LISTED_UNKNOWNS: usize = 100;
 pub struct Undetermined {
     /// What can be added to these unknowns without changing `A x`.
     pub freedom: Freedom,
-    /// The indices of the unknowns in ascending order, truncated to 100.
+    /// The indices of the unknowns in this group, which the singular matrix does not determine. In
+    /// ascending order, truncated to 100.
     pub unknowns: Vec<u32>,
-    /// The total number of unknowns in the group.
+    /// The total number of undetermined unknowns in the group, including those cut from the
+    /// truncated list of indices.
     pub count: usize,
-    /// A row that depends linearly on the others.
+    /// The index of a row of the singular `A` that is a linear combination of other rows.
     pub row: u32,
     /// The unknown to ground: adding a value to entry `(row, col)` of `A` removes this group's
     /// direction from the null space.
@@ -31,7 +34,8 @@ pub struct Undetermined {
     pub excess: f64,
 }
 
-/// The form of a null vector of `A`.
+/// How a group of unknowns can vary without changing `A x` for a singular `A`: by a common
+/// constant, arbitrarily, or along one null vector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -41,7 +45,7 @@ pub enum Freedom {
     Constant,
     /// The unknown can have any value, because its column is empty.
     Arbitrary,
-    /// Any multiple of one null vector can be added to the unknowns.
+    /// Any multiple of one null vector of `A` can be added to the unknowns without changing `A x`.
     Vector,
 }
 
@@ -51,7 +55,8 @@ impl Undetermined {
         self.excess == 0.0
     }
 
-    /// Returns whether `unknown` may belong to this group. Always true if the list is truncated.
+    /// Returns whether `unknown` may belong to this group of unknowns that a singular `A` does not
+    /// determine. Always true if the group's list of indices is truncated.
     pub fn may_contain(&self, unknown: usize) -> bool {
         self.unknowns.binary_search(&(unknown as u32)).is_ok() || self.count > self.unknowns.len()
     }
@@ -83,7 +88,8 @@ impl fmt::Display for Undetermined {
 }
 
 impl Undetermined {
-    /// Describes the group in one sentence, using `name(index)` as the name of each unknown.
+    /// Describes in one sentence which unknowns a singular `A` leaves undetermined, using
+    /// `name(index)` as the name of each unknown.
     pub fn describe(&self, name: impl Fn(u32) -> String) -> String {
         let Self { freedom, unknowns, count, row, col, excess } = self;
         let excess = Decimal(*excess);

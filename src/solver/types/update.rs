@@ -5,16 +5,16 @@ use std::fmt;
 /// Maximum number of errors reported for one update. Further errors are omitted.
 pub const MAX_ERRORS: usize = 64;
 
-/// Maximum magnitude of a value in a live system.
+/// Maximum magnitude of an entry of `A` or `b` in a system that accepts updates.
 pub const MAX_VALUE: f64 = 1e30;
 
-/// How an edit changes a value. See [`Update::edit_rhs`].
+/// Whether an edit replaces an entry of `A` or `b` or adds to it. See [`Update::edit_rhs`].
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Change {
-    /// Replaces the value.
+    /// Replaces the entry of `A` or `b` with the given number.
     Set(f64),
-    /// Adds to the value.
+    /// Adds the given number to the entry of `A` or `b`.
     Add(f64),
 }
 
@@ -63,7 +63,8 @@ pub struct Update {
     entries: Vec<Edit<EntryIndex>>,
 }
 
-/// The list of edits in an [`Update`] that an error refers to.
+/// Which of an [`Update`]'s two lists contains an invalid edit: the edits of `b` or the edits of
+/// `A`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum UpdateField {
@@ -71,18 +72,20 @@ pub enum UpdateField {
     Entries,
 }
 
-/// An invalid edit, with its location in the update.
+/// An edit of `A` or `b` that cannot be applied: its position in the update, and the reason.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[error("{field}[{index}]: {error}")]
 pub struct UpdateError {
     pub field: UpdateField,
-    /// The index of the edit in the list that `field` names.
+    /// The position of the invalid edit among the update's edits of `b` or of `A`, whichever
+    /// `field` names.
     pub index: usize,
     pub error: EditError,
 }
 
-/// Why an edit cannot be applied.
+/// Why an edit of an entry of `A` or `b` cannot be applied, such as an index out of range, a value
+/// that is not finite, or a failed compare-and-set.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum EditError {
@@ -123,7 +126,7 @@ impl fmt::Display for UpdateField {
 }
 
 impl Update {
-    /// Creates an update without edits.
+    /// Creates an empty update, to which edits of `A` and `b` can be added.
     pub fn new() -> Self {
         Self::default()
     }
@@ -189,12 +192,12 @@ impl Update {
         &self.entries
     }
 
-    /// Returns the number of edits.
+    /// Returns the number of edits of `A` and `b` in this update.
     pub fn len(&self) -> usize {
         self.rhs.len() + self.entries.len()
     }
 
-    /// Returns whether there are no edits.
+    /// Returns whether this update has no edits of `A` or `b`.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -257,7 +260,8 @@ impl<Position> Edit<Position> {
         }
     }
 
-    /// Returns the value after the edit, if it can be determined without knowing the current value.
+    /// Returns the value that an entry of `A` or `b` has after this edit, if it can be determined
+    /// without knowing the current value.
     fn known_result(&self) -> Option<f64> {
         match (self.change, self.old_value) {
             (Change::Set(value), _) => Some(value),

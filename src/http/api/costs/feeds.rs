@@ -7,7 +7,8 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::{AppendOutcome, FeedError};
 use crate::session::messages::SessionError;
 
-/// Returns the outcome of the update at `index` in a published batch.
+/// Returns the outcome to report to the client for the update at `index` in a batch that was
+/// published to a feed (a named stream of updates that sessions follow).
 pub fn feed_outcome(
     receipt: &Receipt,
     index: usize,

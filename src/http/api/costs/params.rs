@@ -10,7 +10,8 @@ use crate::protocol::costs::MAX_NAME_BYTES;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// The URL parameters of an update request.
+/// The URL parameters of a request that updates `A` or `b`: the target session, which updates to
+/// acknowledge, an idempotency key, how long to wait for the solve, and a required system version.
 #[derive(Debug, Clone, Default)]
 pub struct CostParams {
     /// The target session of all updates. If `None`, each update specifies its own target.
@@ -25,7 +26,8 @@ pub struct CostParams {
     pub at_least: Option<SystemVersion>,
 }
 
-/// Which lines of an NDJSON stream are acknowledged.
+/// Whether the server acknowledges every update in an NDJSON request stream, or only the rejected
+/// ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum AckMode {
     #[default]
@@ -35,7 +37,8 @@ pub enum AckMode {
     Rejected,
 }
 
-/// Parses the query parameters. `session` is the session in the URL path, if any.
+/// Parses the query parameters of a request that updates `A` or `b`, such as `wait_ms` and
+/// `at_least`. `session` is the session in the URL path, if any.
 pub fn parse_params(
     request: &HttpRequest,
     session: Option<SessionId>,

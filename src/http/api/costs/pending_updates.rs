@@ -37,7 +37,8 @@ const MAX_PENDING_UPDATES: usize = 4_096;
 const MAX_PENDING_WEIGHT: usize = 1 << 16;
 /// Weight that one validation error counts toward `MAX_PENDING_WEIGHT`, where an edit counts 1.
 const ERROR_WEIGHT: usize = 8;
-/// Maximum number of sessions and feeds with a batch in flight.
+/// Maximum number of sessions and feeds from which one request or WebSocket may be awaiting the
+/// reply to a batch of updates at the same time.
 const MAX_BATCHES_IN_FLIGHT: usize = 64;
 /// Delay before a batch is resent to a session whose queue is full: a few solver time slices.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -45,10 +46,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// last batch and those with more updates queued behind them do.
 const POLL_ALL_DELAY: Duration = Duration::from_millis(5);
 
-/// A session's reply to a batch of updates.
+/// A session's reply to a batch of updates: whether each was accepted, a duplicate or rejected, or
+/// an error for the whole batch.
 type Verdicts = Result<UpdateVerdicts, SessionError>;
 
-/// The reply to a batch. Sessions and feeds are batched in the same way.
+/// The reply to a batch of updates to `A` or `b`: a session's verdict on each update, or a feed's
+/// receipt for publishing them.
 pub enum BatchResult {
     Session(Verdicts),
     Feed(Result<FeedReceipt, NodeError>),
@@ -59,15 +62,19 @@ pub enum BatchResult {
 #[derive(Default)]
 pub struct PendingUpdates {
     slots: VecDeque<Slot>,
-    /// Arrival index of the first slot, which is the number of updates removed so far.
+    /// Zero-based arrival index of the oldest unacknowledged update, which equals the number of
+    /// updates removed from the queue so far.
     first_number: u64,
     weight: usize,
     queues: BTreeMap<Target, TargetQueue>,
-    /// Targets with queued updates and no batch in flight, longest waiting first.
+    /// The sessions and feeds whose queued updates can be sent now, because no earlier batch to
+    /// them awaits a reply. Longest waiting first.
     ready: VecDeque<Target>,
-    /// Number of targets with both queued updates and a batch in flight.
+    /// Number of sessions and feeds whose queued updates must wait for the reply to an earlier
+    /// batch.
     backlogged_targets: usize,
-    /// Batches that await a reply, in the order in which they were sent.
+    /// The batches of updates that were sent to sessions or feeds and await a reply, in the order
+    /// in which they were sent.
     in_flight: Vec<InFlightBatch>,
     fatal_error: Option<Problem>,
 }
@@ -79,16 +86,19 @@ struct Slot {
     outcome: Option<CostOutcome>,
 }
 
-/// The next batch for one session or feed.
+/// The updates that wait to be sent together to one session or feed, and whether an earlier batch
+/// to it still awaits its reply.
 #[derive(Default)]
 struct TargetQueue {
     updates: Vec<SourcedUpdate>,
-    /// Arrival indices of `updates`, which identify their slots in `PendingUpdates`.
+    /// The position of each queued update in the client's overall sending order, used to match it
+    /// with its outcome in `PendingUpdates`.
     numbers: Vec<u64>,
     is_in_flight: bool,
 }
 
-/// A batch that was sent and awaits its reply.
+/// A batch of updates that was sent to one session or feed: their arrival indices and the future
+/// that yields the reply.
 struct InFlightBatch {
     target: Target,
     numbers: Vec<u64>,
@@ -107,7 +117,8 @@ impl PendingUpdates {
         self.slots.len() < MAX_PENDING_UPDATES && self.weight < MAX_PENDING_WEIGHT
     }
 
-    /// Queues an update. A parse error is recorded as a rejection in its place.
+    /// Queues a client's update for the next batch to its session or feed. An update that failed to
+    /// parse is recorded as a rejection at the same position.
     pub fn push(&mut self, line: Option<u64>, parsed: ParsedUpdate) {
         let number = self.first_number + self.slots.len() as u64;
         let (receipt, weight, outcome) = match parsed {
@@ -134,8 +145,8 @@ impl PendingUpdates {
         self.slots.push_back(Slot { line, receipt, weight, outcome });
     }
 
-    /// Calls `deliver` with the queued updates of each ready target, up to the limit on batches in
-    /// flight.
+    /// Calls `deliver` with the queued updates of each session or feed that is not still processing
+    /// an earlier batch, up to the limit on batches in flight.
     pub fn send(
         &mut self,
         mut deliver: impl FnMut(Target, Vec<SourcedUpdate>) -> LocalBoxFuture<'static, BatchResult>,
@@ -152,8 +163,8 @@ impl PendingUpdates {
         }
     }
 
-    /// Waits until at least one batch completes. Never resolves if no batch is in flight. Cancel
-    /// safe.
+    /// Waits until a session or feed has replied to at least one batch of updates. Never resolves
+    /// if no batch is in flight. Cancel safe.
     pub async fn wait_for_batch(&mut self, clock: &Clock) {
         let mut poll_all_timer = pin!(clock.sleep(POLL_ALL_DELAY));
         let mut watch_all = false;

@@ -29,7 +29,7 @@ use crate::protocol::costs::{
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// Approximate number of bytes to read before yielding to other tasks.
+/// Approximate number of bytes of an NDJSON update stream to read before yielding to other tasks.
 const READ_BATCH_BYTES: usize = 32 << 10;
 /// Time without input after which a stream is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -81,7 +81,8 @@ pub fn handle_ndjson(
         .streaming(body)
 }
 
-/// The state of one NDJSON update stream.
+/// Serves one streaming request of NDJSON updates to `A` or `b`: parses its lines, sends them to
+/// their sessions or feeds, and writes the acknowledgements in order.
 struct CostStream {
     access: Access,
     access_revoked: LocalBoxFuture<'static, Problem>,
@@ -104,22 +105,27 @@ struct CostStream {
     connection: Option<Connection>,
 }
 
-/// The client has disconnected or stalled.
+/// The error that ends an NDJSON update stream whose client has disconnected or stopped reading its
+/// acknowledgements.
 struct Disconnected;
 
-/// An event that wakes the stream's loop.
+/// What wakes the task that serves an NDJSON update stream: a reply to a batch of updates, more
+/// request body, the idle timeout, or the caller's loss of access.
 enum Event {
     /// At least one batch of updates has completed.
     BatchCompleted,
     /// A chunk of the request body, or `None` at its end.
     Chunk(Option<Result<Bytes, PayloadError>>),
-    /// The idle timeout has expired.
+    /// The client has sent nothing on its update stream for `IDLE_TIMEOUT`, so the stream is
+    /// closed.
     Idle,
-    /// The caller has lost access.
+    /// The credential of the update stream's caller has expired, was revoked or has different
+    /// permissions, so the stream must end.
     AccessRevoked(Problem),
 }
 
-/// A complete line of the request body.
+/// One complete line of an NDJSON update stream: either parsed already, or raw bytes that are too
+/// large to parse on the HTTP thread.
 #[expect(
     clippy::large_enum_variant,
     reason = "almost every line is `Parsed`, so boxing would not save memory"
@@ -156,8 +162,8 @@ impl CostStream {
         }
     }
 
-    /// Processes the stream until it ends. Returns the problem that ended it, or `None` if the
-    /// client finished normally.
+    /// Reads, applies and acknowledges a request's NDJSON updates until the stream ends. Returns
+    /// the problem that ended it, or `None` if the client finished normally.
     async fn run(&mut self) -> Result<Option<Problem>, Disconnected> {
         loop {
             let fatal_error = self.flush_pending().await?;
@@ -217,7 +223,8 @@ impl CostStream {
         !self.is_body_finished && self.pending.has_capacity()
     }
 
-    /// Waits for the next event. Reads from the body only if more updates can be queued.
+    /// Waits until a batch of updates completes, more of the request body arrives, the stream times
+    /// out or the caller loses access. Reads from the body only if more updates can be queued.
     async fn next_event(&mut self) -> Event {
         let can_read = self.can_read();
         let is_idle = self.pending.is_empty();
@@ -242,7 +249,8 @@ impl CostStream {
         .await
     }
 
-    /// Processes `chunk` and any chunks that have already arrived, up to about `READ_BATCH_BYTES`.
+    /// Parses and queues the NDJSON updates in `chunk` and in any further body chunks that have
+    /// already arrived, up to about `READ_BATCH_BYTES`.
     async fn read_chunks(
         &mut self,
         chunk: Option<Result<Bytes, PayloadError>>,

@@ -24,12 +24,14 @@ pub(super) const MAX_PENDING_REQUESTS: usize = 16;
 
 /// A decoded request for selected entries of a solution.
 pub enum EntriesJob {
-    /// A query that a live session handles directly.
+    /// A request for selected entries of `x` from an existing live session, which computes them
+    /// itself.
     Session(SessionEntriesRequest),
     System(SystemEntriesJob),
 }
 
-/// An uploaded system, with its memory reservation and its queue slot.
+/// A system that was uploaded to compute selected entries of its solution, with its memory
+/// reservation and its position in the queue of such requests.
 pub struct SystemEntriesJob {
     prepared: PreparedEntries,
     reservation: MemoryReservation,
@@ -37,7 +39,7 @@ pub struct SystemEntriesJob {
 }
 
 impl RequestDecoder {
-    /// Reads a request for entries from a JSON body or a multipart form.
+    /// Reads a request for selected entries of a solution `x` from a JSON body or a multipart form.
     ///
     /// # Errors
     /// Fails if the body is invalid or a limit is exceeded.
@@ -98,7 +100,8 @@ impl RequestDecoder {
         Ok(EntriesJob::System(SystemEntriesJob { prepared, reservation, queue_permit }))
     }
 
-    /// Decodes a small body on the current thread, which is faster than using the blocking pool.
+    /// Decodes a small JSON request for selected entries of `x` on the current thread, which is
+    /// faster than using the blocking pool.
     async fn decode_entries_inline(
         &self,
         text: &[u8],
@@ -150,12 +153,14 @@ fn prepare_request(request: EntriesRequest) -> Result<PreparedRequest, Problem> 
     })
 }
 
-/// Estimates the memory for computing entries: the system, its working copies and the solver.
+/// Estimates the bytes of memory needed to compute selected entries of `x` for an uploaded system
+/// of `decoded_bytes`: the system, its working copies and the solver.
 fn estimate_entries_bytes(decoded_bytes: u64) -> u64 {
     12 * decoded_bytes + MIN_METHOD_BUDGET_BYTES
 }
 
-/// Returns the solver's share of a reservation made by [`estimate_entries_bytes`].
+/// Returns how many bytes the solver may use when computing selected entries of `x`, out of a total
+/// reserved according to [`estimate_entries_bytes`]. The rest is for copies of the system.
 fn method_budget_bytes(reserved_bytes: u64) -> u64 {
     MIN_METHOD_BUDGET_BYTES + reserved_bytes.saturating_sub(MIN_METHOD_BUDGET_BYTES) / 12 * 8
 }

@@ -30,7 +30,8 @@ pub struct RedisConnection {
     open: Option<OpenConnection>,
     reconnected: bool,
     clock: Clock,
-    /// Time of the most recent timeout.
+    /// When a Redis command last timed out. Further commands fail immediately for a short cooldown
+    /// after it.
     timed_out_at: Option<Moment>,
     pub warnings: Vec<String>,
 }
@@ -109,7 +110,8 @@ impl RedisConnection {
         self.reconnected || self.is_cluster()
     }
 
-    /// Returns and clears the flag that records a reconnect.
+    /// Returns whether a new connection to Redis has been opened since the previous call, in which
+    /// case Redis may have restarted and lost writes.
     pub fn take_reconnected(&mut self) -> bool {
         std::mem::take(&mut self.reconnected)
     }
@@ -269,7 +271,8 @@ fn is_broken(error: &RedisError) -> bool {
     error.is_io_error() || error.is_timeout() || error.is_unrecoverable_error()
 }
 
-/// Converts `error` without revealing the URL, which may contain a password.
+/// Converts a Redis client error to a `StorageError` without revealing the Redis URL, which may
+/// contain a password.
 pub fn to_storage_error(error: RedisError) -> StorageError {
     match error.kind() {
         ErrorKind::InvalidClientConfig => StorageError::new(

@@ -21,7 +21,8 @@ use crate::runtime::feed_log::{
 };
 use crate::runtime::storage::redis::connection::{RedisConnection, parse_reply};
 
-/// Lua code shared by the append and read scripts.
+/// Lua code that starts both Redis scripts for feeds (append and read). It loads the keys, the time
+/// and the feed's latest position, and defines helpers that store that position.
 const PRELUDE: &str = "
 local feeds, log, index = KEYS[1], KEYS[2], KEYS[3]
 local time_to_live_ms, entry_bytes = ARGV[1], tonumber(ARGV[2])
@@ -40,8 +41,9 @@ local function reset_log()
 end
 ";
 
-/// The append script. When Redis is out of memory, it rejects a script only if the first write
-/// allocates, so the script must not delete anything before that.
+/// The Lua script that atomically appends updates to a feed in Redis, skips duplicates and drops
+/// the oldest updates beyond the size limit. When Redis is out of memory, it rejects a script only
+/// if the first write allocates, so the script must not delete anything before that.
 const APPEND: &str = "
 local max_feeds, max_bytes = tonumber(ARGV[3]), tonumber(ARGV[4])
 if not head then
@@ -94,10 +96,12 @@ end
 return {text(head), found}
 ";
 
-/// A script's result: the head of the feed, and one item per entry.
+/// The reply of a Redis Lua script that appends to or reads a feed: the feed's latest position, and
+/// one item per update appended or read.
 type ScriptReply<T> = (u64, Vec<T>);
 
-/// A feed log shared by all nodes that use the same Redis.
+/// Stores feeds (logs of updates that sessions follow) in Redis, so that every node of a cluster
+/// can append to and read them.
 pub struct RedisFeeds {
     pub connection: RedisConnection,
     /// Time without a write after which a feed expires.

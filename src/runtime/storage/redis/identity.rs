@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::PublicKey;
 
-/// The identity that a node publishes in its lease.
+/// What a node publishes about itself in Redis so that other nodes can find it: its address, host
+/// name, random process ID, lease duration and public key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeIdentity {
     /// The address at which clients reach the node. It is unique within the cluster.
@@ -25,7 +26,9 @@ pub struct NodeIdentity {
     pub key: PublicKey,
 }
 
-/// The JSON value of a node's lease key. Unknown fields are ignored for forward compatibility.
+/// The JSON value of the expiring Redis key that shows a node to be alive, with its process's
+/// random ID, host name, session count and public key. Unknown fields are ignored for forward
+/// compatibility.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub run: u64,
@@ -37,7 +40,8 @@ pub struct Lease {
     pub key: Option<PublicKey>,
 }
 
-/// The owner of a session: a node's address and run ID.
+/// The server process that owns a session in Redis: the node's address and a random ID that changes
+/// at each restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Owner {
     pub address: SocketAddr,

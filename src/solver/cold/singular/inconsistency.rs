@@ -33,7 +33,8 @@ impl ColdSolve {
         certain.into_iter().chain(proven).map(|(pin, _)| pin.row).collect()
     }
 
-    /// Returns whether `pin` has a left null vector that is not orthogonal to `b`.
+    /// Returns whether the dependent row of `pin` yields a vector `w` with `wᵀ A = 0` and
+    /// `wᵀ b ≠ 0`, which proves that `A x = b` has no solution.
     fn proves_inconsistency(&self, pinned: &PinnedSystem, pin: Pin) -> bool {
         let Method::Direct(direct) = &self.method else { return false };
         let problem = self.problem();

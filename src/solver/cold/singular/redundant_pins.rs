@@ -19,9 +19,12 @@ use crate::types::outcome::Step;
 /// matrix is `A' = A + P S Qᵀ`, where `P` and `Q` select the rows and columns of the pins, and the
 /// diagonal matrix `S` holds their values.
 struct Capacitance {
-    /// `C = I − S Qᵀ A'⁻¹ P`.
+    /// The small capacitance matrix `C = I − S Qᵀ A'⁻¹ P`, with one row and column per pin (an
+    /// entry added to `A` to give the nonsingular `A'`). Its nullity is the number of these pins
+    /// that are needed.
     matrix: Mat<f64>,
-    /// The columns of `A'⁻¹ P`. `left_solves` holds those of `A'⁻ᵀ Q S`.
+    /// For each pin (an entry added to `A` to give the nonsingular `A'`), the solution of
+    /// `A' y = e_row`. These are the columns of `A'⁻¹ P`; `left_solves` holds those of `A'⁻ᵀ Q S`.
     right_solves: Vec<Vec<f64>>,
     left_solves: Vec<Vec<f64>>,
 }
@@ -58,8 +61,8 @@ impl ColdSolve {
         Some(step)
     }
 
-    /// Returns the tentative pins that need checking, or none if they are too many or the check
-    /// does not fit in memory.
+    /// Returns the pins (entries added to make `A` nonsingular) that were guessed and may be
+    /// redundant, or none if they are too many or checking them does not fit in memory.
     pub(crate) fn tentative_pins(&self) -> Vec<Pin> {
         let Some(pinned) = self.pinned.as_ref().filter(|_| !self.assumes_nonsingular) else {
             return vec![];
@@ -75,7 +78,8 @@ impl ColdSolve {
         (2 * size_of::<f64>() * pins.len() * self.iterate.x.len()) as u64
     }
 
-    /// Returns the row and column of each necessary pin, both as indices into `tentative`.
+    /// Determines which of the guessed pins (entries added to `A`) are needed to make it
+    /// nonsingular. Returns the row and column of each, both as indices into `tentative`.
     fn essential_pins(
         &self,
         pinned: &PinnedSystem,

@@ -151,8 +151,8 @@ impl UpdatableFactor {
     }
 }
 
-/// Returns entry `col` of the known solution: a pseudorandom value of either sign with a magnitude
-/// between 1 and 2.
+/// Returns entry `col` of the test solution on which a new factorization's accuracy is checked: a
+/// pseudorandom value of either sign with a magnitude between 1 and 2.
 fn known_entry(col: u32) -> f64 {
     let hash = col.wrapping_add(1).wrapping_mul(0x9E37_79B9);
     let magnitude = 1.0 + f64::from(hash >> 8) / f64::from(1 << 24);

@@ -7,11 +7,12 @@
 
 use super::graph::Graph;
 
-/// Sentinel for a missing node.
+/// Marks the absence of a node in an array of elimination tree indices, such as the parent of a
+/// root or the end of a linked list.
 pub(super) const NONE: u32 = u32::MAX;
 
-/// Returns the parent of each node, or [`NONE`] for a root. A parent has a larger index than its
-/// children.
+/// Computes the elimination tree of `graph`: returns the parent of each node, or [`NONE`] for a
+/// root. A parent has a larger index than its children.
 pub(super) fn parents(graph: &Graph) -> Vec<u32> {
     let n = graph.count();
     let mut parents = vec![NONE; n];

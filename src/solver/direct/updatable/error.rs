@@ -71,21 +71,23 @@ pub enum FactorUpdateError {
     OutOfBounds { row: usize, col: usize, order: usize },
     #[error("expected a finite number, found {found}")]
     NotFinite { found: f64 },
-    /// The entry is outside the pattern of the factor. Plan and factorize the updated matrix
-    /// instead.
+    /// The updated entry of `A` is outside the sparsity pattern of the factor, so it cannot be
+    /// applied in place. Plan and factorize the updated matrix instead.
     #[error(
         "entry ({row}, {col}) is outside the sparsity pattern of the factor; the solver \
-         recovers automatically"
+         recovers automatically, so no action is needed"
     )]
     OutsideFill { row: usize, col: usize },
-    /// The update would lose a pivot to cancellation. Factorize the updated matrix instead.
+    /// Updating the factor in place would shrink the pivot of `row` to `pivot_ratio` times its
+    /// value, losing it to rounding. Factorize the updated matrix instead.
     #[error(
         "the pivot of row {row} would shrink to {:.3} times its value; the solver recovers \
          automatically",
         Decimal(*pivot_ratio)
     )]
     VanishingPivot { row: usize, pivot_ratio: f64 },
-    /// A result overflowed.
+    /// Updating the factor or computing `x` from it produced a value in `row` that is too large or
+    /// not finite.
     #[error("the result for row {row} is not finite; rescale the system")]
     Overflow { row: usize },
 }

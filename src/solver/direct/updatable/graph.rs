@@ -12,8 +12,8 @@ pub(super) struct Graph {
 }
 
 impl Graph {
-    /// Builds the graph with sorted adjacency lists. Explicit zeros count as edges because they may
-    /// be updated. O(nnz).
+    /// Builds the adjacency graph of `A + Aᵀ`, with sorted adjacency lists. Explicit zeros count as
+    /// edges because they may be updated. O(nnz).
     ///
     /// `rows` must have fewer than 2³¹ entries.
     pub fn from_rows(rows: Rows) -> Self {

@@ -25,7 +25,8 @@ const MIN_RELATIVE_PIVOT: f64 = 1e-14;
 #[derive(Debug)]
 pub(super) struct NumericFactor {
     pub lower: Vec<f64>,
-    /// Values of `M`. Its column `c` is row `c` of the unit upper triangular factor.
+    /// The off-diagonal values of `M` in the factorization `L D Mᵀ`. Its column `c` is row `c` of
+    /// the unit upper triangular factor.
     pub upper: Vec<f64>,
     pub pivots: Vec<f64>,
     pub inverse_pivots: Vec<f64>,
@@ -38,11 +39,13 @@ pub(super) fn scratch_bytes(n: usize) -> u64 {
     48 * n as u64
 }
 
-/// The workspace of a factorization.
+/// Temporary arrays for computing `L D Mᵀ`: sums of column contributions, pivot magnitudes, and
+/// lists of which supernodes (groups of columns) still have to update which.
 struct Scratch {
     /// For each pivot, the sum of the magnitudes of the terms that were added up to compute it.
     magnitudes: Vec<f64>,
-    /// Position of each row in the row list of the current supernode.
+    /// For each matrix row, its position among the row indices of the supernode (group of columns)
+    /// being factorized.
     relative_indices: Vec<u32>,
     /// For each supernode, the head of a linked list of earlier supernodes that update it next. A
     /// supernode is identified by its last column.
@@ -55,7 +58,8 @@ struct Scratch {
 }
 
 impl NumericFactor {
-    /// Factorizes `A`, with about the operation count that the plan predicts.
+    /// Computes the values of the factorization `P A Pᵀ = L D Mᵀ` on the pattern `structure`,
+    /// without pivoting and with about the predicted operation count.
     ///
     /// # Errors
     /// Returns [`FactorizationError::VanishingPivot`],

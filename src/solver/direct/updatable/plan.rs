@@ -12,7 +12,8 @@ use super::symbolic::{self, Supernode, SymbolicFactor};
 use crate::direct::separator;
 use crate::sparse::system::Rows;
 
-/// Resource limits for a [`FactorUpdatePlan`].
+/// The most memory and floating-point operations that an updatable factorization may need. A
+/// [`FactorUpdatePlan`] that is predicted to exceed either is rejected.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct FactorUpdateLimits {
     /// Maximum total size of the factor, its structure and its vectors, including during a

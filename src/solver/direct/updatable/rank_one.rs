@@ -30,19 +30,22 @@ use super::updatable_factor::UpdatableFactor;
 /// digits are lost.
 const MIN_PIVOT_RATIO: f64 = 1e-8;
 
-/// Largest magnitude allowed for the intermediate values of an update, to rule out overflow.
+/// Largest magnitude allowed for intermediate values while a matrix factorization is updated in
+/// place, to rule out overflow.
 const MAX_MAGNITUDE: f64 = 1e100;
 
 /// Smallest magnitude allowed for a pivot and for its reciprocal, to rule out overflow.
 const MIN_PIVOT_MAGNITUDE: f64 = 1e-300;
 
-/// Statistics of one matrix entry update.
+/// The cost and accuracy of applying a change of one entry of `A` to its factorization: how many
+/// factor entries were touched and how far any pivot shrank.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EntryUpdateStats {
     /// Number of entries of the lower factor `L` on the updated elimination tree path. The upper
     /// factor has the same number.
     pub touched_entries: u64,
-    /// Smallest fraction of its value to which any pivot shrank, or 1 if none did.
+    /// Smallest ratio of a pivot's new magnitude to its old one during an in-place update of the
+    /// factorization, or 1 if no pivot shrank. A small ratio means lost digits.
     pub min_pivot_ratio: f64,
 }
 
@@ -57,7 +60,8 @@ struct Recurrence {
     min_pivot_ratio: f64,
 }
 
-/// The state of a rank-one update in progress. The lengths of all vectors must match `structure`.
+/// The factor, work vectors and undo log that are borrowed while `u vᵀ` is added to a factorized
+/// matrix in place. The lengths of all vectors must match `structure`.
 struct RankOneUpdate<'a> {
     structure: &'a SymbolicFactor,
     factor: &'a mut NumericFactor,
@@ -201,7 +205,8 @@ impl RankOneUpdate<'_> {
         assert!(self.undo.values.len() >= 2 * path_entries && self.undo.columns == 0);
     }
 
-    /// Updates the columns on the path from `first`, stopping at the first error.
+    /// Applies the rank-one update to the factor columns on the elimination tree path from `first`,
+    /// with AVX if available. Stops at the first error.
     #[cfg(target_arch = "x86_64")]
     fn run(&mut self, first: usize, recurrence: &mut Recurrence) {
         // SAFETY: the lengths were checked. AVX is used only if detected, and SSE2 is always
@@ -220,6 +225,9 @@ impl RankOneUpdate<'_> {
         unsafe { self.run_simd::<f64, f64>(first, recurrence) }
     }
 
+    /// Applies the rank-one update to the factor columns on the elimination tree path from `first`,
+    /// using AVX instructions.
+    ///
     /// # Safety
     /// The requirements of [`run_simd`](Self::run_simd) apply, and the CPU must support AVX.
     #[cfg(target_arch = "x86_64")]
@@ -229,8 +237,8 @@ impl RankOneUpdate<'_> {
         unsafe { self.run_simd::<F64x4, F64x2>(first, recurrence) }
     }
 
-    /// Updates the path from `first`, processing rows with the wide vector type `L`, then the
-    /// narrower `H`, then scalars.
+    /// Applies the rank-one update to the factor columns on the elimination tree path from `first`,
+    /// processing rows with the wide SIMD type `L`, then the narrower `H`, then scalars.
     ///
     /// # Safety
     /// [`check_lengths`](Self::check_lengths) must have been called, and the CPU must support `L`
@@ -306,8 +314,9 @@ impl RankOneUpdate<'_> {
         false
     }
 
-    /// Updates the pivots, `y` and the diagonal block of a panel, and fills in `coefficients`.
-    /// Leaves the factor unchanged if a pivot is rejected.
+    /// Applies the rank-one update to the pivots, `y` and the diagonal block of a panel (`K`
+    /// adjacent factor columns), and fills in `coefficients` for the rows below. Leaves the factor
+    /// unchanged if a pivot is rejected.
     ///
     /// # Safety
     /// The requirements of [`update_panel`](Self::update_panel) apply.
@@ -406,7 +415,8 @@ impl RankOneUpdate<'_> {
         }
     }
 
-    /// Updates the rows below a panel. Returns the largest resulting magnitudes in `u` and `v`.
+    /// Applies the rank-one update `u vᵀ` to the factor entries below the diagonal block of a panel
+    /// (`K` adjacent columns). Returns the largest resulting magnitudes in `u` and `v`.
     ///
     /// # Safety
     /// The requirements of [`update_panel`](Self::update_panel) apply.
@@ -464,8 +474,9 @@ struct PanelTail<const K: usize> {
 }
 
 impl<const K: usize> PanelTail<K> {
-    /// Updates as many full SIMD vectors as fit in `from..len`. Returns the largest resulting
-    /// magnitudes in `u` and `v`.
+    /// Applies the rank-one update `u vᵀ` to the rows `from..len` below a panel of factor columns,
+    /// in whole SIMD vectors, and leaves any remainder. Returns the largest resulting magnitudes in
+    /// `u` and `v`.
     ///
     /// # Safety
     /// `u` and `v` must be valid at every index in `rows`, and all other pointers for `len`
@@ -525,10 +536,12 @@ impl<const K: usize> Default for PanelCoefficients<K> {
     }
 }
 
-/// The reason why a panel update failed.
+/// Why a rank-one update of a group of factor columns failed: a value overflowed, or a pivot would
+/// shrink to nearly zero.
 #[derive(Debug, Clone, Copy)]
 enum FailureReason {
     Overflow,
-    /// A pivot would shrink to this fraction of its value.
+    /// Updating the factorization would shrink a pivot to this fraction of its value, which loses
+    /// too many digits.
     VanishingPivot(f64),
 }

@@ -7,11 +7,15 @@ pub(super) trait SimdVector: Copy {
 
     fn splat(value: f64) -> Self;
 
+    /// Loads `LANES` consecutive `f64` values from `ptr` into a SIMD vector.
+    ///
     /// # Safety
     /// `ptr` must be valid for reading `LANES` values, and the CPU must support the implementing
     /// type.
     unsafe fn load(ptr: *const f64) -> Self;
 
+    /// Writes the lanes of this SIMD vector to `LANES` consecutive `f64` values at `ptr`.
+    ///
     /// # Safety
     /// `ptr` must be valid for writing `LANES` values, and the CPU must support the implementing
     /// type.
@@ -41,7 +45,8 @@ pub(super) trait SimdVector: Copy {
     fn reduce_max(self) -> f64;
 }
 
-/// The portable scalar fallback.
+/// Treats a plain `f64` as a SIMD vector with one lane, for leftover rows and for CPUs other than
+/// x86-64.
 impl SimdVector for f64 {
     const LANES: usize = 1;
 
@@ -109,11 +114,12 @@ mod x86 {
 
     use super::SimdVector;
 
-    /// Two lanes, using SSE2, which every x86-64 CPU supports.
+    /// A SIMD vector of two `f64` values, using SSE2, which every x86-64 CPU supports.
     #[derive(Clone, Copy)]
     pub struct F64x2(__m128d);
 
-    /// Four lanes, using AVX. Must be used only after AVX support has been detected.
+    /// A SIMD vector of four `f64` values, using AVX. Must be used only after AVX support has been
+    /// detected.
     #[derive(Clone, Copy)]
     pub struct F64x4(__m256d);
 

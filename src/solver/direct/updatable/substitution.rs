@@ -8,11 +8,12 @@
 
 use super::symbolic::{Column, SymbolicFactor};
 
-/// Maximum number of columns in a panel.
+/// Maximum number of adjacent factor columns (a panel) that are processed together in one pass over
+/// the rows that they share.
 const PANEL_WIDTH: usize = 4;
 
-/// Returns the last column of the panel that contains `column`, where `last` is the last column of
-/// its supernode.
+/// Returns the last column of the panel (up to four factor columns processed together) that
+/// contains `column`, where `last` is the last column of its supernode.
 #[inline(always)]
 pub(super) fn panel_end(column: usize, last: usize) -> usize {
     last - (last - column) / PANEL_WIDTH * PANEL_WIDTH
@@ -91,6 +92,9 @@ unsafe fn forward_supernode(
     }
 }
 
+/// Performs forward substitution on `u` with the `K` adjacent columns of `L` that start at
+/// `column`.
+///
 /// # Safety
 /// The requirements of [`forward_supernode`] apply, and `column..column + K` must lie within one
 /// supernode.
@@ -137,7 +141,7 @@ unsafe fn forward_panel<const K: usize>(
 #[derive(Clone, Copy)]
 pub(super) struct BackSubstitution<'a> {
     pub structure: &'a SymbolicFactor,
-    /// Entries of `M`.
+    /// The off-diagonal values of the triangular factor `M` in `L D Mᵀ`, stored column by column.
     pub values: &'a [f64],
     pub inverse_pivots: &'a [f64],
     pub y: &'a [f64],
@@ -169,6 +173,9 @@ impl BackSubstitution<'_> {
         }
     }
 
+    /// Computes the `K` entries of `x` that start at `column` by back substitution from the later
+    /// entries.
+    ///
     /// # Safety
     /// The lengths of all vectors must match the structure, and `column..column + K` must lie
     /// within one supernode.

@@ -13,11 +13,12 @@ use super::graph::Graph;
 /// The storage layout of the subdiagonal part of one column of `L` and `M`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Column {
-    /// Offset of the column's first value.
+    /// Offset at which this column begins in the value arrays of the triangular factors `L` and
+    /// `M`.
     pub start: u32,
     /// Offset of the column's first row index in [`SymbolicFactor::rows`].
     pub rows: u32,
-    /// Number of entries.
+    /// Number of entries that this column of the triangular factor stores below the diagonal.
     pub len: u32,
     /// Last column of the supernode that contains this column.
     pub last: u32,
@@ -62,7 +63,8 @@ impl Supernode {
         self.width() * (self.width() - 1) / 2 + self.width() * u64::from(self.below)
     }
 
-    /// Returns the length of the supernode's row list.
+    /// Returns the number of row indices stored for this supernode (group of factor columns): those
+    /// below the diagonal of its first column, which the other columns share.
     pub fn row_list_len(self) -> u64 {
         self.width() - 1 + u64::from(self.below)
     }
@@ -192,8 +194,8 @@ impl SymbolicFactor {
         &self.rows[rows as usize..(rows + len) as usize]
     }
 
-    /// Returns the offset of the value at (`row`, `column`) for `row > column`, or `None` if it is
-    /// outside the pattern. O(log rows).
+    /// Returns the index of entry (`row`, `column`) in the value array of the triangular factor,
+    /// for `row > column`, or `None` if it is outside the sparsity pattern. O(log rows).
     pub fn slot(&self, column: u32, row: u32) -> Option<usize> {
         let Column { start, last, .. } = self.columns[column as usize];
         let offset = if row <= last {

@@ -21,11 +21,14 @@ pub(super) enum Side {
 /// on its elimination tree path.
 #[derive(Debug)]
 pub(super) struct UndoLog {
-    /// For each column, the old values of `L` followed by those of `M`.
+    /// The values that an update of the factorization `L D Mᵀ` overwrote, saved for rollback: for
+    /// each column, those of `L` followed by those of `M`.
     pub values: Vec<f64>,
-    /// For each column, the old pivot and the old entry of the forward substitution result `y`.
+    /// The pivot and the entry of the forward substitution result `y` that each updated factor
+    /// column had before, saved for rollback.
     pub scalars: Vec<[f64; 2]>,
-    /// Number of columns overwritten.
+    /// Number of factor columns that the current update has overwritten, and that a rollback must
+    /// restore.
     pub columns: usize,
     /// Individual entries overwritten while the update changed only one triangular factor (see
     /// [`Side`]), as (side, offset in the factor's values, old value).

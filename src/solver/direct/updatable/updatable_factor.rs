@@ -20,9 +20,11 @@ use crate::types::cancel::CancelToken;
 pub struct UpdatableFactor {
     pub(super) structure: SymbolicFactor,
     pub(super) factor: NumericFactor,
-    /// `L⁻¹ P b`, plus any corrections from iterative refinement.
+    /// The forward substitution result `L⁻¹ P b`, plus any corrections from iterative refinement.
+    /// Back substitution turns it into `x`.
     pub(super) y: Vec<f64>,
-    /// Cached `P x`. Entry `k` is valid if `stamps[k] == stamp`.
+    /// The cached solution in elimination order, `P x`. Entry `k` is up to date if
+    /// `stamps[k] == stamp`.
     pub(super) x: Vec<f64>,
     stamps: Vec<u32>,
     stamp: u32,
@@ -31,22 +33,26 @@ pub struct UpdatableFactor {
     pub(super) u: Vec<f64>,
     pub(super) v: Vec<f64>,
     pub(super) undo: super::undo::UndoLog,
-    /// Scratch stack: the first column of each segment of the path being read.
+    /// Scratch stack for reading one entry of `x`: the first column of each supernode on its
+    /// elimination tree path that still needs back substitution.
     path_stack: Vec<u32>,
     pub(super) estimated_error: f64,
 }
 
-/// The result of reading one entry of `x`.
+/// One entry of `x` computed from the factorization, with the number of factor entries that were
+/// read to compute it.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg(test)]
 pub struct SolutionEntry {
     pub value: f64,
-    /// Number of factor entries read.
+    /// Number of entries of the triangular factor that back substitution read to compute one entry
+    /// of `x`.
     pub touched_entries: u64,
 }
 
 impl UpdatableFactor {
-    /// Calls [`factorize_cancellable`](Self::factorize_cancellable) without cancellation.
+    /// Factorizes `A` according to `plan` and sets the right-hand side, like
+    /// [`factorize_cancellable`](Self::factorize_cancellable) but without cancellation.
     #[cfg(test)]
     pub fn factorize(
         plan: FactorUpdatePlan,
@@ -102,7 +108,8 @@ impl UpdatableFactor {
         self.structure.count()
     }
 
-    /// Calls [`refactorize_cancellable`](Self::refactorize_cancellable) without cancellation.
+    /// Recomputes the factor's values for an updated `A`, like
+    /// [`refactorize_cancellable`](Self::refactorize_cancellable) but without cancellation.
     #[cfg(test)]
     pub fn refactorize(&mut self, rows: Rows, rhs: &[f64]) -> Result<(), FactorizationError> {
         self.refactorize_cancellable(rows, rhs, &CancelToken::new())
@@ -179,8 +186,8 @@ impl UpdatableFactor {
         Ok(u64::from(self.structure.path_entries[column]))
     }
 
-    /// Adds `u` to `y` along the path from `column`, clobbering `u`. If any sum is not finite,
-    /// restores `y` and returns `false`.
+    /// Adds `u` to the forward substitution result `y` along the elimination tree path from
+    /// `column`, clobbering `u`. If any sum is not finite, restores `y` and returns `false`.
     fn add_to_y(&mut self, column: usize) -> bool {
         let mut is_finite = true;
         for segment in self.structure.path(column) {

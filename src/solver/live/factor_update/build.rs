@@ -25,7 +25,8 @@ pub(super) const PLAN_PASSES: u64 = 60;
 const ORDERING_ENTRY_BYTES: u64 = 36;
 const ORDERING_ROW_BYTES: u64 = 64;
 
-/// The next setup step of the factor update strategy.
+/// The next step in building an updatable factorization of `A`: ordering and symbolic analysis,
+/// numeric factorization, or refactorization.
 #[derive(Debug)]
 pub(crate) enum FactorUpdateTask {
     Plan(FactorUpdateLimits),
@@ -34,7 +35,8 @@ pub(crate) enum FactorUpdateTask {
     Refactor(Box<UpdatableFactor>, FactorUpdateForecast),
 }
 
-/// The result of a [`FactorUpdateTask`].
+/// What a [`FactorUpdateTask`] produced: a symbolic plan for factorizing `A`, or the numeric factor
+/// with its predicted size and cost.
 #[derive(Debug)]
 pub(crate) enum FactorUpdateOutput {
     Plan(Box<FactorUpdatePlan>),
@@ -79,7 +81,8 @@ impl FactorUpdateTask {
         }
     }
 
-    /// Returns the predicted work for a matrix with `nonzeros` entries.
+    /// Returns the predicted work of this ordering or factorization, for a matrix with `nonzeros`
+    /// entries.
     pub fn work(&self, nonzeros: u64) -> Work {
         match self {
             Self::Plan(_) => entry_work(PLAN_PASSES * nonzeros),
@@ -88,7 +91,7 @@ impl FactorUpdateTask {
         }
     }
 
-    /// Returns the task's peak memory in bytes, including its inputs.
+    /// Returns the peak memory of this ordering or factorization in bytes, including its inputs.
     pub fn peak_bytes(&self, order: usize, nonzeros: usize) -> u64 {
         match self {
             Self::Plan(_) => ordering_bytes(order, nonzeros),
@@ -122,12 +125,13 @@ fn plan(
     Ok((FactorUpdateOutput::Plan(Box::new(plan)), Preparation { description, work }))
 }
 
-/// Returns the approximate peak memory of computing a plan, in bytes.
+/// Returns the approximate peak memory of the ordering and symbolic analysis of `A`, in bytes.
 pub(super) fn ordering_bytes(order: usize, nonzeros: usize) -> u64 {
     ORDERING_ENTRY_BYTES * nonzeros as u64 + ORDERING_ROW_BYTES * order as u64
 }
 
-/// Returns the approximate size in bytes of a plan that has not been factorized yet.
+/// Returns the approximate size in bytes of a symbolic factorization plan: half that of the
+/// finished factor.
 pub(super) fn plan_bytes(forecast: &FactorUpdateForecast) -> u64 {
     forecast.memory_bytes / 2
 }

@@ -17,10 +17,11 @@ const CHANGE_PASSES: f64 = 4.0;
 /// The estimated relative error of the factor above which it is refactorized.
 const MAX_ERROR_GROWTH: f64 = 1e-7;
 
-/// Maximum number of iterative refinement steps per call.
+/// Maximum number of iterative refinement steps after one solve with the updatable factorization.
 const MAX_CORRECTIONS: u32 = 6;
 
-/// A factor, with the updates that have not been applied to it yet.
+/// An updatable factorization of `A`, with the changes of `A` and `b` that have not been applied to
+/// it yet.
 #[derive(Debug)]
 pub(super) struct LiveFactor {
     pub factor: Box<UpdatableFactor>,
@@ -40,10 +41,12 @@ pub(super) fn new_change_log(forecast: &FactorUpdateForecast) -> ChangeLog {
     ChangeLog::with_limits(max_entries as usize, max_rhs as usize)
 }
 
-/// The result of applying pending updates to a factor.
+/// How far a factorization got in absorbing the pending changes of `A` and `b`: it applied all,
+/// reached the work limit, or rejected one.
 pub(super) enum CatchUp {
     Complete(Work),
-    /// The work limit was reached. Updates may still be pending.
+    /// The work limit was reached while applying updates to the factorization. Some may still be
+    /// pending.
     Partial(Work),
     Rejected(FactorUpdateError, Work),
 }

@@ -29,16 +29,19 @@ const MAX_FLOPS: f64 = 3e10;
 /// settles the system.
 const MIN_RETRY_CHANGES: u64 = 64;
 
-/// The smallest cap on the retry backoff, in changed entries.
+/// The wait before a failed factorization is retried may always grow to this many changed entries,
+/// even if `A` has fewer nonzeros.
 const MIN_RETRY_CAP: u64 = 1_024;
 
-/// The setup stage of the strategy. It is `Unplanned` while a setup runs in the background.
+/// How far the updatable factorization of `A` has been built: not at all, symbolically, completely,
+/// or postponed after a failure. It is `Unplanned` while a setup runs in the background.
 #[derive(Debug)]
 enum Stage {
     Unplanned,
     Planned(Box<FactorUpdatePlan>),
     Ready(Box<LiveFactor>),
-    /// A setup failed. `changed` counts the entries changed since then, up to `retry_after`.
+    /// Building the factorization failed or was useless. `changed` counts the entries of `A`
+    /// changed since then; at `retry_after` it may be tried again.
     BackedOff {
         changed: u64,
     },
@@ -54,7 +57,8 @@ pub(crate) struct FactorUpdateGoal {
     pub is_near_floor: bool,
 }
 
-/// The state of the factor update strategy for one live system.
+/// The strategy that keeps a changing system solved by updating a factorization of `A`. Holds the
+/// factor, its memory and work limits, and the backoff after a failed factorization.
 #[derive(Debug)]
 pub(crate) struct FactorUpdate {
     stage: Stage,
@@ -64,7 +68,8 @@ pub(crate) struct FactorUpdate {
 }
 
 impl FactorUpdate {
-    /// Creates the strategy, without a factor, for a matrix with `nonzeros` entries.
+    /// Creates the factor update strategy for a matrix with `nonzeros` entries. Nothing is
+    /// factorized yet.
     pub fn new(max_memory_bytes: u64, nonzeros: usize) -> Self {
         let limits = FactorUpdateLimits { max_memory_bytes, max_flops: MAX_FLOPS };
         let max_retry_after = MIN_RETRY_CAP.max(nonzeros as u64);
@@ -124,7 +129,8 @@ impl FactorUpdate {
         self.retry_after = self.retry_after.saturating_mul(2).min(self.max_retry_after);
     }
 
-    /// Returns the predicted work of solving and of the setup, or `None` during a backoff.
+    /// Returns the predicted work of solving with the updatable factor, and of any ordering or
+    /// factorization needed first. `None` during the backoff after a failure.
     pub fn predicted_work(&self, system: &LiveSystem) -> Option<(Work, Work)> {
         let (n, nonzeros) = (system.order() as u64, system.matrix().nonzeros() as u64);
         let measure_entries = nonzeros + 4 * n;
@@ -153,7 +159,8 @@ impl FactorUpdate {
         }
     }
 
-    /// Returns the additional memory that the next setup step needs at its peak, in bytes.
+    /// Returns the additional memory that the next factorization or refactorization needs at its
+    /// peak, in bytes, or 0 if neither is next.
     pub fn next_step_bytes(&self) -> u64 {
         match &self.stage {
             Stage::Planned(plan) => plan.forecast().peak_bytes,
@@ -172,8 +179,8 @@ impl FactorUpdate {
         }
     }
 
-    /// Runs the next setup step if one is needed. Otherwise applies pending updates and solves.
-    /// Also returns the residual norm if `x` was recomputed.
+    /// Orders or factorizes `A` if that is needed. Otherwise applies pending updates to the factor
+    /// and solves with it. Also returns the residual norm if `x` was recomputed.
     pub fn work(
         &mut self,
         system: &mut LiveSystem,
@@ -252,8 +259,8 @@ impl FactorUpdate {
         }
     }
 
-    /// Returns whether a setup step is needed and fits in the memory limit together with a
-    /// snapshot.
+    /// Returns whether an ordering or factorization is needed and can run in the background: it
+    /// must fit in the memory limit together with a copy of the system.
     pub fn can_detach(&self, system: &LiveSystem, snapshot_bytes: u64) -> bool {
         let needed_bytes = match &self.stage {
             Stage::Unplanned => build::ordering_bytes(system.order(), system.matrix().nonzeros()),
@@ -351,7 +358,8 @@ impl FactorUpdate {
     }
 }
 
-/// The result of an attempt to solve with the factor.
+/// How a solve with the updatable factor ended: with a work report and possibly a residual norm, or
+/// at a new entry of `A` outside the factor's sparsity pattern.
 enum SolveOutcome {
     Valid(WorkReport, Option<f64>),
     /// A new entry of `A` lies outside the sparsity pattern of the factor.

@@ -16,7 +16,8 @@ pub(super) struct TimeBudgets {
     abandoned: Vec<(Strategy, Duration)>,
 }
 
-/// The time accounting of one strategy.
+/// The time that one solving strategy has spent since the system was last settled, and the extra
+/// time that it is granted for later updates.
 #[derive(Debug, Clone, Copy, Default)]
 struct Account {
     spent: Duration,
@@ -61,8 +62,8 @@ impl TimeBudgets {
         self.accounts[index(strategy)].spent
     }
 
-    /// Returns what is left of `budget` for `strategy`, after adding the time for work caused by
-    /// later updates. Zero if it is used up.
+    /// Returns the time that `strategy` may still spend solving: `budget`, plus the time for work
+    /// that later updates added, minus the time spent. Zero if it is used up.
     pub fn remaining(&self, strategy: Strategy, budget: Duration) -> Duration {
         let account = &self.accounts[index(strategy)];
         let extra_seconds = Duration::from_secs_f64(account.extra_seconds.min(1e9));

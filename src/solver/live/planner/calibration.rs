@@ -3,14 +3,15 @@
 
 use crate::types::outcome::Work;
 
-/// Seconds per matrix entry before the first measurement.
+/// The assumed time to process one matrix entry, in seconds, until a strategy's real speed has been
+/// measured.
 const SECONDS_PER_ENTRY: f64 = 1.5e-9;
 
 /// The minimum number of entries that a call must touch to count as a speed sample. Shorter calls
 /// are dominated by fixed overhead.
 const MIN_SAMPLE_ENTRIES: u64 = 1 << 16;
 
-/// The weight of the latest run in the moving average.
+/// The weight of the newest timing in the moving averages of a strategy's seconds per matrix entry.
 const SMOOTHING: f64 = 0.3;
 
 /// The cap on a run's measured time, as a multiple of its predicted time. On a busy machine the
@@ -22,18 +23,21 @@ const MAX_OUTLIER_FACTOR: f64 = 3.0;
 const SIZE_CLASSES: usize = 16;
 const SIZE_RATIO_LOG2: u32 = 2;
 
-/// The number of runs in a size class after which a strategy that lost is retried. It backs off
-/// exponentially.
+/// How many solves of similar size other strategies must complete before a strategy that was slower
+/// is tried again. The wait doubles each time it loses.
 const RETRY_RUNS: u64 = 64;
 const MAX_RETRY_RUNS: u64 = 2_048;
 
-/// The maximum backoff for a strategy that failed, in runs.
+/// The most solves of similar size that a repeatedly failing strategy sits out before it is tried
+/// again.
 const MAX_RETRY_RUNS_AFTER_FAILURE: u64 = 1 << 20;
 
-/// How accurate a strategy's cost estimates are.
+/// Whether a strategy's cost estimates count the matrix entries that it will touch, or give only
+/// the order of magnitude.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EstimateQuality {
-    /// Estimates count the entries that the strategy will touch.
+    /// The strategy's cost estimates count the matrix entries that it will touch, so its time is
+    /// taken to be proportional to them.
     Exact,
     /// Estimates give only the order of magnitude. Within a size class, time grows with the square
     /// root of the estimate: single edits of a 1,000-row system were estimated at 7,000 to 72,000
@@ -51,11 +55,14 @@ pub(super) struct Calibration {
     /// before a retry.
     idle: [u64; SIZE_CLASSES],
     backoff: [u64; SIZE_CLASSES],
-    /// Seconds per estimated remaining entry in the middle of a run, by size class.
+    /// For each size class, the factor that converts a strategy's mid-solve estimate of the matrix
+    /// entries left to process into seconds.
     remaining_rates: [Option<f64>; SIZE_CLASSES],
-    /// Seconds per entry actually touched.
+    /// The strategy's measured speed: a moving average of seconds per matrix entry actually
+    /// touched.
     seconds_per_entry: Option<f64>,
-    /// Seconds per estimated entry of a setup.
+    /// The measured speed of the strategy's setups, such as factorizations, in seconds per matrix
+    /// entry of work.
     setup_rate: Option<f64>,
     /// Seconds that the strategy would have saved so far if it had been set up, minus the time
     /// spent on its setups.
@@ -63,7 +70,7 @@ pub(super) struct Calibration {
 }
 
 impl Calibration {
-    /// Creates the calibration of a strategy that has never run.
+    /// Creates an empty record of timings for a solving strategy that has never run.
     pub fn new(quality: EstimateQuality) -> Self {
         Self {
             quality,
@@ -106,8 +113,8 @@ impl Calibration {
         }
     }
 
-    /// Predicts the remaining seconds in the middle of a run. `None` until a completed run has
-    /// provided samples.
+    /// Predicts the seconds that an unfinished solve still needs, from the `work` that it is
+    /// estimated to have left. `None` until a completed solve has provided samples.
     pub fn predict_remaining(&self, work: Work) -> Option<f64> {
         let distance = |index: &usize| index.abs_diff(size_class(work));
         let known = (0..SIZE_CLASSES).filter(|index| self.remaining_rates[*index].is_some());
@@ -131,17 +138,20 @@ impl Calibration {
         }
     }
 
-    /// Predicts the seconds for a setup.
+    /// Predicts the seconds for a setup, such as a factorization, that costs `work`, from the speed
+    /// of the strategy's earlier setups.
     pub fn predict_setup(&self, work: Work) -> f64 {
         work.nonzeros as f64 * self.setup_rate.unwrap_or(SECONDS_PER_ENTRY)
     }
 
-    /// Returns the seconds per entry actually touched.
+    /// Returns the strategy's measured seconds per matrix entry touched, or a default before the
+    /// first measurement.
     pub fn seconds_per_entry(&self) -> f64 {
         self.seconds_per_entry.unwrap_or(SECONDS_PER_ENTRY)
     }
 
-    /// Returns whether the strategy has never run in this size class.
+    /// Returns whether the strategy has never been timed on a solve whose predicted work is in the
+    /// same size class as `predicted`.
     pub fn is_untried(&self, predicted: Work) -> bool {
         self.rates[size_class(predicted)].is_none()
     }
@@ -161,7 +171,8 @@ impl Calibration {
         }
     }
 
-    /// Records a setup or one stage of it, and deducts its time from the accumulated savings.
+    /// Updates the strategy's setup speed from a setup, or one stage of it, that took `seconds`.
+    /// Deducts that time from the savings that justify the next setup.
     pub fn record_setup(&mut self, work: Work, seconds: f64) {
         blend(&mut self.setup_rate, seconds / work.nonzeros.max(1) as f64);
         self.regret = (self.regret - seconds).max(0.0);
@@ -190,12 +201,15 @@ impl Calibration {
         };
     }
 
-    /// Records that another strategy ran at this size.
+    /// Counts a solve of this predicted size that another strategy performed, which brings this
+    /// strategy closer to being retried.
     pub fn record_skip(&mut self, predicted: Work) {
         self.idle[size_class(predicted)] += 1;
     }
 
-    /// Records a failed run. `seconds` is the total time until another strategy settles the system.
+    /// Records that the strategy failed or was abandoned on a solve of this predicted size, and
+    /// doubles its wait before a retry. `seconds` is the total time until another strategy settles
+    /// the system.
     pub fn record_failure(&mut self, predicted: Work, seconds: f64) {
         let class = size_class(predicted);
         let rate = seconds / self.effective_entries(predicted);
@@ -215,11 +229,13 @@ impl Calibration {
 #[derive(Debug, Clone, Copy)]
 struct Rate {
     expected: f64,
-    /// The last two samples.
+    /// The last two timings, in seconds per entry. With the next one they give a median of three,
+    /// which filters out outliers.
     latest: [f64; 2],
-    /// Whether there has been exactly one run, and it completed.
+    /// Whether the measured speed rests on just one successful solve, which may be an outlier.
     is_single: bool,
-    /// Whether any run has completed.
+    /// Whether the strategy has ever settled the system in this size class, as opposed to only
+    /// failing or being abandoned.
     has_settled: bool,
 }
 
@@ -239,7 +255,8 @@ fn size_class(work: Work) -> usize {
     (work.nonzeros.max(1).ilog2() / SIZE_RATIO_LOG2).min(SIZE_CLASSES as u32 - 1) as usize
 }
 
-/// Returns the upper limit of a size class, in entries.
+/// Returns the predicted work, in matrix entries, at which size class `class` ends:
+/// `4^(class + 1)`.
 fn class_limit(class: usize) -> f64 {
     (1_u64 << (SIZE_RATIO_LOG2 as usize * (class + 1))) as f64
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 /// A longer run can still solve the version that it started from.
 const MAX_DEFERRAL: Duration = Duration::from_millis(50);
 
-/// Updates are deferred until a run has taken this multiple of its predicted time.
+/// Large batches of new updates wait for the solve in progress until it has taken this multiple of
+/// its predicted time.
 const DEFERRAL_FACTOR: u32 = 2;
 
 /// The minimum number of pending edits that are deferred. Smaller batches add little work, and a
@@ -18,15 +19,15 @@ const MIN_EDITS: usize = 8;
 /// The time spent on the version being solved, and the limit up to which new updates wait for it.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Deferral {
-    /// The version that is being solved.
+    /// The version of the system whose solve new updates are waiting for.
     version: u64,
     spent: Duration,
     limit: Duration,
 }
 
 impl Deferral {
-    /// Records a piece of work on `version`. `predicted` is the predicted time until that version
-    /// is settled.
+    /// Adds `elapsed` to the time spent solving `version`, which limits how long new updates wait.
+    /// `predicted` is the predicted time until that version is settled.
     pub fn record_work(
         &mut self,
         version: u64,

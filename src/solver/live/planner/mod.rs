@@ -22,8 +22,9 @@ use calibration::{Calibration, EstimateQuality};
 const BUDGET_FACTOR: f64 = 1.0;
 const MAX_BUDGET_FACTOR: f64 = 3.0;
 
-/// The minimum budget in seconds, still capped by `MAX_BUDGET_FACTOR`. Predictions are unreliable
-/// for runs this short, and switching discards the work done.
+/// The least time, in seconds, that relaxation gets before it is abandoned for another strategy,
+/// still capped by `MAX_BUDGET_FACTOR`. Predictions are unreliable for runs this short, and
+/// switching discards the work done.
 const MIN_BUDGET_SECONDS: f64 = 300e-6;
 
 /// Once a run has used `WARMUP_FRACTION` of the time of the next best strategy, its remaining time
@@ -32,7 +33,8 @@ const MIN_BUDGET_SECONDS: f64 = 300e-6;
 const WARMUP_FRACTION: f64 = 0.15;
 const ABANDON_FACTOR: f64 = 1.25;
 
-/// Maximum number of predictions that are remembered for one run.
+/// Maximum number of samples of the remaining work that the planner stores for one solve, to
+/// extrapolate when it will finish.
 const MAX_HISTORY: usize = 64;
 
 /// A strategy that has not run at this size is tried if its predicted time is at most this multiple
@@ -40,14 +42,15 @@ const MAX_HISTORY: usize = 64;
 const MAX_EXPLORE_FACTOR: f64 = 1.5;
 const MAX_BUDGETED_EXPLORE_FACTOR: f64 = 4.0;
 
-/// A strategy that lost is retried while its predicted time is at most this multiple of the best.
+/// A strategy that was slower than another is tried again only if its predicted time is at most
+/// this multiple of the fastest strategy's.
 const MAX_RETRY_FACTOR: f64 = 2.5;
 
 /// If the system stays unsettled for this multiple of the time that a strategy would need once set
 /// up, the excess is credited to that strategy's setup.
 const UNSETTLED_FACTOR: f64 = 2.0;
 
-/// The target duration of one call of a strategy.
+/// How long a solving strategy should work before it returns control to the planner.
 const SLICE: Duration = Duration::from_millis(4);
 
 /// A setup starts once it would have saved `BUSY_PAYBACK_FRACTION` of its own duration, which
@@ -56,7 +59,8 @@ const SLICE: Duration = Duration::from_millis(4);
 const BUSY_PAYBACK_FRACTION: f64 = 0.5;
 const IDLE_PAYBACK_FRACTION: f64 = 0.1;
 
-/// A setup up to this long always runs when the solver is otherwise idle.
+/// A setup, such as a factorization, that is predicted to take at most this long runs whenever the
+/// solver is idle, even if it has not yet been shown to pay off.
 const MAX_FREE_IDLE_SETUP: Duration = Duration::from_millis(200);
 
 /// The longest predicted setup that runs in the foreground. Up to this length, making updates wait
@@ -66,18 +70,21 @@ const MAX_FOREGROUND_TIME: Duration = Duration::from_millis(1);
 /// The most entries that a foreground setup may touch in the worst case: about 5 ms of work.
 const MAX_FOREGROUND_ENTRIES: u64 = 2_000_000;
 
-/// Returns whether a setup should run in the background.
+/// Returns whether a setup, such as a factorization, should run in the background because its
+/// predicted time or worst-case work would delay updates too long.
 pub fn is_background(predicted: Duration, worst_case: Work) -> bool {
     predicted > MAX_FOREGROUND_TIME || worst_case.nonzeros > MAX_FOREGROUND_ENTRIES
 }
 
-/// A decision: which strategy runs, and for how long.
+/// The planner's choice of the strategy that works on the system next, with its work limit, time
+/// budget and predicted duration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     pub strategy: Strategy,
     /// The predicted time until the system is settled, including the setup.
     pub predicted: Duration,
-    /// The predicted time of the setup alone.
+    /// The predicted time of the preparation, such as a factorization, that the chosen strategy
+    /// needs before it can solve.
     pub setup: Duration,
     /// The work limit for [`LiveState::work`](crate::live::state::LiveState::work), in matrix
     /// entries.
@@ -85,9 +92,11 @@ pub struct Plan {
     /// The strategy's own cost estimate for this version of the system.
     estimated_work: Work,
     version: u64,
-    /// The time after which the run is abandoned, counted from its first call.
+    /// How long the chosen strategy may work in total before it is abandoned for another. Unlimited
+    /// except for relaxation.
     budget: Duration,
-    /// Whether this plan abandons the current run.
+    /// Whether following this plan gives up on the strategy that is partway through a solve, in
+    /// favor of a faster one.
     abandons: bool,
     /// The predicted times of all strategies and of their setups.
     forecasts: Vec<Forecast>,
@@ -96,12 +105,14 @@ pub struct Plan {
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Forecast {
     strategy: Strategy,
-    /// Predicted seconds for the work and for the setup.
+    /// The predicted seconds for a strategy to settle the system, and separately for the setup that
+    /// it needs first.
     work: f64,
     setup: f64,
 }
 
-/// An unfinished run. Settling may take several calls.
+/// One strategy's unfinished attempt to settle one version of the system, with the time spent so
+/// far. It may span several calls.
 #[derive(Debug, Clone)]
 struct Run {
     strategy: Strategy,
@@ -112,7 +123,8 @@ struct Run {
     history: Vec<(Work, Duration)>,
 }
 
-/// Chooses strategies, and learns from their measured times.
+/// Chooses whether relaxation, factor update or iteration solves the system after each update, and
+/// learns from their measured times.
 #[derive(Debug, Clone)]
 pub struct Planner {
     relaxation: Calibration,
@@ -139,8 +151,8 @@ impl Default for Planner {
 }
 
 impl Planner {
-    /// Chooses the next strategy. Returns `None` if there is nothing to do or no strategy is
-    /// available.
+    /// Picks the strategy to run next, normally the one predicted to settle the system soonest, and
+    /// sets its work limit. Returns `None` if there is nothing to do or no strategy is available.
     pub fn choose(&self, estimates: &[CostEstimate]) -> Option<Plan> {
         let forecasts: Vec<Forecast> =
             estimates.iter().map(|estimate| self.forecast(estimate)).collect();
@@ -191,7 +203,8 @@ impl Planner {
         Duration::from_secs_f64(self.forecast(estimate).setup.min(1e9))
     }
 
-    /// Records the result and the duration of executing a plan.
+    /// Learns from the outcome and duration of executing `plan`: updates the strategy's measured
+    /// speed, and abandons the strategy if it has used up its time budget.
     pub fn record(&mut self, plan: &Plan, result: &WorkReport, elapsed: Duration) {
         if plan.abandons
             && let Some(run) = self.run.take()
@@ -284,7 +297,8 @@ impl Planner {
         }
     }
 
-    /// Abandons a run in favor of a strategy that is predicted to take `alternative`.
+    /// Gives up on a strategy's unfinished solve and counts it as a failure, in favor of a strategy
+    /// that is predicted to take `alternative`.
     fn abandon(&mut self, run: Run, alternative: Duration) {
         // This includes the time spent before later updates arrived.
         let spent = self.budgets.abandon(run.strategy, alternative);
@@ -292,7 +306,8 @@ impl Planner {
             .record_failure(run.estimated_work, (spent + alternative).as_secs_f64());
     }
 
-    /// Returns the index of the strategy whose run continues, if no update has arrived since.
+    /// Returns the index in `estimates` of the strategy that is partway through a solve, if no
+    /// update has arrived since it started.
     fn continued_run(&self, estimates: &[CostEstimate]) -> Option<usize> {
         let run = self.run.as_ref()?;
         let is_same_run = |estimate: &CostEstimate| {
@@ -303,7 +318,8 @@ impl Planner {
             .position(|estimate| is_same_run(estimate) && estimate.predicted.nonzeros > 0)
     }
 
-    /// Returns a strategy to explore although it is not predicted to be the best.
+    /// Returns the index of a strategy worth timing although it is not predicted to be the fastest:
+    /// one that is set up, not much slower, and untried or due for a retry.
     fn explore(
         &self,
         estimates: &[CostEstimate],
@@ -326,7 +342,8 @@ impl Planner {
         candidates.iter().find(|candidate| is_due(candidate)).map(|(index, _)| *index)
     }
 
-    /// Chooses a setup that is worth running while the system is settled.
+    /// Chooses a setup, such as a factorization, to run while the system is settled: one that is
+    /// short, or that would already have saved enough time.
     fn choose_setup(&self, estimates: &[CostEstimate], forecasts: Vec<Forecast>) -> Option<Plan> {
         let pays_off = |&index: &usize| {
             let setup = forecasts[index].setup;
@@ -431,8 +448,8 @@ impl Plan {
 }
 
 impl Run {
-    /// Samples the predicted remaining work before a call. Drops every other sample when there are
-    /// too many.
+    /// Stores the predicted remaining work with the time spent so far, to extrapolate when the
+    /// solve will finish. Drops every other sample when there are too many.
     fn record_sample(&mut self, plan: &Plan) {
         if self.history.len() >= MAX_HISTORY {
             let mut index = 0;

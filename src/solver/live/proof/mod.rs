@@ -23,34 +23,36 @@ use crate::types::outcome::{Preparation, Work};
 
 use tracked_scaling::{ROUND_UP, TrackedScaling};
 
-/// The minimum number of entries that must change before a failed search is repeated. The wait
-/// doubles with each further failure.
+/// The minimum number of entries of `A` that must change before a failed search for an H-matrix
+/// proof is repeated. The wait doubles with each further failure.
 const MIN_RETRY_CHANGES: u64 = 16;
 
 /// Backoff starts when this many consecutive searches have returned a scaling vector that later
 /// updates had already violated.
 const FREE_REPAIRS: u32 = 3;
 
-/// The scaling vector of a live matrix, or the reason that there is none.
+/// Tracks the proof that a changing `A` is an H-matrix: the scaling vector that makes it diagonally
+/// dominant, or why there is none and when to search again.
 #[derive(Debug)]
 pub(crate) struct ProofState {
     tracked: Option<TrackedScaling>,
-    /// Why the last search failed.
+    /// Why the last search for a scaling vector, which would prove `A` an H-matrix, failed.
     error: Option<ScalingVectorError>,
-    /// Entries changed since the last search, and how many must change before the next one.
+    /// Entries of `A` changed since the last search for an H-matrix proof, and how many must change
+    /// before the next one.
     changed_entries: u64,
     retry_after: u64,
     limits: SearchLimits,
     /// Whether an attempt to repair the violated scaling vector has failed.
     is_unrepairable: bool,
-    /// Searches since the last valid scaling vector whose result was already violated when it was
-    /// installed.
+    /// How many searches in a row have found a scaling vector that updates to `A` had already
+    /// invalidated when it was installed.
     consecutive_violations: u32,
 }
 
 impl ProofState {
-    /// Creates the state. If the rows are strictly diagonally dominant, verifies the all-ones
-    /// scaling vector immediately, in O(nnz).
+    /// Starts tracking whether `A` is a proven H-matrix. If the rows are strictly diagonally
+    /// dominant, verifies the all-ones scaling vector immediately, in O(nnz).
     pub fn new(analysis: &Analysis, rows: Rows, limits: SearchLimits) -> Self {
         let is_strict = analysis.row_dominance.kind == DominanceKind::Strict;
         let ones = is_strict.then(|| ScalingVector::verify(rows, vec![1.0; rows.count()]).ok());
@@ -77,17 +79,19 @@ impl ProofState {
         self.tracked.as_ref().is_some_and(|tracked| tracked.scaling().is_valid())
     }
 
-    /// Returns whether the proof is missing and the search backoff has expired.
+    /// Returns whether `A` is not proven to be an H-matrix and enough entries have changed to
+    /// justify another search for a proof.
     pub fn should_search(&self) -> bool {
         !self.holds() && self.changed_entries >= self.retry_after
     }
 
-    /// Returns whether `A` has changed since the last search, so that another one might succeed.
+    /// Returns whether `A` has changed since the last search for an H-matrix proof, so that another
+    /// one might succeed.
     pub fn has_changed_since_search(&self) -> bool {
         self.changed_entries > 0
     }
 
-    /// Returns the predicted work of a search.
+    /// Returns the predicted work of searching for a scaling vector that proves `A` an H-matrix.
     pub fn search_work(&self, rows: Rows) -> Work {
         let nonzeros = SEARCH_PASSES * rows.values.len() as u64;
         Work { nonzeros, flops: 2 * nonzeros }
@@ -107,7 +111,8 @@ impl ProofState {
         }
     }
 
-    /// Returns the worst-case work of a foreground search.
+    /// Returns the worst-case work of repairing the H-matrix scaling vector in the foreground, or
+    /// of searching for a new one if it cannot be repaired.
     pub fn max_search_work(&self, nonzeros: u64) -> Work {
         let nonzeros = match self.is_repairable() {
             true => TOTAL_REPAIR_PASSES * nonzeros,
@@ -142,14 +147,16 @@ impl ProofState {
         self.install(search, &ChangeLog::default(), system)
     }
 
-    /// Returns whether a search fits in the memory limit together with a snapshot.
+    /// Returns whether the search for an H-matrix proof can run in the background: it must fit in
+    /// the memory limit together with a copy of the system.
     pub fn can_detach(&self, system: &LiveSystem, snapshot_bytes: u64) -> bool {
         let (order, nonzeros) = (system.order() as u64, system.matrix().nonzeros() as u64);
         let search_bytes = ScalingTask::peak_bytes(order, nonzeros);
         search_bytes.saturating_add(snapshot_bytes) <= self.limits.max_memory_bytes
     }
 
-    /// Returns a search task to run on a snapshot.
+    /// Returns a task that repairs or searches for the H-matrix scaling vector, to run in the
+    /// background on a copy of `A`.
     pub fn detach(&self) -> ScalingTask {
         let tracked = self.tracked.as_ref().filter(|_| self.is_repairable());
         ScalingTask {
@@ -170,7 +177,8 @@ impl ProofState {
         }
     }
 
-    /// At least doubles the number of entries that must change before the next search.
+    /// At least doubles the number of entries of `A` that must change before the next search for an
+    /// H-matrix proof.
     pub fn back_off(&mut self) {
         let changed_entries = std::mem::take(&mut self.changed_entries);
         self.retry_after =
@@ -188,7 +196,8 @@ impl ProofState {
         }
     }
 
-    /// Installs the result of a search, and replays on it the updates that arrived meanwhile.
+    /// Adopts the scaling vector that a search for an H-matrix proof found, and replays on it the
+    /// changes of `A` made meanwhile. Backs off if the search failed.
     pub fn install(
         &mut self,
         search: ScalingResult,
@@ -273,7 +282,8 @@ impl ProofState {
         Some(tracked.quotient(system, max_residual)).filter(|quotient| quotient.is_finite())
     }
 
-    /// Returns the scaling vector if it is valid.
+    /// Returns the scaling vector that proves `A` an H-matrix, or `None` if there is none or
+    /// updates have invalidated it.
     pub fn scaling(&self) -> Option<&ScalingVector> {
         self.tracked.as_ref().map(|tracked| tracked.scaling()).filter(|scaling| scaling.is_valid())
     }

@@ -18,18 +18,21 @@ const REPAIR_PASSES: u64 = 8;
 /// The total cost of a repair in passes over `A`: its pushes plus the transposition of `A`.
 pub(crate) const TOTAL_REPAIR_PASSES: u64 = REPAIR_PASSES + 4;
 
-/// The predicted cost of a search, in passes over `A`.
+/// The predicted cost of searching for an H-matrix scaling vector, in passes over `A`.
 pub(crate) const SEARCH_PASSES: u64 = 40;
 
-/// A search for a scaling vector.
+/// A search for a positive vector that scales `A` to diagonal dominance and so proves it an
+/// H-matrix. It can run in the background.
 #[derive(Debug)]
 pub(crate) struct ScalingTask {
-    /// A violated scaling vector to try repairing first.
+    /// An earlier scaling vector under which some rows of `A` are no longer diagonally dominant.
+    /// Repairing it is tried before a search from scratch.
     pub violated: Option<ScalingVector>,
     pub limits: SearchLimits,
 }
 
-/// The result of a [`ScalingTask`].
+/// The scaling vector that a [`ScalingTask`] found to prove `A` an H-matrix, or why it found none,
+/// with the work spent.
 #[derive(Debug)]
 pub(crate) struct ScalingResult {
     pub found: Result<ScalingVector, ScalingVectorError>,
@@ -38,7 +41,8 @@ pub(crate) struct ScalingResult {
 }
 
 impl ScalingTask {
-    /// Searches for a scaling vector. `rows` must contain every entry of `A`.
+    /// Finds a scaling vector that proves `A` an H-matrix, by repairing the previous one or else
+    /// from scratch. `rows` must contain every entry of `A`.
     pub fn run(self, rows: Rows, cancel: &CancelToken) -> ScalingResult {
         let mut touched_entries = 0;
         if let Some(violated) = self.violated {
@@ -57,7 +61,8 @@ impl ScalingTask {
         ScalingResult { found: search.result, description, work: entry_work(touched_entries) }
     }
 
-    /// Returns the predicted work for a matrix with `nonzeros` entries.
+    /// Returns the predicted work of searching for a scaling vector of a matrix with `nonzeros`
+    /// entries.
     pub fn work(&self, nonzeros: u64) -> Work {
         entry_work(SEARCH_PASSES * nonzeros)
     }

@@ -9,7 +9,8 @@ use crate::bounds::ScalingVector;
 use crate::live::system::slack::slack;
 use crate::live::system::{EntryChange, LiveSystem};
 
-/// The largest order for which the error bound always scans all rows.
+/// Up to this many unknowns, the error bound uses every row's own residual. Larger systems use only
+/// a bound on the largest residual.
 const MAX_EXACT_ORDER: usize = 1 << 15;
 
 /// A rounding bound of at most this fraction of the error bound is not tightened further.
@@ -19,17 +20,21 @@ const NEGLIGIBLE_ROUNDING: f64 = 1.0 / 64.0;
 /// that compute them.
 pub(super) const ROUND_UP: f64 = 1.0 + 16.0 * f64::EPSILON;
 
-/// A scaling vector with lower bounds on its smallest entries.
+/// The scaling vector that proves `A` an H-matrix, with cached minima and rounding bounds that make
+/// the error bound of `x` cheap to compute under updates.
 #[derive(Debug)]
 pub(super) struct TrackedScaling {
     scaling: ScalingVector,
     min_v: f64,
-    /// Lower bounds on `minᵢ wᵢ` and `minᵢ wᵢ / vᵢ`.
+    /// Lower bounds on `minᵢ wᵢ` and `minᵢ wᵢ / vᵢ`, where `wᵢ` is the diagonal dominance of row
+    /// `i` after scaling `A` by `v`.
     min_w: f64,
     min_margin: f64,
-    /// Whether the true `minᵢ wᵢ` may have increased since `min_w` was computed.
+    /// Whether an update may have raised the smallest scaled diagonal dominance `minᵢ wᵢ`, so that
+    /// recomputing `min_w` could tighten the error bound.
     is_loose: bool,
-    /// An upper bound on `maxᵢ Σⱼ |aᵢⱼ| vⱼ / wᵢ`, if known for the current `A`.
+    /// An upper bound on `maxᵢ Σⱼ |aᵢⱼ| vⱼ / wᵢ`, the ratio of a row's magnitude to its diagonal
+    /// dominance after scaling by `v`, if known for the current `A`.
     max_product_ratio: Option<f64>,
     /// The bound on the rounding error of the last residual measurement.
     rounding: Option<RoundingBound>,
@@ -41,7 +46,8 @@ pub(super) struct TrackedScaling {
 struct RoundingBound {
     measurement: u64,
     quotient: f64,
-    /// Whether the bound comes from a pass over `A`, so that another pass would not improve it.
+    /// Whether the bound on the residual's rounding error comes from a pass over `A`, so that
+    /// another pass would not improve it.
     is_tight: bool,
 }
 
@@ -88,8 +94,8 @@ impl TrackedScaling {
         &self.scaling
     }
 
-    /// Returns a lower bound on `minᵢ wᵢ / vᵢ`. O(1), or O(n) after a violated row became valid
-    /// again.
+    /// Returns a lower bound on `minᵢ wᵢ / vᵢ`: how much diagonal dominance any row can lose before
+    /// the H-matrix proof fails. O(1), or O(n) after a violated row became valid again.
     pub fn margin(&mut self) -> f64 {
         if self.min_margin <= 0.0 {
             self.recompute_minima();
@@ -119,13 +125,14 @@ impl TrackedScaling {
         (tracked_quotient + live.drift() / self.min_w + rounding + underflow) * ROUND_UP
     }
 
-    /// Returns `maxᵢ |rᵢ| / wᵢ` for the tracked residual, rounded up. O(n).
+    /// Returns `maxᵢ |rᵢ| / wᵢ`, rounded up: the largest ratio of a row's tracked residual to its
+    /// scaled diagonal dominance. O(n).
     fn exact_tracked_quotient(&self, live: &LiveSystem) -> f64 {
         max_quotient(&live.nodes, self.scaling.w(), |node| node.r) * ROUND_UP
     }
 
-    /// Returns an upper bound on `maxᵢ |rᵢ| / wᵢ` for the tracked residual. Large systems use only
-    /// `max_residual`.
+    /// Returns an upper bound on `maxᵢ |rᵢ| / wᵢ`, the largest ratio of a row's tracked residual to
+    /// its scaled diagonal dominance. Large systems use only `max_residual`.
     fn tracked_quotient(&self, live: &LiveSystem, max_residual: f64) -> f64 {
         match live.order() <= MAX_EXACT_ORDER || !max_residual.is_finite() {
             true => self.exact_tracked_quotient(live),
@@ -177,14 +184,16 @@ impl TrackedScaling {
         self.rounding_from_ratios(live, x_over_v, b_over_w)
     }
 
-    /// Returns a looser bound than `rounding_from_vectors`, from the largest entries only. O(1) if
-    /// the residual is fresh.
+    /// Bounds the rounding error of a row's residual, relative to its scaled diagonal dominance,
+    /// from only the largest entries of `x` and `b`. Looser than `rounding_from_vectors`, but O(1)
+    /// if the residual is fresh.
     fn rounding_from_maxima(&mut self, live: &LiveSystem) -> f64 {
         let x_over_v = live.x_max() / self.min_v * ROUND_UP;
         self.rounding_from_ratios(live, x_over_v, live.rhs_max_bound() / self.min_w * ROUND_UP)
     }
 
-    /// Returns the rounding bound, given upper bounds on `maxᵢ |xᵢ| / vᵢ` and `maxᵢ |bᵢ| / wᵢ`.
+    /// Bounds the rounding error of any row's residual, divided by its scaled diagonal dominance
+    /// `wᵢ`, given upper bounds on `maxᵢ |xᵢ| / vᵢ` and `maxᵢ |bᵢ| / wᵢ`.
     fn rounding_from_ratios(&mut self, live: &LiveSystem, x_over_v: f64, b_over_w: f64) -> f64 {
         let size_over_w = (x_over_v * self.max_product_ratio(live) + b_over_w) * ROUND_UP;
         let terms = live.max_row_entries;

@@ -18,7 +18,8 @@ use crate::types::outcome::Work;
 /// diagonally dominant systems.
 const PUSH_EXPONENT: f64 = 0.9;
 
-/// Maximum number of active rows sampled to predict the work.
+/// Maximum number of rows with a residual above the threshold that are sampled to predict the cost
+/// of relaxation.
 const MAX_SAMPLED_ROWS: usize = 256;
 
 /// Sweeps needed to halve the residual when too many rows are active for push.
@@ -35,8 +36,8 @@ const MIN_PASSES: u64 = 8;
 const PASSES_PER_RUN: u64 = 16;
 const SMALL_RUN_ENTRIES: u64 = 1 << 20;
 
-/// The number of measurements in one call after which rows that stay active are attributed to
-/// rounding.
+/// Relaxation fails if the residual norm is still too large after recomputing `b − A x` this many
+/// times in one call, because rounding is then the likely cause.
 const MAX_MEASUREMENTS: u32 = 3;
 
 /// Predicts the work to bring every row below its threshold: the sum over active rows of
@@ -65,7 +66,8 @@ fn approx_pow(ratio: f64) -> f64 {
     f64::from_bits(bits.max(0) as u64)
 }
 
-/// Returns the work that one call is always allowed, whatever its limit.
+/// Returns the work that one call of relaxation may always do, whatever its limit: a few columns of
+/// `A`, or several sweeps if most rows need relaxing.
 pub(crate) fn step_work(system: &LiveSystem, tolerance: &Tolerance) -> Work {
     let nonzeros = min_entries(system, norm_goal(tolerance));
     Work { nonzeros, flops: 2 * nonzeros }

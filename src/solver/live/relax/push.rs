@@ -28,18 +28,20 @@ const MIN_PREFETCH_ENTRIES: usize = 1 << 17;
 /// The work done by one call of relaxation, and why it ended.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RelaxationReport {
-    /// Rows relaxed.
+    /// The number of single-row relaxation steps performed. A row counts each time it is relaxed.
     pub steps: u64,
     /// Stored entries of `A` touched. Never exceeds the limit of the call.
     pub entries: u64,
     pub end: RelaxationEnd,
 }
 
-/// Why a sequence of pushes ended.
+/// Why relaxing rows one at a time (push) stopped: relaxation as a whole has ended, or so many rows
+/// need it that full sweeps are cheaper.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum PushEnd {
     Ended(RelaxationEnd),
-    /// One round relaxed so many rows that ordered sweeps are cheaper.
+    /// One pass over the unsolved rows relaxed so many of them that full Gauss-Seidel sweeps are
+    /// cheaper.
     Dense,
 }
 
@@ -163,7 +165,8 @@ impl LiveSystem {
         2.0 * f64::EPSILON * steps * size
     }
 
-    /// Returns how relaxation ends when no active row is left.
+    /// Returns the outcome of relaxation once every row's residual is below the threshold:
+    /// `Settled`, or `NeedsMeasurement` if rounding makes the tracked residual unreliable.
     pub(crate) fn settled_end(&self) -> RelaxationEnd {
         match self.needs_measurement() {
             true => RelaxationEnd::NeedsMeasurement,
@@ -194,7 +197,8 @@ impl PushCursor {
     }
 }
 
-/// The state of one call of push.
+/// The working data and counters for one call of residual push, which relaxes the rows with a large
+/// residual one at a time.
 struct Push<'a> {
     nodes: &'a mut [Node],
     columns: &'a [ColumnEntry],
@@ -202,22 +206,26 @@ struct Push<'a> {
     active: &'a mut ActiveRows,
     threshold: Threshold,
     divergence_limit: f64,
-    /// The largest `Node::magnitude` among the relaxed rows.
+    /// The largest `|rᵢ|` of any row when it was relaxed, as the upper 32 bits of the float. Used
+    /// to bound rounding errors.
     largest: u32,
     rounds: u64,
     steps: u64,
     entries: u64,
     max_entries: u64,
-    /// The row at which the first round starts. On return, the row at which the budget ran out.
+    /// The row at which relaxation starts its first pass over the active rows. On return, the row
+    /// at which the work limit was reached.
     resume_row: usize,
-    /// Rows relaxed in the current round.
+    /// Rows relaxed in the current pass over the active rows. A high count triggers the switch to
+    /// full sweeps.
     relaxed_rows: usize,
     /// Steps skipped because they would be lost in the rounding of `x`.
     stuck: u64,
 }
 
 impl Push<'_> {
-    /// Runs rounds without prefetching, for a system that fits in the cache.
+    /// Relaxes the active rows in ascending order, pass after pass, until none is left or
+    /// relaxation must stop. Does not prefetch, so it suits a system that fits in the cache.
     fn run_rounds(&mut self, dense_rows: usize) -> Result<(), PushEnd> {
         while !self.active.is_empty() {
             self.rounds += 1;
@@ -234,8 +242,9 @@ impl Push<'_> {
         Ok(())
     }
 
-    /// Runs rounds for a system that does not fit in the cache. Active rows are taken in batches,
-    /// and their data is prefetched in stages before the first is relaxed.
+    /// Relaxes the active rows in ascending order, pass after pass, for a system that does not fit
+    /// in the cache. Rows are taken in batches, whose data is prefetched in stages before the first
+    /// is relaxed.
     fn run_rounds_prefetched(&mut self, dense_rows: usize) -> Result<(), PushEnd> {
         let mut window = [0_u32; PREFETCH_WINDOW];
         while !self.active.is_empty() {
@@ -335,7 +344,8 @@ impl Push<'_> {
         self.overlay.column(col).count() as u64
     }
 
-    /// Applies a step to the residual through the overlay entries of a column.
+    /// Updates the residual after `x[col]` changed by `step`, for the newly added entries of that
+    /// column that are not in the compressed arrays yet.
     #[inline(never)]
     fn subtract_overlay(&mut self, col: usize, step: f64) {
         for entry in self.overlay.column(col) {

@@ -12,11 +12,12 @@ use crate::live::relax::sweep::{NormGoal, SweepEnd};
 use crate::live::system::LiveSystem;
 use crate::live::system::sliced::{CorrectionWorkspace, SlicedCopy, SlicedCorrection, SlicedRows};
 
-/// The most entries for which a copy is made. A larger copy exceeds the L2 cache, and sweeps become
-/// memory bound.
+/// The most nonzeros for which a single-precision copy of `A` is made for fast sweeps. A larger
+/// copy exceeds the L2 cache, and sweeps become memory bound.
 const MAX_COPIED_ENTRIES: usize = 1 << 17;
 
-/// The number of sweeps over the copy that take as long as one pass over `A`.
+/// The number of Gauss-Seidel sweeps over the single-precision copy of `A` that take as long as one
+/// pass over `A` itself.
 const SWEEPS_PER_PASS: u64 = 3;
 
 /// The best relative residual that one correction aims for, which is what single precision can
@@ -121,9 +122,10 @@ impl LiveSystem {
         matches!(self.sliced, SlicedCopy::Built { .. })
     }
 
-    /// Computes and applies one correction. Returns the number of sweeps, which is 0 if the
-    /// residual is out of range, and the new residual norm. The norm is `None` if the correction
-    /// helps too little; `(x, r)` is then unchanged.
+    /// Performs one step of mixed-precision refinement: solves `A e = r` by single-precision sweeps
+    /// and adds `e` to `x`. Returns the number of sweeps, which is 0 if the residual is out of
+    /// range, and the new residual norm. The norm is `None` if the correction helps too little;
+    /// `(x, r)` is then unchanged.
     fn correct(&mut self, max_sweeps: u64, goal: NormGoal) -> (u64, Option<f64>) {
         let mut workspace = WORKSPACE.take();
         let corrected = self.correct_with(&mut workspace, max_sweeps, goal);

@@ -2,7 +2,7 @@
 //! diverge on other matrices, so they require a [`RelaxationProof`]. The `proof` module establishes
 //! it.
 
-/// Why relaxation converges.
+/// The property of `A` that guarantees that relaxation converges, such as being an H-matrix.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum ProofBasis {
     /// There is a `v > 0` with `⟨A⟩ v > 0`, where `⟨A⟩` has `|aᵢᵢ|` on the diagonal and `−|aᵢⱼ|`
@@ -11,7 +11,8 @@ pub enum ProofBasis {
         /// `min (⟨A⟩ v)ᵢ / vᵢ`: how much dominance a row can lose before the proof fails.
         margin: f64,
     },
-    /// Every push decreases the `A`-norm of the error.
+    /// `A` is symmetric positive definite, so relaxation converges: every step decreases the
+    /// `A`-norm of the error.
     #[cfg(test)]
     SymmetricPositiveDefinite,
 }
@@ -26,7 +27,8 @@ pub struct RelaxationProof {
     version: u64,
 }
 
-/// Why a relaxation proof is invalid.
+/// Why a proof that relaxation converges is invalid: its diagonal dominance margin is not positive,
+/// or `A` has changed since it was issued.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 pub enum RelaxationError {
     #[error("expected a positive H-matrix margin min (<A>v)_i / v_i, found {margin}")]

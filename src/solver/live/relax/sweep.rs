@@ -68,9 +68,11 @@ enum ActiveDensity {
     Dense,
 }
 
-/// Why a sequence of sweeps ended.
+/// Why Gauss-Seidel sweeps stopped: few unsolved rows are left, the residual norm met its goal, the
+/// work limit was reached, or relaxation failed.
 pub(crate) enum SweepEnd {
-    /// Few active rows are left.
+    /// So few rows still have a residual above the threshold that relaxing them one at a time is
+    /// cheaper than another sweep.
     Sparse,
     /// The measured `‖r‖₂` meets the goal.
     NormReached {
@@ -82,10 +84,11 @@ pub(crate) enum SweepEnd {
 
 /// Statistics of the residuals that a sweep saw, each taken just before its row was relaxed.
 struct SweepStats {
-    /// `Σ rᵢ²`.
+    /// `Σ rᵢ²` over one Gauss-Seidel sweep, with each residual taken just before its row was
+    /// relaxed.
     sum_of_squares: f64,
-    /// Rows at or above their threshold. In slow sweeps, rows whose step is lost to rounding are
-    /// excluded.
+    /// The number of rows whose residual was at or above the threshold when the sweep reached them.
+    /// In slow sweeps, rows whose step is lost to rounding are excluded.
     active_rows: usize,
 }
 

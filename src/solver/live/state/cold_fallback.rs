@@ -23,15 +23,16 @@ use crate::types::options::Options;
 use crate::types::outcome::{MethodError, Outcome, Preparation, Step, StopReason, Work};
 use crate::types::undetermined::Undetermined;
 
-/// The range of tolerances for a correction solve. Below it, the correction has a rounding floor of
-/// its own.
+/// The lowest and highest relative tolerance for solving `A d = r` for a correction of `x`. Below
+/// the lowest, the correction has a rounding floor of its own.
 const CORRECTION_TOLERANCES: (f64, f64) = (1e-12, 1e-2);
 
 /// Maximum number of correction solves for one version. Each gains up to 12 digits, and the values
 /// of a live system span up to 60 orders of magnitude.
 const MAX_CORRECTIONS: u32 = 8;
 
-/// The state of the cold-solve fallback and its latest result.
+/// The fallback that solves a live system from scratch when the incremental strategies cannot, for
+/// example if `A` is singular. Holds the running solve and the latest result.
 #[derive(Debug, Default)]
 pub(super) struct ColdFallback {
     /// Whether only a cold solve may declare the system settled.
@@ -39,14 +40,17 @@ pub(super) struct ColdFallback {
     running: Option<RunningSolve>,
     /// A finished solve with a factorization or preconditioner of the current matrix.
     reusable: Option<Box<ColdSolve>>,
-    /// The last version that changed the matrix.
+    /// The version of the system at which `A` last changed. A factorization from an earlier version
+    /// cannot be reused.
     matrix_version: u64,
     result: Option<ColdResult>,
-    /// The last version that was corrected, and how many times.
+    /// The last version of the system for which `x` was refined by solving `A d = r`, and the
+    /// number of such solves for it.
     corrections: (u64, u32),
 }
 
-/// A cold solve in progress.
+/// A fallback solve from scratch that is in progress, with the version of the system that it solves
+/// and whether it computes `x` or a correction.
 #[derive(Debug)]
 struct RunningSolve {
     solve: Box<ColdSolve>,
@@ -54,17 +58,20 @@ struct RunningSolve {
     target: SolveTarget,
 }
 
-/// What a cold solve computes.
+/// Whether a fallback solve from scratch computes `x` itself, or a correction `d` from `A d = r` to
+/// add to `x`.
 #[derive(Debug, Clone, Copy)]
 enum SolveTarget {
     Solution,
-    /// A correction of `x`, for a version with this residual threshold.
+    /// The solve computes `d` from `A d = r`, to be added to `x`. `residual_threshold` is the norm
+    /// that the corrected residual must meet.
     Correction {
         residual_threshold: f64,
     },
 }
 
-/// The result of a cold solve for one version.
+/// What a solve from scratch found for one version of the system: whether it converged, its
+/// residual threshold, and the accuracy of `x`.
 #[derive(Debug)]
 struct ColdResult {
     version: u64,
@@ -73,7 +80,8 @@ struct ColdResult {
     accuracy: Accuracy,
 }
 
-/// The result of one piece of work on a cold solve.
+/// What one step of the fallback solve from scratch did: made progress, finished a setup, solved
+/// the system, stopped, or found the method unsuitable for `A`.
 #[derive(Debug)]
 pub enum FallbackStep {
     Advanced(Work),
@@ -90,7 +98,8 @@ impl LiveState {
         self.fallback.running.is_some() || self.next_cold_target().is_some()
     }
 
-    /// Returns the target of the next cold solve, if one is due.
+    /// Returns whether the solve from scratch that is due should compute `x` or a correction of it,
+    /// or `None` if none is due.
     fn next_cold_target(&self) -> Option<SolveTarget> {
         let may_correct = match self.cold_result() {
             None if self.fallback.is_required => return Some(SolveTarget::Solution),
@@ -274,8 +283,9 @@ impl LiveState {
         FallbackStep::Settled(work)
     }
 
-    /// Decides what follows a failed correction solve. `is_last` is true if the current version has
-    /// already been solved from scratch.
+    /// Handles a failure to compute a correction of `x`: requests a solve from scratch, accepts `x`
+    /// as limited by rounding, or stops. `is_last` is true if the current version has already been
+    /// solved from scratch.
     fn reject_correction(&mut self, outcome: Outcome, is_last: bool, work: Work) -> FallbackStep {
         match outcome {
             _ if !is_last => {
@@ -384,7 +394,8 @@ impl LiveState {
         Some(result.accuracy.error_bound).filter(|bound| bound.kind != BoundKind::None)
     }
 
-    /// Returns everything that is known about the accuracy of `x`.
+    /// Returns the error bound of `x`, with any accuracy warning and the diagnosis from a cold
+    /// solve of the current version.
     pub fn accuracy(&mut self) -> Accuracy {
         let error_bound = self.error_bound();
         let cold_accuracy = self.cold_result().map(|result| result.accuracy.clone());
@@ -446,7 +457,8 @@ impl ColdFallback {
         Self { is_required, result: Some(result), ..Self::default() }
     }
 
-    /// Renumbers the initial system as `version`.
+    /// Labels the initial matrix and the result of the initial solve with the system version
+    /// `version` instead of 0.
     pub fn set_initial_version(&mut self, version: u64) {
         self.matrix_version = version;
         self.result.iter_mut().for_each(|result| result.version = version);
@@ -457,7 +469,8 @@ impl ColdFallback {
         (self.reusable, self.matrix_version) = (None, version);
     }
 
-    /// Discards the running solve, the reusable solve and the result.
+    /// Discards the fallback solve from scratch that is in progress, the finished one saved for its
+    /// factorization, and the latest result.
     pub fn clear(&mut self) {
         (self.running, self.reusable, self.result) = (None, None, None);
     }

@@ -7,7 +7,8 @@ use crate::live::report::{CostEstimate, SetupKind, Strategy};
 use crate::types::options::MethodName;
 use crate::types::outcome::Work;
 
-/// Predictions derived from a sample of the active rows.
+/// The cost of relaxation and the residual norm, both estimated from a sample of the rows whose
+/// residual is above the threshold.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ResidualSample {
     relaxation: Work,
@@ -125,8 +126,9 @@ impl LiveState {
         })
     }
 
-    /// Samples the active rows. An iterative run leaves the residual unchanged until it ends, so
-    /// one sample serves the whole run.
+    /// Estimates the residual norm and the cost of relaxation from a sample of the active rows. An
+    /// iterative run leaves the residual unchanged until it ends, so one sample serves the whole
+    /// run.
     fn sample_residual(&self) -> ResidualSample {
         let cached = self.cached_sample.filter(|_| self.warm.is_running());
         cached.unwrap_or_else(|| ResidualSample {

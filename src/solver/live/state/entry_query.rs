@@ -31,7 +31,8 @@ pub struct LiveEntrySolver<'a> {
     quotient: Option<f64>,
     workspace: Option<PushWorkspace>,
     touched_entries: u64,
-    /// The number of matrix entries that pushes may still read.
+    /// The number of matrix entries that residual pushes may still read to improve the queried
+    /// entries of `x`, shared among all of them.
     push_budget: u64,
 }
 
@@ -104,7 +105,8 @@ impl LiveEntrySolver<'_> {
         Some(solve)
     }
 
-    /// Returns the total number of matrix entries read so far.
+    /// Returns the total number of matrix entries that this query for entries of `x` has read so
+    /// far.
     pub fn touched_entries(&self) -> u64 {
         self.touched_entries
     }

@@ -81,10 +81,12 @@ pub struct LiveState {
     watchdog: Watchdog,
     class_tracker: ClassTracker,
     proof: ProofState,
-    /// The basis of the estimated error bound, used when no bound is proven.
+    /// The running estimate of `‖A⁻¹‖`, which turns the residual into an estimated error bound when
+    /// no bound is proven.
     norm_estimate: InverseNormEstimate,
     warm: WarmMethod,
-    /// `None` if a factorization is not allowed or not worth trying.
+    /// The strategy that keeps a factorization of `A` current under updates. `None` if a
+    /// factorization is not allowed or not worth trying.
     factor_update: Option<FactorUpdate>,
     /// The initial version plus the number of updates applied.
     version: u64,
@@ -97,7 +99,8 @@ pub struct LiveState {
     last_settlement: Option<Settlement>,
     /// The number of iterative runs whose result replaced `x`.
     completed_runs: u64,
-    /// The sample of the active rows, cached while an iterative run leaves them unchanged.
+    /// Estimates of the residual norm and of the cost of relaxation, cached while an iterative run
+    /// leaves the residual unchanged.
     cached_sample: Option<ResidualSample>,
     /// Whether relaxation has failed. It is then unavailable until the next update.
     relaxation_failed: bool,

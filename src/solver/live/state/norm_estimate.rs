@@ -10,8 +10,8 @@ const SAFETY_FACTOR: f64 = 30.0;
 /// Once updates may have changed `‖A⁻¹‖` by this fraction, `A` is treated as a different matrix.
 const MAX_PERTURBATION: f64 = 0.1;
 
-/// The weight with which the estimate carries over to a different matrix. It decays because the
-/// earlier matrix may have been singular.
+/// The factor by which the estimate of `‖A⁻¹‖` is multiplied once updates have changed `A`
+/// substantially. It decays because the earlier matrix may have been singular.
 const DECAY: f64 = 0.3;
 
 /// An estimate of `‖A⁻¹‖`, as an operator from the 2-norm to the ∞-norm, maintained under updates.
@@ -26,14 +26,15 @@ pub(super) struct InverseNormEstimate {
     /// The sum of the absolute changes to entries of `A` since the estimate was created or last
     /// decayed.
     perturbation: f64,
-    /// Entries changed since the last solve from scratch.
+    /// The number of changes to entries of `A` since the last solve from scratch.
     changes: usize,
-    /// The version of the matrix that was last probed with a factorization, and the result.
+    /// The latest estimate of `‖A⁻¹‖` computed with a factorization, preceded by the matrix version
+    /// that it is for.
     probed: Option<(u64, f64)>,
 }
 
 impl InverseNormEstimate {
-    /// Starts from the estimate of a cold solve, which is 0 if unknown.
+    /// Starts tracking `‖A⁻¹‖` from the `estimate` of a solve from scratch, which is 0 if unknown.
     pub fn new(estimate: f64) -> Self {
         Self { observed: estimate, perturbation: 0.0, changes: 0, probed: None }
     }

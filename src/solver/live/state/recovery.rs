@@ -9,7 +9,8 @@ use crate::types::correction::{AvailableCorrections, Correction, CorrectionRepor
 use crate::types::memory_fault::MemoryFault;
 use crate::types::outcome::StopReason;
 
-/// Deviations below this fraction of the residual threshold are ignored.
+/// Differences between the tracked and the recomputed residual are ignored below this fraction of
+/// the residual threshold.
 const MIN_GAP: f64 = 0.05;
 
 /// The most that two measurements of a residual can differ by, as a multiple of the rounding error
@@ -87,7 +88,8 @@ impl LiveState {
         }
     }
 
-    /// Returns the corrections that would have an effect.
+    /// Returns which optional remedies for residual drift apply to a live system: only rebuilding
+    /// the preconditioner, and only if the method is not direct.
     pub fn available_corrections(&self) -> AvailableCorrections {
         AvailableCorrections {
             can_damp: false,

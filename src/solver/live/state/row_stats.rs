@@ -28,7 +28,7 @@ struct RowSum {
 }
 
 impl RowStats {
-    /// Computes the statistics in O(nnz).
+    /// Scans `A` for its smallest and largest row norms and for the rows that sum to zero. O(nnz).
     pub fn new(matrix: &LiveMatrix) -> Self {
         let n = matrix.order();
         let mut stats = Self {
@@ -42,8 +42,8 @@ impl RowStats {
         stats
     }
 
-    /// Updates the statistics for one row. Returns whether the row now sums to zero and did not
-    /// before.
+    /// Widens the tracked range of row norms to include `row`, and records whether its entries sum
+    /// to zero. Returns whether they now do and did not before.
     fn update_row(&mut self, matrix: &LiveMatrix, row: usize) -> bool {
         let RowSum { norm, is_zero } = row_sum(matrix, row);
         if norm > 0.0 {
@@ -112,8 +112,8 @@ impl LiveState {
         self.rows.is_badly_scaled(self.options().tolerance)
     }
 
-    /// Returns whether the rows show that only a cold solve can settle the system. One pass over
-    /// `A`.
+    /// Returns whether `A` has badly scaled rows, an empty row or an ungrounded component, so that
+    /// only a solve from scratch can settle the system. One pass over `A`.
     pub(super) fn needs_special_handling(&self) -> bool {
         self.has_badly_scaled_rows() || self.has_floating_component()
     }
@@ -125,7 +125,7 @@ impl LiveState {
         (0..rows.count()).any(is_empty) || !floating::components(rows, false).is_empty()
     }
 
-    /// Recomputes the statistics from scratch. O(nnz).
+    /// Recomputes the range of the row norms of `A` and the set of rows that sum to zero. O(nnz).
     pub(super) fn rebuild_row_stats(&mut self) {
         self.rows = RowStats::new(self.system.matrix());
     }

@@ -40,7 +40,8 @@ pub(super) enum SetupTask {
     FactorUpdate(FactorUpdateTask, Snapshot),
     Scaling(ScalingTask, Snapshot),
     Analysis(AnalysisTask),
-    /// A method's task holds its own snapshot, which it reuses across the stages of the setup.
+    /// Builds a solver method's preconditioner or factorization. The task holds its own snapshot of
+    /// the system, which it reuses across the stages of the setup.
     Method(MethodSetupTask),
 }
 
@@ -69,7 +70,8 @@ impl SetupJob {
         Some(Self { strategy: Strategy::Iteration, task, cancel: cold.cancel_token() })
     }
 
-    /// Returns the strategy that the setup is for.
+    /// Returns the strategy (relaxation, factor update or iteration) that will use what this
+    /// background job builds.
     pub fn strategy(&self) -> Strategy {
         self.strategy
     }
@@ -85,7 +87,8 @@ impl SetupJob {
         }
     }
 
-    /// Returns the predicted work of running the job.
+    /// Returns the predicted work of this background factorization, preconditioner setup, analysis
+    /// or proof search.
     pub fn predicted_work(&self) -> Work {
         match &self.task {
             SetupTask::FactorUpdate(task, snapshot) => {
@@ -97,7 +100,7 @@ impl SetupJob {
         }
     }
 
-    /// Returns the job's peak memory in bytes, including its snapshot.
+    /// Returns the peak memory of this background setup in bytes, including its copy of the system.
     pub fn peak_bytes(&self) -> u64 {
         match &self.task {
             SetupTask::FactorUpdate(task, snapshot) => {
@@ -152,17 +155,19 @@ impl SetupResult {
         cold.complete_setup(output)
     }
 
-    /// Returns the strategy that the setup is for.
+    /// Returns the strategy (relaxation, factor update or iteration) that this finished background
+    /// setup was built for.
     pub fn strategy(&self) -> Strategy {
         self.strategy
     }
 
-    /// Returns the work that the job did.
+    /// Returns the matrix entries and floating-point operations that the background setup took.
     pub fn work(&self) -> Work {
         self.work
     }
 
-    /// Returns the memory that the result holds, in bytes.
+    /// Returns the bytes held by the factorization, preconditioner or other output of a finished
+    /// background setup.
     pub fn memory_bytes(&self) -> u64 {
         match &self.output {
             SetupOutput::FactorUpdate(built) => {

@@ -24,7 +24,8 @@ use crate::sparse::{convergence, floating};
 /// The smallest attainable residual norm, as a multiple of its rounding error.
 const NORM_MARGIN: f64 = 8.0;
 
-/// The residual limit that the unresolved updates impose.
+/// A limit on every row's residual, set to a fraction of the size of the unresolved updates, so
+/// that even an update that is tiny compared with `b` shows in `x`.
 #[derive(Debug)]
 pub(super) struct UpdateTolerance {
     fraction: f64,
@@ -41,8 +42,8 @@ pub(super) struct UpdateTolerance {
 }
 
 impl UpdateTolerance {
-    /// Creates the state for the update tolerance `fraction`. O(1) for a connected matrix,
-    /// otherwise O(nnz).
+    /// Starts with no residual limit. Each later update will limit every row's residual to
+    /// `fraction` times the update's size. O(1) for a connected matrix, otherwise O(nnz).
     pub fn new(fraction: f64, analysis: &Analysis, rows: Rows) -> Self {
         let has_components = fraction > 0.0 && analysis.components.count > 1;
         Self {
@@ -73,7 +74,8 @@ impl UpdateTolerance {
         self.limit
     }
 
-    /// Forgets the updates that a run has resolved. Otherwise a continuous stream of updates could
+    /// Resets the residual limit to that of the updates that arrived during the iterative run just
+    /// completed, which resolved all earlier ones. Otherwise a continuous stream of updates could
     /// only ever lower the limit.
     pub fn on_run_settled(&mut self) {
         if self.limit_after_run.is_finite() {
@@ -83,8 +85,8 @@ impl UpdateTolerance {
 }
 
 impl LiveState {
-    /// Records the size of an update. `was_settled` is true if all earlier updates are resolved.
-    /// O(edits).
+    /// Sets the limit on every row's residual to a fraction of the size of this update. The limit
+    /// can rise only if `was_settled`, meaning that all earlier updates are resolved. O(edits).
     pub(super) fn record_update(&mut self, applied: &AppliedUpdate, was_settled: bool) {
         let rhs_changes = applied.rhs.iter().map(|it| (it.row, it.new - it.old));
         let matrix_changes =

@@ -7,22 +7,26 @@
 use super::LiveState;
 use crate::live::report::{WorkEnd, WorkReport};
 
-/// The length of a window, in passes over the system.
+/// The work, in passes over the system, within which the residual norm must halve. Otherwise the
+/// system is solved from scratch.
 const WINDOW_PASSES: u64 = 2_000;
 
-/// The number of setups and failures that fill a window, regardless of their actual cost.
+/// The number of setups and strategy failures, regardless of their actual cost, after which the
+/// residual norm must have halved to avoid a solve from scratch.
 const SETUPS_PER_WINDOW: u64 = 32;
 
-/// The minimum charge per call, in matrix entries, so that a loop that reports no work also
-/// terminates.
+/// The least work, in matrix entries, that stall detection counts for one call of a strategy, so
+/// that a loop that reports no work also terminates.
 const MIN_CHARGE: u64 = 64;
 
-/// The current progress window.
+/// Detects a stalled live solve: counts the work done since the last check, within which the
+/// residual norm must halve.
 #[derive(Debug)]
 pub(super) struct Watchdog {
-    /// An upper bound on the residual norm at the start of the window.
+    /// An upper bound on the residual norm at the last stall check or update. The norm must fall to
+    /// half of this by the next check.
     norm: f64,
-    /// Work charged to the window so far, in matrix entries.
+    /// The work done since the last stall check or update, in matrix entries.
     spent: u64,
 }
 
@@ -33,8 +37,8 @@ impl Watchdog {
 }
 
 impl LiveState {
-    /// Charges a piece of work to the current version, and requests a solve from scratch if it has
-    /// stalled.
+    /// Counts the work in `result`, and requests a solve from scratch if the residual norm has not
+    /// halved within a fixed allowance of work.
     pub(super) fn check_progress(&mut self, result: &WorkReport) {
         let window = WINDOW_PASSES * (self.nonzeros() + self.order()) as u64;
         self.watchdog.spent += match result.end {

@@ -63,7 +63,7 @@ impl ActiveRows {
         }
     }
 
-    /// Returns the smallest member that is at least `from`.
+    /// Returns the smallest row index in the set that is at least `from`.
     #[inline(always)]
     pub fn next_from(&self, from: usize) -> Option<usize> {
         let word = first_bit(self.rows.get(from / 64).copied()?, from % 64);
@@ -157,7 +157,8 @@ impl ActiveRows {
         self.blocks.iter().all(|block| *block == 0)
     }
 
-    /// Returns the number of members. O(n / 4,096 + nonzero words).
+    /// Returns the number of rows in the set of rows that need relaxing. O(n / 4,096 + nonzero
+    /// words).
     pub fn count(&self) -> usize {
         let mut count = 0;
         for (index, &filled) in self.words.iter().enumerate() {

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use crate::live::system::matrix::LiveMatrix;
 use crate::live::system::{EntryChange, RhsChange};
 
-/// The log for a snapshot holds nnz / `CAPACITY_DIVISOR` entries, but at least `MIN_CAPACITY`.
+/// While a background setup runs, up to nnz / `CAPACITY_DIVISOR` changed entries of `A` are logged
+/// for replay, but at least `MIN_CAPACITY`.
 const CAPACITY_DIVISOR: usize = 8;
 const MIN_CAPACITY: usize = 1_024;
 
-/// Bytes per record, including the B-tree overhead.
+/// The memory for logging one changed entry of `A` or `b`, in bytes, including the B-tree overhead.
 const RECORD_BYTES: usize = 48;
 
 /// The original value of each changed entry of `A` and `b`. The records are discarded if they
@@ -24,7 +25,8 @@ pub(crate) struct ChangeLog {
     /// Whether the log was discarded, because too many entries of `A` changed or `invalidate` was
     /// called.
     pub is_invalid: bool,
-    /// Whether the records for `b` were discarded because there were too many.
+    /// Whether so many entries of `b` changed that the log dropped their original values, so that
+    /// all of `b` must be reread.
     pub is_rhs_invalid: bool,
 }
 
@@ -60,7 +62,8 @@ impl ChangeLog {
         }
     }
 
-    /// Discards the log, which marks the factor or snapshot as unable to catch up.
+    /// Discards the logged changes of `A` and `b` and stops logging, so the factor or snapshot that
+    /// they were for can no longer be brought up to date.
     pub fn invalidate(&mut self) {
         self.entries.clear();
         self.rhs.clear();

@@ -16,7 +16,8 @@ pub const MAX_ENTRIES: usize = (1 << 31) - 1;
 /// or a product by a few percent.
 const OVERLAY_DIVISOR: usize = 16;
 
-/// An overlay of up to this many entries is not worth merging.
+/// Up to this many newly added entries of `A` stay in the overlay, because merging so few into the
+/// compressed arrays is not worth a rebuild.
 const MIN_MERGE_ENTRIES: usize = 64;
 
 /// An n × n sparse matrix whose entries can be changed and added.
@@ -46,10 +47,11 @@ pub(crate) struct ColumnEntry {
     pub value: f64,
 }
 
-/// Where a matrix entry is stored.
+/// Where a matrix entry is stored: in the compressed rows, in the overlay of newly added entries,
+/// or nowhere.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Slot {
-    /// At this index of the compressed rows.
+    /// The matrix entry is in the compressed row arrays, at this index.
     Stored(u32),
     Overlaid,
     Absent,
@@ -180,7 +182,8 @@ impl LiveMatrix {
             + stencils
     }
 
-    /// Returns whether the overlay is large enough to be worth merging.
+    /// Returns whether enough new entries have accumulated in the overlay to be worth merging into
+    /// the compressed arrays of `A`.
     pub fn should_merge(&self) -> bool {
         self.overlay.len() > (self.row_values.len() / OVERLAY_DIVISOR).max(MIN_MERGE_ENTRIES)
     }

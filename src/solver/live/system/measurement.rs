@@ -7,21 +7,22 @@ use crate::bounds::residual_gap::ResidualGap;
 use crate::sparse::iterate::Iterate;
 use crate::sparse::{huge_pages, kernel};
 
-/// A recomputed residual, compared with the tracked one.
+/// What recomputing `b − A x` found: its largest entry, its largest difference from the
+/// incrementally tracked residual, and how many rows need relaxing.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Measurement {
     /// The measured `‖r‖∞`. Not finite if `b − A x` is not.
     pub residual_max: f64,
     /// The largest absolute difference between the tracked and the measured `rᵢ`.
     pub drift_max: f64,
-    /// Rows at or above their threshold.
+    /// The number of rows whose recomputed residual is at or above the threshold for relaxation.
     pub active_rows: usize,
 }
 
-/// The norms computed by the last measurement.
+/// `‖r‖₂` and `‖x‖∞` as of the last time that `r = b − A x` was recomputed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct MeasuredNorms {
-    /// `‖r‖₂`.
+    /// `‖b − A x‖₂` when the residual was last recomputed.
     pub(super) norm: f64,
     /// `‖x‖∞`, and the index at which it is attained.
     x_max: f64,

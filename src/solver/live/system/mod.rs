@@ -56,7 +56,7 @@ pub struct LiveSystem {
     pub(super) rhs: Vec<f64>,
     pub(super) nodes: Vec<Node>,
     pub(super) active: ActiveRows,
-    /// The `|rᵢ|` at which a row becomes active.
+    /// The residual magnitude `|rᵢ|` at which a row becomes active, meaning that it needs relaxing.
     pub(super) threshold: Threshold,
     /// The largest intermediate magnitude in `r` since the last measurement.
     pub(super) peak_magnitude: f64,
@@ -73,13 +73,15 @@ pub struct LiveSystem {
     /// The ratio of the residual norms seen by the last two sweeps.
     pub(super) contraction: Option<f64>,
     measurements: u64,
-    /// The norms from the last measurement. Valid while the residual is fresh.
+    /// `‖r‖₂` and `‖x‖∞` from the last recomputation of `r = b − A x`. Valid until the residual
+    /// changes.
     measured: MeasuredNorms,
     /// An upper bound on every `|bᵢ|`.
     rhs_max_bound: f64,
     /// The largest deviation of the tracked residual from a measurement, beyond the known drift.
     deviation: f64,
-    /// See [`LiveSystem::take_inverse_norm_estimate`].
+    /// The largest lower bound on `‖A⁻¹‖` observed from replacing `x`, since
+    /// [`LiveSystem::take_inverse_norm_estimate`] last reset it.
     inverse_norm_estimate: f64,
     /// For each row, the largest intermediate magnitude that updates have caused in its residual
     /// since it was measured. Stored as the upper 16 bits of the float, rounded up.
@@ -93,7 +95,8 @@ pub struct LiveSystem {
 /// The upper 16 bits of `f64::INFINITY`.
 const NOT_FINITE: u16 = 0x7FF0;
 
-/// Why an input for a live system is invalid.
+/// Why a system cannot be set up for updates or take a new value: `x` has the wrong length or is
+/// not finite, the row threshold is invalid, or `A` has too many entries.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum LiveSystemError {
     #[error("{field}: expected length {expected}, found {found}")]
@@ -280,7 +283,8 @@ impl LiveSystem {
         self.drift
     }
 
-    /// Returns the rows at or above their threshold, in ascending order.
+    /// Returns the rows whose residual is at or above the threshold and so need relaxing, in
+    /// ascending order.
     pub(super) fn active(&self) -> impl Iterator<Item = usize> + '_ {
         let after = |row: &usize| self.active.next_from(row + 1);
         std::iter::successors(self.active.next_from(0), after)
@@ -327,7 +331,7 @@ impl LiveSystem {
         Snapshot::predicted_bytes(self.order(), self.matrix.nonzeros())
     }
 
-    /// Returns the allocated memory in bytes.
+    /// Returns the bytes allocated for `A`, `b`, `x`, the residual and their bookkeeping.
     pub fn memory_bytes(&self) -> u64 {
         let rows = self.rhs.capacity() * size_of::<f64>()
             + self.nodes.capacity() * size_of::<Node>()

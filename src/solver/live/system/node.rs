@@ -26,7 +26,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Returns a zeroed node with the digest of an empty row.
+    /// Returns the data of a blank row: zero `x` and residual, no diagonal or column entries, and
+    /// the checksum of an empty row.
     pub fn empty() -> Self {
         let digest = RowDigest::default();
         Self { r: 0.0, x: 0.0, inverse: 0, digest, column_start: 0, column_end: 0 }
@@ -50,7 +51,7 @@ impl Node {
         self.column_end & OVERLAID != 0
     }
 
-    /// Returns the range of the column's compressed entries.
+    /// Returns the index range of this unknown's column of `A` in the compressed column storage.
     #[inline(always)]
     pub fn column(&self) -> std::ops::Range<usize> {
         self.column_start as usize..(self.column_end & !OVERLAID) as usize

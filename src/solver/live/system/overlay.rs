@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 /// New entries of `A`. No position is in both the overlay and the compressed arrays.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overlay {
-    /// Keyed by `(row, col)`.
+    /// The values of the newly added entries of `A`, keyed by `(row, col)` for access by row.
     rows: BTreeMap<(u32, u32), f64>,
-    /// Keyed by `(col, row)`.
+    /// The values of the newly added entries of `A`, keyed by `(col, row)` for access by column.
     columns: BTreeMap<(u32, u32), f64>,
 }
 
@@ -19,7 +19,8 @@ pub(crate) struct OverlayEntry {
     pub value: f64,
 }
 
-/// Bytes per entry: 16 in each of two B-trees whose leaves are at least half full.
+/// The memory for one newly added entry of `A`, in bytes: 16 in each of two B-trees whose leaves
+/// are at least half full.
 const ENTRY_BYTES: usize = 80;
 
 impl Overlay {
@@ -31,7 +32,7 @@ impl Overlay {
         self.rows.is_empty()
     }
 
-    /// Returns all entries in row-major order.
+    /// Returns the entries added to `A` since its compressed arrays were built, in row-major order.
     pub fn entries(&self) -> impl Iterator<Item = OverlayEntry> + '_ {
         self.rows.iter().map(|(&(row, col), &value)| OverlayEntry { row, col, value })
     }
@@ -41,19 +42,22 @@ impl Overlay {
         self.rows.get(&(row, col)).copied()
     }
 
-    /// Inserts or overwrites an entry. O(log entries).
+    /// Inserts or overwrites the value at `(row, col)` among the newly added entries of `A`. O(log
+    /// entries).
     pub fn set(&mut self, row: u32, col: u32, value: f64) {
         self.rows.insert((row, col), value);
         self.columns.insert((col, row), value);
     }
 
-    /// Returns the entries of a row, ordered by column.
+    /// Returns the entries added to a row of `A` since its compressed arrays were built, ordered by
+    /// column.
     pub fn row(&self, row: usize) -> impl Iterator<Item = OverlayEntry> + '_ {
         let range = (row as u32, 0)..=(row as u32, u32::MAX);
         self.rows.range(range).map(|(&(row, col), &value)| OverlayEntry { row, col, value })
     }
 
-    /// Returns the entries of a column, ordered by row.
+    /// Returns the entries added to a column of `A` since its compressed arrays were built, ordered
+    /// by row.
     pub fn column(&self, col: usize) -> impl Iterator<Item = OverlayEntry> + '_ {
         let range = (col as u32, 0)..=(col as u32, u32::MAX);
         self.columns.range(range).map(|(&(col, row), &value)| OverlayEntry { row, col, value })

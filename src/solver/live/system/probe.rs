@@ -15,7 +15,8 @@ use crate::types::probe::{RowProbe, probe_row};
 const SLACK_FACTOR: f64 = 4.0;
 
 impl LiveSystem {
-    /// Recomputes and checks one row without changing anything. O(entries of the row).
+    /// Recomputes one row's residual, and checks that it agrees with the tracked one and that the
+    /// row matches its checksum. Changes nothing. O(entries of the row).
     pub fn probe(&self, row: usize) -> RowProbe {
         let entries = self.matrix.row(row).map(|(col, value)| (value, self.x(col as usize)));
         let probe = probe_row(row, self.rhs[row], entries);

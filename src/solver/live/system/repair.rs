@@ -6,10 +6,11 @@ use crate::live::system::LiveSystem;
 use crate::live::system::sliced::SlicedCopy;
 use crate::types::memory_fault::{FaultTarget, MemoryFault};
 
-/// The result of checking and repairing all rows.
+/// How many rows of the system that failed their checksum were restored from the column copy of
+/// `A`, and how many could not be.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RepairReport {
-    /// The number of rows that were restored.
+    /// The number of corrupted rows of `A` that were restored from the redundant column storage.
     pub repaired: usize,
     /// The number of rows that could not be restored, and the first of them. This happens if the
     /// corruption is in `b`, in an overlay entry, or in both copies.

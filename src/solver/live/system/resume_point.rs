@@ -5,14 +5,17 @@
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ResumePoint {
     Push(PushCursor),
-    /// The budget was too small for a sweep and its measurement.
+    /// Relaxation resumes with Gauss-Seidel sweeps, because its work limit was too small for one
+    /// sweep and the residual measurement after it.
     Sweeps,
 }
 
-/// The state of an interrupted push.
+/// Where row-by-row relaxation (push) stopped at its work limit, with the residual bounds that it
+/// needs to resume there.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PushCursor {
-    /// The row at which the round resumes, and the number of rows that it has relaxed so far.
+    /// The row at which interrupted relaxation resumes its pass over the active rows, and the
+    /// number of rows relaxed in that pass so far.
     pub row: usize,
     pub relaxed_rows: usize,
     /// The magnitude above which a row's residual is considered diverging.

@@ -8,36 +8,41 @@
 
 use crate::live::system::matrix::LiveMatrix;
 
-/// The number of rows in a block.
+/// The number of matrix rows that are interleaved in one block and relaxed together with SIMD.
 const LANES: usize = 8;
 
 /// The largest order whose padded rows can be indexed with 16 bits.
 const MAX_ORDER: usize = (1 << 16) - LANES;
 
-/// One value for each row of a block.
+/// One `f32` for each of the eight matrix rows that are relaxed together with SIMD.
 type Lanes = [f32; LANES];
 
 /// The rows of `A`, sorted by length and padded to equal length within each block. Takes 6 bytes
 /// per entry and 6 per row, or at most twice that with padding.
 #[derive(Debug, Clone)]
 pub(crate) struct SlicedRows {
-    /// The position of each row of `A` in the sorted order.
+    /// For each row of `A`, its index in the single-precision copy, where rows are sorted by
+    /// length.
     positions: Vec<u16>,
-    /// `aᵢᵢ` by position, or 1 for padding.
+    /// The diagonal entries `aᵢᵢ` in the sorted row order of the single-precision copy, with 1 for
+    /// padding rows.
     diagonals: Vec<Lanes>,
-    /// The blocks in order, grouped by row length.
+    /// The layout of the eight-row blocks in storage order: each item gives a row length and how
+    /// many consecutive blocks have it.
     runs: Vec<Run>,
     entries: Vec<Slice>,
 }
 
-/// Consecutive blocks whose rows have `length` off-diagonal entries.
+/// A sequence of consecutive eight-row blocks in the single-precision copy of `A` whose rows are
+/// all padded to `length` off-diagonal entries.
 #[derive(Debug, Clone, Copy)]
 struct Run {
     length: usize,
     blocks: usize,
 }
 
-/// One entry from each row of a block: `aᵢⱼ / aᵢᵢ` and the position of row j.
+/// One off-diagonal entry from each of eight rows that are relaxed together: `aᵢⱼ / aᵢᵢ`, and the
+/// index of unknown j in the sorted order.
 #[derive(Debug, Clone, Copy)]
 #[repr(C)]
 struct Slice {
@@ -48,8 +53,9 @@ struct Slice {
 const EMPTY: Slice = Slice { values: [0.0; LANES], positions: [0; LANES] };
 
 impl SlicedRows {
-    /// Builds the copy. Returns `None` if `A` has too many rows or a zero diagonal entry, or if the
-    /// copy would be mostly padding. O(nnz + n log n).
+    /// Builds a single-precision copy of `A`, laid out for SIMD sweeps. Returns `None` if `A` has
+    /// too many rows or a zero diagonal entry, or if the copy would be mostly padding. O(nnz + n
+    /// log n).
     pub fn new(matrix: &LiveMatrix) -> Option<Self> {
         let order = matrix.order();
         if order > MAX_ORDER {
@@ -138,7 +144,8 @@ impl SlicedRows {
     }
 }
 
-/// Reusable scratch buffers for computing a correction.
+/// Reusable single-precision buffers for the right-hand side and the solution of `A e = r`, where
+/// `e` corrects `x`.
 #[derive(Debug, Default)]
 pub(crate) struct CorrectionWorkspace {
     rhs: Vec<Lanes>,
@@ -148,11 +155,12 @@ pub(crate) struct CorrectionWorkspace {
 /// An iterative solve of `A e = r` for the correction `e`.
 pub(crate) struct SlicedCorrection<'a> {
     rows: &'a SlicedRows,
-    /// `rᵢ / aᵢᵢ` by position.
+    /// The right-hand side of `A e = r` divided by the diagonal, `rᵢ / aᵢᵢ`, with rows in sorted
+    /// order.
     rhs: &'a [Lanes],
-    /// `e` by position.
+    /// The current approximation of the correction `e` in `A e = r`, with rows in sorted order.
     solution: &'a mut [f32],
-    /// `‖r‖₂`.
+    /// `‖r‖₂` of the scaled residual that is the right-hand side of `A e = r`.
     pub norm: f64,
 }
 
@@ -221,7 +229,8 @@ impl<'a> SlicedCorrection<'a> {
         norm_from_squares(&square)
     }
 
-    /// Returns `e` in the original row order.
+    /// Returns the computed solution `e` of `A e = r`, in double precision and in the original row
+    /// order.
     pub fn solution(&self) -> impl Iterator<Item = f64> + '_ {
         self.rows.positions.iter().map(|position| f64::from(self.solution[usize::from(*position)]))
     }
@@ -244,15 +253,16 @@ fn norm_from_squares(squares: &Lanes) -> f64 {
 /// would not repay its cost.
 const INITIAL_BACKOFF: u32 = 2;
 
-/// The state of the single-precision copy of `A`.
+/// The single-precision copy of `A` for fast sweeps: either built, with a list of its outdated
+/// rows, or absent, with a countdown until it is built.
 #[derive(Debug, Clone)]
 pub(crate) enum SlicedCopy {
-    /// There is no copy. It is built once `countdown` more calls of `ensure_sliced_copy` have been
-    /// skipped.
+    /// There is no single-precision copy of `A`. It is built once `countdown` more calls of
+    /// `ensure_sliced_copy` have been skipped.
     Absent { countdown: u32 },
     Built {
         rows: Box<SlicedRows>,
-        /// Rows that have changed since the copy was last updated.
+        /// Rows of `A` that have changed since they were last written to the single-precision copy.
         changed: Vec<u32>,
     },
 }
@@ -260,7 +270,8 @@ pub(crate) enum SlicedCopy {
 impl SlicedCopy {
     pub const NONE: Self = Self::Absent { countdown: INITIAL_BACKOFF };
 
-    /// Marks a row of the copy as outdated. O(1).
+    /// Records that `row` of `A` has changed, so that the single-precision copy is refreshed before
+    /// its next use. O(1).
     pub fn row_changed(&mut self, row: usize) {
         match self {
             Self::Built { rows, changed } if changed.len() < rows.order() => {

@@ -140,7 +140,8 @@ impl LiveSystem {
     }
 }
 
-/// Raises `max` to `length`, or by one if the length is unknown.
+/// Updates `max`, a bound on the longest row or column of `A`, after an entry was inserted: raises
+/// it to the new `length`, or by one if that is unknown.
 fn raise_max_len(max: &mut usize, length: Option<usize>) {
     *max = length.map_or(*max + 1, |length| length.max(*max));
 }

@@ -12,7 +12,8 @@ use crate::live::system::matrix::LiveMatrix;
 /// asymmetric until it is reanalyzed.
 const MAX_PAIRS: usize = 1 << 16;
 
-/// The matrix properties, other than diagonal dominance, that method selection relies on.
+/// The matrix properties, other than diagonal dominance, that method selection relies on: symmetry,
+/// and zero or negative diagonal entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MatrixClass {
     pub is_symmetric: bool,
@@ -23,7 +24,8 @@ pub(crate) struct MatrixClass {
 }
 
 impl MatrixClass {
-    /// A sentinel that differs from the class of every matrix.
+    /// A placeholder that equals the properties of no real matrix, so storing it forces `A` to be
+    /// reanalyzed and a method to be chosen again.
     pub const UNSUITABLE: Self = Self {
         is_symmetric: false,
         has_zero_diagonal: false,
@@ -84,7 +86,8 @@ impl ClassTracker {
         }
     }
 
-    /// Records a change that has already been applied to `matrix`.
+    /// Updates the counts of zero and negative diagonal entries, or the set of asymmetric pairs,
+    /// for a change that has already been applied to `matrix`.
     pub fn entry_changed(&mut self, matrix: &LiveMatrix, change: &EntryChange) {
         let EntryChange { row, col, old, new, is_new: _ } = *change;
         if row == col {

@@ -31,7 +31,8 @@ use crate::types::outcome::{StopReason, Work};
 
 pub(crate) use selection::{AnalysisResult, AnalysisTask};
 
-/// The required and the desired residual norm for a run, with the context of the call.
+/// The residual norms that a warm-started solve must reach and should aim for, with the current
+/// system version and any pending background setup.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WarmGoal {
     /// The residual norm that settles the system: at most `tolerance · ‖b‖₂`.
@@ -49,7 +50,8 @@ pub(crate) struct WarmGoal {
 #[derive(Debug)]
 pub(crate) struct WarmMethod {
     choice: MethodChoice,
-    /// The matrix class that the candidates were chosen for.
+    /// The symmetry and diagonal signs that `A` had when the candidate methods were chosen. If they
+    /// change, `A` is reanalyzed.
     class: MatrixClass,
     /// Entries of `A` changed since the last analysis.
     changed_since_analysis: u64,
@@ -70,12 +72,14 @@ pub(crate) struct WarmMethod {
     iteration: u64,
     /// Iterations since the system was last updated or settled.
     recent_iterations: u64,
-    /// Why nothing is left to try until the next update.
+    /// The error that makes warm-started iteration unavailable until the next update, such as the
+    /// failure of its last candidate method.
     stop: Option<StrategyError>,
     cancel: CancelToken,
 }
 
-/// The parts of a cold solve that do not belong to its method.
+/// What a live solver takes over from a solve from scratch besides the method: `A` and `b`, the
+/// matrix analysis, and `x`.
 pub(crate) struct SystemParts {
     pub system: crate::sparse::system::LinearSystem,
     pub analysis: Analysis,
@@ -142,7 +146,8 @@ impl WarmMethod {
         }
     }
 
-    /// Permanently frees the setup and any run in progress.
+    /// Permanently frees the method's preconditioner or factor, and any iterative solve in
+    /// progress.
     pub fn release_workspace(&mut self) {
         self.abandon();
         self.partial_setup = None;
@@ -157,12 +162,13 @@ impl WarmMethod {
         self.iteration
     }
 
-    /// Makes the strategy unavailable until the next update.
+    /// Makes warm-started iteration unavailable until the next update, with `stop` as the reason.
     pub fn stop_with(&mut self, stop: StrategyError) {
         self.stop = Some(stop);
     }
 
-    /// Returns why the strategy is unavailable, if it has stopped.
+    /// Returns the error that has made warm-started iteration unavailable until the next update, if
+    /// any.
     pub fn stop(&self) -> Option<&StrategyError> {
         self.stop.as_ref()
     }
@@ -212,7 +218,7 @@ impl WarmMethod {
         self.run.as_ref().map_or(f64::INFINITY, IterationRun::norm)
     }
 
-    /// Abandons the current run and discards its progress.
+    /// Drops the iterative solve in progress, if any, without adopting its `x`.
     pub fn abandon(&mut self) {
         if self.run.take().is_some() {
             self.method.restart();
@@ -278,7 +284,8 @@ impl WarmMethod {
         }
     }
 
-    /// Refreshes a setup that is only a diagonal. O(changed entries).
+    /// Copies the changed diagonal entries of `A` into a method that stores only the diagonal, such
+    /// as Jacobi. O(changed entries).
     fn refresh_diagonal(&mut self, system: &LiveSystem, work: &mut Work) {
         let changed = std::mem::replace(&mut self.diagonals, DirtyDiagonal::empty());
         if changed.is_empty() || self.choice.candidate.has_long_setup() {
@@ -304,7 +311,8 @@ impl WarmMethod {
         self.staleness.should_rebuild(self.rebuild_work(problem), predicted)
     }
 
-    /// Returns the remaining work of the setup.
+    /// Returns the predicted work of finishing or rebuilding the method's preconditioner or
+    /// factorization.
     fn setup_work(&self, problem: &Problem) -> Work {
         match &self.partial_setup {
             Some((method, _)) => method.next_work(problem),
@@ -313,7 +321,8 @@ impl WarmMethod {
         }
     }
 
-    /// Returns the work of rebuilding the current setup.
+    /// Returns the predicted work of recomputing the method's preconditioner or factorization for
+    /// the current `A`.
     fn rebuild_work(&self, problem: &Problem) -> Work {
         match &self.method {
             Method::Direct(direct) => direct.refactorization_work(problem),
@@ -337,7 +346,8 @@ impl WarmMethod {
         }
     }
 
-    /// Returns the additional memory that the next setup step needs, in bytes.
+    /// Returns the additional memory that the next stage of building the method's preconditioner or
+    /// factorization needs, in bytes.
     pub fn next_step_bytes(&self, system: &LiveSystem) -> u64 {
         let limits = (&self.choice.options, &self.cancel);
         let problem = problem(system, system.rhs(), 1.0, limits, 0);
@@ -400,7 +410,8 @@ impl WarmMethod {
         (WorkReport { work, end }, last_outcome)
     }
 
-    /// Returns whether the current run should be ended so that a setup can run.
+    /// Returns whether the iterative solve in progress should end so that its stale preconditioner
+    /// or factor can be rebuilt.
     fn should_interrupt_for_setup(&self, system: &LiveSystem, goal: WarmGoal) -> bool {
         let limits = (&self.choice.options, &self.cancel);
         let problem = problem(system, system.rhs(), goal.target, limits, self.iteration);
@@ -444,7 +455,8 @@ impl WarmMethod {
         None
     }
 
-    /// Discards the setup, so that the next step rebuilds it in the foreground.
+    /// Discards the method's preconditioner or factor, so that the next step rebuilds it in the
+    /// foreground.
     fn rebuild(&mut self) {
         self.partial_setup = None;
         self.method = self.fresh_method();
@@ -456,7 +468,8 @@ impl WarmMethod {
         self.method.reuse_ordering().unwrap_or_else(|| self.choice.new_method())
     }
 
-    /// Abandons the current run, discards the setup and clears any failure.
+    /// Abandons the iterative solve in progress, discards the method's preconditioner or factor,
+    /// and clears any failure.
     pub fn reset(&mut self) {
         self.abandon();
         self.rebuild();
@@ -464,8 +477,8 @@ impl WarmMethod {
         self.recent_iterations = 0;
     }
 
-    /// Performs one setup stage or one iteration, or ends the run. Returns `None` if work should
-    /// continue.
+    /// Advances the warm-started method by one setup stage or one iteration, or ends its run if it
+    /// has converged or failed. Returns `None` if work should continue.
     fn step(
         &mut self,
         system: &mut LiveSystem,

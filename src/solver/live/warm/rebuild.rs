@@ -37,8 +37,8 @@ impl WarmMethod {
             && fits()
     }
 
-    /// Detaches the next stage of the setup, to run on a snapshot. Check
-    /// [`can_detach`](Self::can_detach) first.
+    /// Returns the next stage of building the method's preconditioner or factor, as a background
+    /// task on a copy of the system. Check [`can_detach`](Self::can_detach) first.
     pub fn detach(&mut self, system: &LiveSystem, version: u64) -> MethodSetupTask {
         let (method, snapshot) = self.partial_setup.take().unwrap_or_else(|| {
             let mut method = self.fresh_method();

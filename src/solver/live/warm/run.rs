@@ -16,19 +16,22 @@ use crate::sparse::iterate::{Iterate, Problem};
 use crate::types::options::MethodName;
 use crate::types::outcome::{StopReason, Work};
 
-/// A run in progress. Takes 24 bytes per row, plus the changes of `A` that its [`StartSnapshot`]
+/// An iterative solve in progress, warm-started from the current `x`, for `A` and `b` as they were
+/// when it began. Takes 24 bytes per row, plus the changes of `A` that its [`StartSnapshot`]
 /// records.
 #[derive(Debug)]
 pub(crate) struct IterationRun {
     state: RunProgress,
     start: StartSnapshot,
     norm_at_start: f64,
-    /// The target residual norm at the start of the run.
+    /// The residual norm that the iterative solve aimed for when it began, before any later
+    /// updates.
     target: f64,
     has_changed: bool,
 }
 
-/// The part of a run that changes with each iteration.
+/// The changing state of an iterative solve: its own `x` and residual, its convergence monitor and
+/// its iteration count.
 #[derive(Debug)]
 pub(crate) struct RunProgress {
     pub iterate: Iterate,
@@ -36,7 +39,8 @@ pub(crate) struct RunProgress {
     iterations: u64,
 }
 
-/// The result of a run.
+/// What a warm-started iterative solve achieved: the residual norm before and after, its
+/// iterations, and whether its `x` was adopted.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RunOutcome {
     /// The measured `‖b − A x‖₂` after the run.
@@ -46,9 +50,10 @@ pub(crate) struct RunOutcome {
     /// The factor by which the method's own residual fell, for the system at the start of the run.
     pub reduction: f64,
     pub iterations: u64,
-    /// Whether the system changed during the run.
+    /// Whether an update changed `A` or `b` while the iterative solve was running.
     pub has_changed: bool,
-    /// Whether the run's `x` was adopted.
+    /// Whether the iterative solve's result replaced `x`, because it has a smaller residual or is
+    /// refined to working precision.
     pub is_better: bool,
     /// Whether the run's `x` was refined to working precision for the current system.
     pub is_refined: bool,
@@ -58,8 +63,8 @@ pub(crate) struct RunOutcome {
 }
 
 impl RunOutcome {
-    /// Combines this outcome with an earlier one from the same call. If this run's `x` was not
-    /// adopted, the earlier outcome still applies.
+    /// Merges the outcomes of two consecutive iterative solves. If this one's `x` was not adopted,
+    /// the `earlier` outcome still applies, with the new residual norm.
     pub fn combine(self, earlier: Option<Self>) -> Self {
         match earlier {
             Some(earlier) if !self.is_better => Self { norm: self.norm, ..earlier },
@@ -69,7 +74,7 @@ impl RunOutcome {
 }
 
 impl IterationRun {
-    /// Starts a run from the current `x` and its tracked residual. O(n).
+    /// Starts an iterative solve from copies of the current `x` and its tracked residual. O(n).
     pub fn begin(
         system: &LiveSystem,
         goal: WarmGoal,
@@ -122,7 +127,8 @@ impl IterationRun {
         (self.state.iterations, (self.norm_at_start / self.state.iterate.norm).ln())
     }
 
-    /// Returns the system that the run solves, and its iteration state.
+    /// Returns `A` and `b` as they were when this iterative solve began, and its mutable iteration
+    /// state.
     pub fn parts(&mut self, system: &LiveSystem) -> (&StartSnapshot, &mut RunProgress) {
         self.start.sync_after_merge(system);
         (&self.start, &mut self.state)

@@ -23,7 +23,8 @@ use crate::types::outcome::{MethodError, Preparation, Work};
 const ANALYSIS_ROW_BYTES: u64 = 24;
 const ANALYSIS_ENTRY_BYTES: u64 = 4;
 
-/// A matrix analysis to run in the background.
+/// A background job that analyzes a copy of the updated `A` to choose the solver methods that suit
+/// it.
 #[derive(Debug)]
 pub(crate) struct AnalysisTask {
     snapshot: Snapshot,
@@ -45,17 +46,17 @@ impl AnalysisTask {
         AnalysisResult::new(self.snapshot.rows(), &self.options)
     }
 
-    /// Returns the version of the snapshot.
+    /// Returns the version of the system that was copied for this matrix analysis.
     pub fn version(&self) -> u64 {
         self.snapshot.version()
     }
 
-    /// Returns the predicted work.
+    /// Returns the predicted work of the matrix analysis: a fixed number of passes over `A`.
     pub fn work(&self) -> Work {
         analysis_work(self.snapshot.rows().values.len() as u64)
     }
 
-    /// Returns the peak memory in bytes, including the snapshot.
+    /// Returns the peak memory of the matrix analysis in bytes, including its copy of the system.
     pub fn peak_bytes(&self) -> u64 {
         let rows = self.snapshot.rows();
         self.snapshot.memory_bytes() + analysis_bytes(rows.count(), rows.values.len())
@@ -76,7 +77,8 @@ impl AnalysisResult {
         size_of::<Self>() as u64
     }
 
-    /// Returns the work that the analysis did.
+    /// Returns the work that analyzing the matrix took, counted as a fixed number of passes over
+    /// `A`.
     pub fn work(&self) -> Work {
         self.work
     }
@@ -103,12 +105,13 @@ impl WarmMethod {
         goal.pending == Some(SetupKind::Analysis) && class.lacks_properties_of(self.class)
     }
 
-    /// Returns the predicted work of an analysis.
+    /// Returns the predicted work of reanalyzing `A` to choose a solver method.
     pub(super) fn analysis_work(system: &LiveSystem) -> Work {
         analysis_work(system.matrix().nonzeros() as u64)
     }
 
-    /// Returns whether an analysis is needed and can run in the background.
+    /// Returns whether `A` must be reanalyzed to choose a method, and that can run in the
+    /// background within the memory limit.
     pub fn can_detach_analysis(
         &self,
         system: &LiveSystem,
@@ -123,7 +126,8 @@ impl WarmMethod {
                 <= self.choice.options.max_memory_bytes
     }
 
-    /// Returns an analysis task with a snapshot of the system.
+    /// Copies the system into a task that reanalyzes `A` in the background to choose a solver
+    /// method.
     pub fn detach_analysis(&self, system: &LiveSystem, version: u64) -> AnalysisTask {
         AnalysisTask {
             snapshot: system.snapshot(version),
@@ -167,12 +171,14 @@ impl WarmMethod {
         (prepared(description, work), outcome)
     }
 
-    /// Records that the background analysis will never complete.
+    /// Records that the background analysis of `A` will never complete, so that the next one runs
+    /// in the foreground.
     pub fn on_analysis_lost(&mut self) {
         self.analyze_in_foreground = true;
     }
 
-    /// Reanalyzes the matrix in the foreground. O(nnz).
+    /// Analyzes the current `A` in the foreground, and switches to the solver method that suits it
+    /// best. O(nnz).
     pub(super) fn reanalyze(
         &mut self,
         system: &LiveSystem,

@@ -10,18 +10,19 @@ use crate::types::outcome::Work;
 /// The weight of the latest run in the moving average of the convergence rate.
 const SMOOTHING: f64 = 0.3;
 
-/// The convergence rate of a method, and the work lost to its stale setup.
+/// Tracks a method's convergence rate and the work lost because its preconditioner or factor is for
+/// an older `A`, to decide when a rebuild pays off.
 #[derive(Debug, Clone)]
 pub(crate) struct Staleness {
     /// The convergence rate, as `−ln` of the residual reduction factor per iteration: recently, and
     /// with a fresh setup.
     rate: f64,
     fresh_rate: Option<f64>,
-    /// Whether no run has measured the rate of the new setup yet. Never set for a factor, whose
-    /// rate is known.
+    /// Whether no solve has yet measured the convergence rate with the rebuilt preconditioner.
+    /// Never set for a factor, whose rate is known.
     is_untried: bool,
     is_factor: bool,
-    /// Entries of `A` changed since the setup.
+    /// Entries of `A` changed since the method's preconditioner or factor was built.
     changed: u64,
     /// Entries of `A` changed since the snapshot of the background setup.
     changed_since_snapshot: u64,
@@ -37,7 +38,8 @@ pub(crate) struct Staleness {
 const MIN_RATE_ITERATIONS: u64 = 8;
 
 impl Staleness {
-    /// Estimates the rate from a cold solve that reached `tolerance` in `iterations` iterations.
+    /// Estimates a method's convergence rate from a solve from scratch that reached `tolerance` in
+    /// `iterations` iterations.
     pub fn after_solve(candidate: &Candidate, iterations: u64, tolerance: f64) -> Self {
         let mut staleness = Self::new(candidate);
         if candidate.method != MethodName::Direct && iterations > 0 {
@@ -48,7 +50,7 @@ impl Staleness {
         staleness
     }
 
-    /// Assumes a default rate for a method that has not run yet.
+    /// Starts tracking a method that has not run yet, with a default convergence rate for its kind.
     pub fn new(candidate: &Candidate) -> Self {
         let rate = match candidate.method {
             MethodName::Direct | MethodName::Hybrid => 25.0,
@@ -74,7 +76,7 @@ impl Staleness {
         self.changed_since_snapshot += 1;
     }
 
-    /// Records the work of one stage of a setup.
+    /// Adds `work` to the cost of the preconditioner or factor that is being built in stages.
     pub fn record_setup(&mut self, work: Work) {
         self.partial_setup += work;
     }
@@ -90,7 +92,8 @@ impl Staleness {
         self.wasted = 0;
     }
 
-    /// Records that a snapshot was taken for a background setup.
+    /// Restarts the count of changed entries when `A` is copied for a background rebuild of the
+    /// preconditioner or factor.
     pub fn on_snapshot(&mut self) {
         self.changed_since_snapshot = 0;
     }
@@ -145,12 +148,12 @@ impl Staleness {
         self.step
     }
 
-    /// Returns the work of the last setup.
+    /// Returns the total work that building the method's last preconditioner or factor took.
     pub fn setup(&self) -> Work {
         self.setup
     }
 
-    /// Returns whether `A` has changed since the setup.
+    /// Returns whether `A` has changed since the method's preconditioner or factor was built.
     pub fn is_stale(&self) -> bool {
         self.changed > 0
     }

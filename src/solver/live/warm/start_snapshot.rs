@@ -11,13 +11,15 @@ use crate::live::system::{EntryChange, LiveSystem};
 use crate::sparse::iterate::EntryDifference;
 use crate::sparse::kernel;
 
-/// The snapshot tracks up to n changed entries of `A`, but at least this many.
+/// An iterative solve remembers the original values of up to n entries of `A` that change while it
+/// runs, but at least this many.
 const MIN_TRACKED_ENTRIES: usize = 1_024;
 
 /// A factor that covers the rounding error of computing a norm.
 const ROUND_UP: f64 = 1.0 + 1e-9;
 
-/// Bytes per tracked entry, including its map record and its correction.
+/// The memory for remembering the original value of one changed entry of `A`, in bytes, including
+/// its map record and its correction.
 const ENTRY_BYTES: usize = 72;
 
 /// An earlier version of the system: a copy of `b`, and the original values of the entries of `A`
@@ -26,23 +28,28 @@ const ENTRY_BYTES: usize = 72;
 pub(crate) struct StartSnapshot {
     version: u64,
     rhs: Vec<f64>,
-    /// The residual norm that is certain to meet the tolerance of this version.
+    /// The residual norm that is certain to meet the tolerance for the system as it was when the
+    /// iterative solve began.
     threshold: f64,
-    /// The entries of `A` that have changed since. `None` once there are more than `max_entries`.
+    /// The original values of the entries of `A` that have changed since the iterative solve began.
+    /// `None` once there are more than `max_entries`.
     entries: Option<BTreeMap<(u32, u32), ChangedEntry>>,
     max_entries: usize,
-    /// The differences to add to the compressed rows to obtain this version of `A`.
+    /// The differences to add to the current compressed rows to obtain `A` as it was when the
+    /// iterative solve began.
     corrections: Vec<EntryDifference>,
     /// The number of entries in the compressed rows, used to detect a merge.
     stored: usize,
 }
 
-/// An entry of `A` that has changed.
+/// The original value of an entry of `A` that changed during an iterative solve, which lets the
+/// solve continue on the matrix that it started with.
 #[derive(Debug)]
 struct ChangedEntry {
-    /// The value at the start of the run.
+    /// The value that this entry of `A` had when the iterative solve began.
     original: f64,
-    /// The index in `corrections`.
+    /// The index in `corrections` of the difference that restores this matrix entry's original
+    /// value.
     index: usize,
     /// Whether the entry is in the compressed rows. An overlay entry needs no correction, because
     /// methods do not see it.
@@ -50,7 +57,8 @@ struct ChangedEntry {
 }
 
 impl StartSnapshot {
-    /// Captures the current system, whose overlay must be empty. O(n).
+    /// Saves `b` and starts recording changes of `A`, so that an iterative solve can keep working
+    /// on this version of the system. The overlay must be empty. O(n).
     pub fn new(system: &LiveSystem, version: u64, threshold: f64) -> Self {
         assert!(
             system.matrix().overlay_len() == 0,
@@ -67,7 +75,7 @@ impl StartSnapshot {
         }
     }
 
-    /// Returns `b` of this version.
+    /// Returns `b` as it was when the iterative solve began.
     pub fn rhs(&self) -> &[f64] {
         &self.rhs
     }
@@ -79,7 +87,8 @@ impl StartSnapshot {
         &self.corrections
     }
 
-    /// Records a change of `A`. O(log(tracked entries)).
+    /// Records a change to an entry of `A`, with the difference that restores its value from the
+    /// start of the iterative solve. O(log(tracked entries)).
     pub fn entry_changed(&mut self, change: &EntryChange) {
         let EntryChange { row, col, old, new, is_new } = *change;
         let Some(entries) = &mut self.entries else { return };

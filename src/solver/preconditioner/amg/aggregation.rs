@@ -25,10 +25,12 @@ pub(super) fn thresholds(matrix: &LevelMatrix, absolute: f32, relative: f32) -> 
     (0..matrix.rows()).map(|row| absolute.max(relative * largest(row))).collect()
 }
 
-/// A partition of a subset of the rows into aggregates.
+/// The grouping of a multigrid level's rows into aggregates, each of which becomes one unknown of
+/// the next coarser level. Some rows may belong to none.
 #[derive(Debug)]
 pub(super) struct Aggregates {
-    /// The aggregate of each row, or [`NONE`].
+    /// For each row, the index of its aggregate (its unknown on the next coarser multigrid level),
+    /// or [`NONE`] if it has none.
     pub by_row: Vec<u32>,
     pub count: usize,
 }

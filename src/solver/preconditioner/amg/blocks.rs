@@ -8,10 +8,12 @@ use super::error::AmgError;
 use crate::sparse::parallel;
 use crate::sparse::parallel::prelude::*;
 
-/// Number of rows per block.
+/// Number of consecutive rows of a sparse matrix that one thread computes and allocates as a unit
+/// during the multigrid setup.
 const BLOCK_ROWS: usize = 1_024;
 
-/// Number of blocks computed per memory reservation.
+/// Number of blocks of matrix rows that the multigrid setup computes in parallel after each
+/// reservation from its memory budget.
 const BATCH_BLOCKS: usize = 4;
 
 /// Sentinel for a missing column, row or aggregate.
@@ -20,7 +22,7 @@ pub(super) const NONE: u32 = u32::MAX;
 /// Consecutive rows of a sparse matrix in CSR form. The columns of a row are in insertion order.
 #[derive(Debug)]
 pub(super) struct Block<T> {
-    /// Row pointers; one more than there are rows.
+    /// Offset at which each row begins in `cols` and `values`, followed by the end of the last row.
     pub pointers: Vec<u32>,
     pub cols: Vec<u32>,
     pub values: Vec<T>,
@@ -39,7 +41,8 @@ struct Marker {
     index: u32,
 }
 
-/// Per-thread scratch buffers for computing blocks.
+/// One thread's scratch buffers for accumulating a block of sparse matrix rows, which is then
+/// copied out at its exact size.
 struct Workspace<T> {
     markers: Vec<Marker>,
     cols: Vec<u32>,
@@ -58,7 +61,8 @@ pub(super) struct RowAccumulator<'a, T> {
 }
 
 impl<T: Copy + std::ops::AddAssign> RowAccumulator<'_, T> {
-    /// Adds `value` to column `col` of the current row.
+    /// Adds `value` to column `col` of the sparse row being accumulated, creating the entry if it
+    /// is new.
     #[inline(always)]
     pub fn add(&mut self, col: u32, value: T) {
         let marker = &mut self.markers[col as usize];
@@ -173,7 +177,8 @@ impl<T: Copy + Default + std::ops::AddAssign> Workspace<T> {
         Self { markers: vec![Marker { row: NONE, index: 0 }; cols], cols: vec![], values: vec![] }
     }
 
-    /// Computes the rows in `range`. `bounds` holds the maximum number of entries of each row.
+    /// Builds the rows in `range` of a sparse matrix as one CSR block, calling `add_row` for each.
+    /// `bounds` holds the maximum number of entries of each row.
     fn compute(
         &mut self,
         range: Range<usize>,
@@ -198,7 +203,8 @@ impl<T: Copy + Default + std::ops::AddAssign> Workspace<T> {
         Block { pointers, cols: self.cols[..end].to_vec(), values: self.values[..end].to_vec() }
     }
 
-    /// Grows the buffers to hold `needed` entries, but never beyond `max_entries`.
+    /// Grows the scratch buffers for column indices and values to hold `needed` matrix entries, but
+    /// never beyond `max_entries`.
     #[inline(always)]
     fn reserve(&mut self, needed: usize, max_entries: usize) {
         if self.cols.len() < needed {

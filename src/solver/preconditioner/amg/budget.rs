@@ -4,7 +4,8 @@
 use super::error::AmgError;
 use crate::types::cancel::CancelToken;
 
-/// The current and peak memory use of a setup, and its limit.
+/// Counts the current and peak bytes used to build a multigrid hierarchy, and rejects reservations
+/// beyond the limit or after cancellation.
 #[derive(Debug, Clone)]
 pub(super) struct MemoryBudget {
     used_bytes: u64,

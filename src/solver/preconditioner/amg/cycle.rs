@@ -5,7 +5,8 @@ use super::level_matrix::{LevelMatrix, SparseRows};
 use super::prolongation::Transfer;
 use crate::sparse::kernel::prefetch;
 
-/// Prefetch distance in matrix entries; see `kernel::prefetch_entries`.
+/// How many matrix entries ahead of the current row the multigrid kernels prefetch into the CPU
+/// cache; see `kernel::prefetch_entries`.
 const PREFETCH_DISTANCE: usize = 256;
 
 /// Values of smaller magnitude are flushed to zero. They are negligible, and subnormal f32
@@ -125,7 +126,8 @@ fn cold_zero() -> f32 {
 }
 
 impl SparseRows {
-    /// Returns the entry range of row `i`, and prefetches the entries ahead of it in `DIRECTION`.
+    /// Returns the start and end offsets of row `i` in the CSR arrays, and prefetches the entries
+    /// ahead of it in `DIRECTION`.
     ///
     /// # Safety
     /// Row `i` must exist.
@@ -141,6 +143,9 @@ impl SparseRows {
         (start, end)
     }
 
+    /// Returns the column index of the `k`th stored entry of the sparse matrix, without a bounds
+    /// check.
+    ///
     /// # Safety
     /// Entry `k` must exist.
     #[inline(always)]
@@ -149,6 +154,8 @@ impl SparseRows {
         unsafe { *self.cols.get_unchecked(k) as usize }
     }
 
+    /// Returns the value of the `k`th stored entry of the sparse matrix, without a bounds check.
+    ///
     /// # Safety
     /// Entry `k` must exist.
     #[inline(always)]
@@ -157,7 +164,8 @@ impl SparseRows {
         unsafe { *self.values.get_unchecked(k) }
     }
 
-    /// Returns `Σ tᵢⱼ xⱼ` over the entries `start..end`, summed in two lanes.
+    /// Returns the dot product of `x` with the stored entries `start..end` of a sparse row,
+    /// `Σ tᵢⱼ xⱼ`, summed in two lanes.
     ///
     /// # Safety
     /// The entries must exist, and their columns must be less than `x.len()`.

@@ -23,31 +23,34 @@ use crate::types::outcome::Work;
 /// the entries more uniform.
 const STRENGTH_THRESHOLD: f32 = 0.08;
 
-/// Strength threshold for symmetric matrices, as a fraction of the row's largest off-diagonal
-/// entry.
+/// In a symmetric matrix, an entry must exceed this fraction of its row's largest off-diagonal
+/// magnitude to be a strong connection, along which multigrid groups unknowns.
 const RELATIVE_THRESHOLD: f32 = 0.25;
-/// Strength threshold for nonsymmetric matrices, as a fraction of the row's largest off-diagonal
-/// entry.
+/// In a nonsymmetric matrix, an entry must exceed this fraction of its row's largest off-diagonal
+/// magnitude to be a strong connection, along which multigrid groups unknowns.
 const RELATIVE_THRESHOLD_GENERAL: f32 = 0.05;
 
-/// Absolute strength threshold for nonsymmetric matrices. It is lower so that couplings weakened by
-/// convection remain strong.
+/// Magnitude, relative to the unit diagonal, that an entry of a nonsymmetric matrix must exceed to
+/// be a strong connection on multigrid level 0. It is lower than for symmetric ones so that
+/// couplings weakened by convection remain strong.
 const STRENGTH_THRESHOLD_GENERAL: f32 = 0.04;
 
-/// Largest level, in rows, that is factorized instead of coarsened.
+/// A multigrid level with at most this many rows becomes the coarsest: it is factorized as a dense
+/// matrix instead of coarsened.
 const MAX_DENSE_ROWS: usize = 256;
 
-/// Limit on the total entries of all levels, as a multiple of the entries of `A`.
+/// Limit on the total matrix entries of all multigrid levels, as a multiple of the entries of `A`.
+/// Beyond it, the setup fails.
 const MAX_OPERATOR_COMPLEXITY: u64 = 3;
 
-/// Approximate duration of a setup, in matrix-vector products.
+/// Approximate time to build a multigrid hierarchy, in matrix-vector products.
 const SETUP_PASSES: u64 = 80;
 
-/// The dimensions of one level.
+/// The numbers of rows and stored entries of the matrix on one multigrid level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LevelSize {
     pub rows: usize,
-    /// Number of entries, including the diagonal.
+    /// Number of entries in the matrix of one multigrid level, including the diagonal.
     pub entries: usize,
 }
 
@@ -57,10 +60,11 @@ pub struct LevelSize {
 /// symmetric if `A` is. The same `A` and `r` always give a bit-identical result.
 #[derive(Debug)]
 pub struct Hierarchy {
-    /// `diag(A)^(−1/2)`, length n.
+    /// The factors `1 / √aᵢᵢ`, one per row, that scale `A` symmetrically to a unit diagonal.
     scale: Vec<f64>,
     levels: Vec<Level>,
-    /// Scratch vector with the length of the finest level.
+    /// Scratch vector for each level's residual during a multigrid V-cycle, with the length of the
+    /// finest level.
     residual: Vec<f32>,
     /// Factorization of the coarsest level. `None` if the last of `levels` is solved by smoothing
     /// alone.
@@ -92,7 +96,8 @@ struct Transfers {
 }
 
 impl Hierarchy {
-    /// Calls [`build_cancellable`](Self::build_cancellable) without cancellation.
+    /// Builds the multigrid hierarchy for `A`, like [`build_cancellable`](Self::build_cancellable)
+    /// but without cancellation.
     #[cfg(test)]
     pub fn build(
         rows: Rows<'_>,
@@ -222,7 +227,8 @@ impl Hierarchy {
         nonzeros.saturating_mul(26).saturating_add(1 << 20)
     }
 
-    /// Returns the predicted work of the setup.
+    /// Returns the predicted cost of building a multigrid hierarchy for a matrix with `nonzeros`
+    /// entries.
     pub fn build_work(nonzeros: u64) -> Work {
         let nonzeros = nonzeros.saturating_mul(SETUP_PASSES);
         Work { nonzeros, flops: 2 * nonzeros }
@@ -299,7 +305,7 @@ impl Hierarchy {
         }
     }
 
-    /// Returns the size of each level, starting with `A`.
+    /// Returns the numbers of rows and entries of each multigrid level, from `A` to the coarsest.
     pub fn level_sizes(&self) -> &[LevelSize] {
         &self.level_sizes
     }
@@ -310,7 +316,8 @@ impl Hierarchy {
         entries as f64 / self.level_sizes[0].entries as f64
     }
 
-    /// Returns the work of one call to [`apply`](Self::apply).
+    /// Returns the cost, in entries accessed and flops, of one multigrid V-cycle, as run by
+    /// [`apply`](Self::apply).
     pub fn apply_work(&self) -> Work {
         let level = |level: &Level| {
             let transfers = level.transfers.as_ref();
@@ -325,7 +332,7 @@ impl Hierarchy {
         self.memory_bytes
     }
 
-    /// Returns the peak memory use of the setup.
+    /// Returns the most bytes that were reserved at once while the multigrid hierarchy was built.
     #[cfg(test)]
     pub fn peak_bytes(&self) -> u64 {
         self.peak_bytes
@@ -346,7 +353,8 @@ impl Level {
 }
 
 impl Transfers {
-    /// Returns the number of transfer entries that one cycle reads.
+    /// Returns the total entries of a level's prolongation and restriction matrices, which one
+    /// multigrid V-cycle reads.
     fn entries(&self) -> usize {
         let restriction = self.restriction.as_ref().unwrap_or(&self.prolongation);
         self.prolongation.rows.cols.len() + restriction.rows.cols.len()

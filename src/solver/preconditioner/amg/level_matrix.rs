@@ -21,14 +21,16 @@ pub enum Symmetry {
 /// iterations.
 const SHRINK_FACTOR: f64 = 1.0 - 1.0 / 4_194_304.0;
 
-/// Scaled entries below this magnitude are dropped, because the product of two would underflow f32.
+/// After a multigrid matrix is scaled to a unit diagonal, entries below this magnitude are dropped,
+/// because the product of two would underflow f32.
 const DROP_THRESHOLD: f64 = 1e-18;
 
-/// Largest scaled entry of a general matrix, chosen so that the product of two does not overflow
-/// f32.
+/// Largest magnitude that multigrid accepts in a nonsymmetric matrix scaled to a unit diagonal,
+/// chosen so that the product of two entries does not overflow f32.
 const MAX_GENERAL_ENTRY: f64 = 1e18;
 
-/// Largest scaled entry of a positive definite matrix, with a margin for rounding.
+/// Largest off-diagonal magnitude that a positive definite matrix can have once scaled to a unit
+/// diagonal: 1, with a margin for rounding.
 const MAX_DEFINITE_ENTRY: f64 = 1.0 + 1e-12;
 
 /// Largest fraction of the total off-diagonal magnitude that may come from positive entries. Beyond
@@ -245,7 +247,8 @@ impl LevelMatrix {
         self.upper.end_row();
     }
 
-    /// Returns the transpose.
+    /// Returns a transposed copy of this multigrid level's matrix, and reserves its memory in
+    /// `budget`.
     ///
     /// # Errors
     /// Returns [`AmgError::OutOfMemoryBudget`] if the copy does not fit.
@@ -259,7 +262,8 @@ impl LevelMatrix {
         self.lower.pointers.len() - 1
     }
 
-    /// Returns the number of entries, including the diagonal.
+    /// Returns the number of entries in this multigrid level's matrix, including the implicit unit
+    /// diagonal.
     pub fn entries(&self) -> usize {
         self.rows() + self.lower.cols.len() + self.upper.cols.len()
     }

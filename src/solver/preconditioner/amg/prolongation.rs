@@ -8,7 +8,8 @@ use super::error::AmgError;
 use super::level_matrix::{LevelMatrix, SparseRows};
 use crate::sparse::huge_pages;
 
-/// Jacobi damping factor, before division by the spectral radius.
+/// Damping factor of the Jacobi step that smooths the multigrid prolongator, before division by the
+/// spectral radius.
 const DAMPING: f64 = 4.0 / 3.0;
 
 /// Lower bound on the filtered diagonal that a row's smoothing divides by. Rows with many weak
@@ -21,7 +22,8 @@ const MIN_FILTERED_DIAGONAL: f64 = 0.3;
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
     pub rows: SparseRows,
-    /// Number of rows of the fine level.
+    /// Number of unknowns on the finer of the two multigrid levels that this transfer operator
+    /// connects.
     pub fine_rows: usize,
 }
 
@@ -36,12 +38,13 @@ struct TentativeProlongator {
 }
 
 impl Transfer {
-    /// Converts `P` from storage by rows to storage by columns.
+    /// Converts the multigrid transfer matrix `P` from storage by rows to storage by columns.
     pub fn from_rows(by_rows: &SparseRows, coarse_rows: usize) -> Self {
         Self { rows: by_rows.transposed(coarse_rows), fine_rows: by_rows.row_count() }
     }
 
-    /// Multiplies column `j` of `P` by `scale[j]`.
+    /// Multiplies column `j` of the multigrid transfer matrix `P` by `scale[j]`, to match the
+    /// scaling of the coarse level.
     pub fn scale_columns(&mut self, scale: &[f64]) {
         for (j, scale) in scale.iter().enumerate() {
             let range = self.rows.pointers[j] as usize..self.rows.pointers[j + 1] as usize;
@@ -153,7 +156,8 @@ impl TentativeProlongator {
 /// `Tᵢ − factor (diagonal Tᵢ + Σ aᵢⱼ Tⱼ)`, summed over the strong entries `aᵢⱼ`.
 #[derive(Debug, Clone, Copy)]
 struct RowSmoothing {
-    /// The filtered diagonal entry, which includes the lumped weak entries.
+    /// The row's diagonal entry after its weak off-diagonal entries have been added (lumped) to it,
+    /// for smoothing the multigrid prolongator.
     diagonal: f64,
     factor: f64,
 }

@@ -7,7 +7,8 @@ pub(crate) fn to_u32(value: f64) -> u32 {
     (value.to_bits() >> 32) as u32
 }
 
-/// Expands a 32-bit truncated value. For a normal number, the relative error is less than 10⁻⁶.
+/// Rebuilds an `f64` from its upper 32 bits. For a normal number, the relative error is less than
+/// 10⁻⁶.
 #[inline(always)]
 pub(crate) fn from_u32(bits: u32) -> f64 {
     f64::from_bits(u64::from(bits) << 32)
@@ -18,7 +19,8 @@ pub(crate) fn to_u16(value: f64) -> u16 {
     (value.to_bits() >> 48) as u16
 }
 
-/// Expands a 16-bit truncated value. For a normal number, the relative error is less than 1/16.
+/// Rebuilds an `f64` from its upper 16 bits. For a normal number, the relative error is less than
+/// 1/16.
 #[inline(always)]
 pub(crate) fn from_u16(bits: u16) -> f64 {
     f64::from_bits(u64::from(bits) << 48)
