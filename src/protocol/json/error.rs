@@ -19,7 +19,8 @@ pub struct SyntaxError {
 /// A well-formed value that is invalid for its field. It is reported as "expected …, found …".
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldError {
-    /// JSON pointer (RFC 6901) to the value; empty for the whole document.
+    /// Location of the invalid value: a JSON pointer (RFC 6901) into the document, empty for the
+    /// whole document, or `?name` for a query parameter.
     pub pointer: String,
     pub expected: String,
     pub found: String,

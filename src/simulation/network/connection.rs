@@ -108,7 +108,8 @@ impl Pipe {
 }
 
 impl Socket {
-    /// Connects two nodes and returns both ends.
+    /// Creates a byte-stream connection between two nodes on the simulated network, and returns its
+    /// two sockets in the order of `nodes`.
     pub fn pair(network: &Network, nodes: [NodeId; 2]) -> [Self; 2] {
         let mut state = network.state();
         state.connection_count += 1;

@@ -43,10 +43,12 @@ pub(super) struct FullSolve {
 }
 
 impl FullSolve {
-    /// Solves the system within the budget.
+    /// Solves for all of `x`, stopping early if `budget` runs out of work or time. `x` is then the
+    /// unfinished iterate, and `outcome` says why.
     ///
     /// # Errors
-    /// Fails if the method cannot start or the solve stops without a solution.
+    /// Fails if the method cannot start, or stops for a reason other than the precision limit, such
+    /// as breakdown or divergence.
     pub fn new(
         system: LinearSystem,
         options: &EntryOptions,

@@ -196,8 +196,9 @@ impl<'a> SlicedCorrection<'a> {
         self.sweep_with(|_| {})
     }
 
-    /// Runs one [sweep](Self::sweep), calling `per_slice` with the index of each slice. There are
-    /// about nnz / 8 slices.
+    /// Runs one Gauss-Seidel [sweep](Self::sweep) and returns its residual norm. Calls `per_slice`
+    /// with a running index before each slice (one off-diagonal entry from each of eight rows), so
+    /// that the caller can interleave prefetches.
     pub fn sweep_with(&mut self, per_slice: impl Fn(usize)) -> f64 {
         let Self { rows, rhs, solution, .. } = self;
         assert!(solution.len() == LANES * rhs.len() && rhs.len() == rows.diagonals.len());
