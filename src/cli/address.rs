@@ -8,8 +8,10 @@ pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
         let all: Vec<SocketAddr> = addresses.by_ref().collect();
         all.iter().find(|address| address.is_ipv4()).or(all.first()).copied()
     });
-    resolved
-        .ok_or_else(|| "expected HOST:PORT, such as 127.0.0.1:3001 or localhost:3001".to_owned())
+    resolved.ok_or_else(|| {
+        "expected HOST:PORT, such as 127.0.0.1:3001 or localhost:3001, with a host that resolves"
+            .to_owned()
+    })
 }
 
 /// Parses an address that other nodes can connect to: not a wildcard, not multicast, and not port

@@ -10,7 +10,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
     let (number, unit) = text.split_at(unit_start);
     let factor = match unit.to_ascii_lowercase().as_str() {
         // A bare number is ambiguous: `8` could mean GiB or MiB.
-        "" => return Err(format!("expected a size with a unit, such as {text}GiB")),
+        "" => return Err("expected a size with a unit, such as 512MiB or 8GiB".to_owned()),
         "b" => 1.0,
         "kb" => 1e3,
         "mb" => 1e6,

@@ -181,7 +181,10 @@ enum InputError {
     #[error("--ground and --inject require an edge table (.csv), found {}; pass an edge table or \
          remove these flags", path.display())]
     NotANetwork { path: PathBuf },
-    #[error("a network does not take a right-hand side file; specify its currents with --inject")]
+    #[error(
+        "a network does not take a right-hand side file; omit the file and specify the currents \
+         with --inject"
+    )]
     RhsWithNetwork,
     #[error(
         "no current is injected into the network; specify a node and a current, such as --inject \

@@ -36,7 +36,10 @@ pub enum EdgeTableError {
         "cannot inject current into node `{name}` because it is grounded; choose an ungrounded node"
     )]
     InjectionAtGround { name: String },
-    #[error("every node is grounded, so there are no unknowns; leave at least one node ungrounded")]
+    #[error(
+        "every node is grounded or the table is empty, so there are no unknowns; list at least one \
+         edge and leave at least one node ungrounded"
+    )]
     AllGrounded,
     #[error(
         "{}; check the conductances and the injected currents",

@@ -281,7 +281,7 @@ fn read_size_line<R: BufRead>(
         Layout::Coordinate => (
             3,
             "three sizes (rows, columns, entries) in a `coordinate` file",
-            "add the number of entries",
+            "add the number of entries if it is missing, and remove anything else",
         ),
         Layout::Array => {
             let hint =
@@ -299,7 +299,8 @@ fn read_size_line<R: BufRead>(
     let rows = line.size("rows", limits.max_order)?;
     let cols = line.size("columns", limits.max_order)?;
     if header.symmetry != Symmetry::General && rows != cols {
-        return Err(line.syntax_error("as many columns as rows in a symmetric matrix".to_owned()));
+        let expected = format!("as many columns as rows ({rows}) in a symmetric matrix");
+        return Err(line.syntax_error(expected));
     }
     let count = match header.layout {
         Layout::Coordinate => {
@@ -450,13 +451,13 @@ fn read_plain<R: BufRead>(
     let mut values = Vec::with_capacity(order.min(MAX_RESERVED_ENTRIES));
     while let Some(mut line) = lines.next_plain_line()? {
         if values.len() == order {
-            return Err(lines.trailing_data("numbers", order));
+            return Err(lines.trailing_data("numbers (one per matrix row)", order));
         }
         values.push(line.real()?);
         line.expect_end()?;
     }
     if values.len() < order {
-        return Err(lines.truncated("numbers", order, values.len()));
+        return Err(lines.truncated("numbers (one per matrix row)", order, values.len()));
     }
     Ok(values)
 }

@@ -32,7 +32,10 @@ pub enum KeyError {
     Length { expected: usize, found: usize },
     #[error("expected hexadecimal digits, found {0:?}")]
     InvalidDigit(char),
-    #[error("expected an Ed25519 public key, found a value that is not a curve point")]
+    #[error(
+        "expected an Ed25519 public key, found a value that is not a curve point; check that the \
+         public key was copied correctly"
+    )]
     NotOnCurve,
     #[error("expected an Ed25519 public key, found a weak (small-order) key; generate a new key")]
     Weak,

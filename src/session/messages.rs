@@ -198,7 +198,7 @@ pub enum SolutionError {
     TooManyReaders { waiting: usize },
     /// The session is being evicted to the store, or has moved to another node. The read can be
     /// retried once it has been restored.
-    #[error("the session is being evicted to the store; retry shortly")]
+    #[error("the session is being moved to the store or to another node; retry shortly")]
     Evicted,
 }
 
@@ -364,7 +364,7 @@ pub enum SessionError {
     Draining,
     /// The session is being evicted to the store, or has moved to another node. The request can be
     /// retried once it has been restored.
-    #[error("the session is being evicted to the store; retry shortly")]
+    #[error("the session is being moved to the store or to another node; retry shortly")]
     Evicted,
     #[error(transparent)]
     Rejected(#[from] OpenError),

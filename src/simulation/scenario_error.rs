@@ -13,7 +13,7 @@ pub enum ScenarioError {
     NodeCount { found: u16, limit: u16 },
     #[error(
         "{field} refers to node {node}, but the last node is {last}; use a lower index or \
-         increase `nodes`"
+         increase `nodes` (indices start at 0)"
     )]
     UnknownNode { field: String, node: u16, last: u16 },
     #[error("expected 1 to {limit} `sessions` (or none, if `expect` is set), found {found}")]
@@ -52,7 +52,10 @@ pub enum ScenarioError {
          `node.store`"
     )]
     Validators,
-    #[error("Byzantine faults require `validators: true` and at least 4 nodes")]
+    #[error(
+        "Byzantine faults require `validators: true` and at least 4 nodes; set `validators` and \
+         `nodes`, or remove these faults"
+    )]
     Byzantine,
     #[error(
         "session `{session}`: with `validators`, the client must know which update produced each \
@@ -60,7 +63,10 @@ pub enum ScenarioError {
          `memory_faults` and `agents`"
     )]
     UnknownVersions { session: String },
-    #[error("`link.latency_min` must not exceed `link.latency_max`")]
+    #[error(
+        "`link.latency_min` must not exceed `link.latency_max`; set both, because an omitted one \
+         keeps its default"
+    )]
     Latency,
     #[error("session `{session}`: `{field}`: {error}")]
     Name { session: String, field: &'static str, error: ParseNameError },

@@ -21,7 +21,10 @@ pub enum NodeError {
     Forbidden(Permission),
     #[error(transparent)]
     SolutionUnavailable(#[from] SolutionError),
-    #[error("cannot read from the store ({0}); retry later")]
+    #[error(
+        "cannot read from the store ({0}); retry later, and if this persists, check the server's \
+         `--store`"
+    )]
     Store(#[from] StorageError),
     #[error("session {session} cannot be restored from the store ({error}); open a new session")]
     RestoreFailed { session: SessionId, error: String },
@@ -43,7 +46,7 @@ pub enum NodeError {
     /// limit, or because the two nodes disagree about what is a valid request or response.
     #[error(
         "cannot relay the response from another node; send the request directly to the session's \
-         owner"
+         owner (`owner` in the session's status)"
     )]
     RelayFailed,
     #[error("the server has stopped; retry later or use another server")]

@@ -97,7 +97,8 @@ fn read_header<R: BufRead>(
     let rows = line.size("rows", limits.max_order)?;
     let cols = line.size("columns", limits.max_order)?;
     if symmetry != Symmetry::General && rows != cols {
-        return Err(line.syntax_error("as many columns as rows in a symmetric matrix".to_owned()));
+        let expected = format!("as many columns as rows ({rows}) in a symmetric matrix");
+        return Err(line.syntax_error(expected));
     }
     let entries = line.size("entries", limits.max_entries / symmetry.entries_per_line())?;
     let Some(line) = lines.next_raw()? else {

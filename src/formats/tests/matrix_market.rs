@@ -130,7 +130,7 @@ fn header_mismatch_reports_declared_format() {
         (
             format!("{GENERAL}2 2\n1 1 1\n"),
             "line 2: expected three sizes (rows, columns, entries) in a `coordinate` file, found \
-             `2 2`; add the number of entries",
+             `2 2`; add the number of entries if it is missing, and remove anything else",
         ),
         (
             "%%MatrixMarket matrix array real general\n2 2 2\n1 1 1\n2 2 1\n".to_owned(),
@@ -370,13 +370,13 @@ fn rhs_of_wrong_size_is_rejected() {
         ),
         (
             "1\n2\n",
-            "too few numbers: expected 3, found 2; check whether the file was truncated after \
-             line 2",
+            "too few numbers (one per matrix row): expected 3, found 2; check whether the file \
+             was truncated after line 2",
         ),
         (
             "1\n2\n3\n4\n",
-            "line 4: too many numbers: expected 3; remove the extra lines or correct the matrix \
-             size",
+            "line 4: too many numbers (one per matrix row): expected 3; remove the extra lines or \
+             correct the matrix size",
         ),
         ("1\n2,5\n3\n", "line 2, column 1: expected a number, found `2,5`"),
         (

@@ -294,7 +294,7 @@ fn validate_claims(grant: &Grant, claims: &Value) -> Result<VerifiedToken, AuthE
             Some(at) => Ok(Some(at as u64)),
             None => Err(AuthError::Invalid(format!(
                 "the token's `{name}` claim is invalid: expected a number of seconds since the \
-                 Unix epoch"
+                 Unix epoch; configure the issuer to send it as a JSON number"
             ))),
         },
     };
@@ -331,7 +331,8 @@ async fn receive_json<T: DeserializeOwned, S: Stream<Item = Result<Bytes, Payloa
         // Ignore the content type: key sets have their own (`application/jwk-set+json`).
         let body = response.body().limit(MAX_RESPONSE_BYTES).await;
         let body = body.map_err(|error| error.to_string())?;
-        serde_json::from_slice(&body).map_err(|error| error.to_string())
+        serde_json::from_slice(&body)
+            .map_err(|error| format!("the response is not the expected JSON document ({error})"))
     };
     match select(pin!(received), pin!(clock.sleep(ISSUER_TIMEOUT))).await {
         Either::Left((received, _)) => received,

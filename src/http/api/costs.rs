@@ -164,7 +164,7 @@ async fn handle_updates(
     if kind == BodyKind::Ndjson {
         if params.wait.is_some() {
             let detail = "`wait_ms` is not supported with NDJSON; remove it, or send a single update or an \
-                 array";
+                 array as `application/json`";
             return Err(Problem::new(ProblemKind::InvalidRequest, detail).into());
         }
         negotiate(&request, &["application/x-ndjson"])?;

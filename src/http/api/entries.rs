@@ -170,8 +170,8 @@ fn entries_problem(cause: EntrySolveError) -> Problem {
         EntrySolveError::Stopped(ref reason) => {
             let error = weir_solver::Error::from(Diagnosis::Stopped(reason.clone()));
             let hint = error.hint().unwrap_or(
-                "solve the whole system with `POST /api/v1/solve-stream`, where you can set \
-                 `method`, `preconditioner` and `max_iterations`",
+                "`POST /api/v1/solve-stream` lets you set `method`, `preconditioner` and \
+                 `max_iterations`",
             );
             Problem::new(ProblemKind::from_solver_error(&error), cause.to_string()).with_hint(hint)
         }

@@ -320,7 +320,8 @@ pub fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
         let mut member = flate2::bufread::GzDecoder::new(rest).take(limit);
         member.read_to_end(&mut inflated).map_err(|error| {
             malformed(format!(
-                "the body is not valid gzip: {error}; compress it again, or send it uncompressed"
+                "the uploaded data is not valid gzip: {error}; compress it again, or send it \
+                 uncompressed"
             ))
         })?;
         if inflated.len() > max_bytes {

@@ -139,7 +139,8 @@ impl NpzReader<'_> {
     }
 
     fn push_numpy_error(&mut self, name: &str, error: &NumpyError) {
-        self.push_error(name, "an array of numbers".to_owned(), error.to_string());
+        let found = format!("an unusable array ({error})");
+        self.push_error(name, "an array of numbers".to_owned(), found);
     }
 
     fn push_error(&mut self, name: &str, expected: String, found: String) {

@@ -93,7 +93,7 @@ impl<'a> JsonReader<'a> {
             match self.peek_byte() {
                 Some(b',') => self.pos += 1,
                 Some(b']') => break,
-                _ => return Err(self.syntax_error("expected `,` or `]` after an array item")),
+                _ => return Err(self.unexpected("`,` or `]` after an array item")),
             }
         }
         self.pos += 1;

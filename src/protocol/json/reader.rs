@@ -53,7 +53,7 @@ impl<'a> JsonReader<'a> {
         if self.pos == self.text.len() {
             return Ok(());
         }
-        Err(self.syntax_error("expected end of input after the first value"))
+        Err(self.unexpected("end of input after the first value"))
     }
 
     /// Returns the number of unread bytes.
@@ -117,7 +117,7 @@ impl<'a> JsonReader<'a> {
         let mut seen = BTreeSet::new();
         self.for_each_field(|reader, name| {
             if seen.len() == MAX_FIELDS {
-                return Err(reader.syntax_error("expected at most 256 fields in an object"));
+                return Err(reader.syntax_error("expected at most 256 fields, found more"));
             }
             if !seen.insert(name.clone()) {
                 reader.push_error("a unique field name", "a duplicate field");
@@ -268,12 +268,12 @@ impl<'a> JsonReader<'a> {
     ) -> Result<(), SyntaxError> {
         self.read_container(b'}', |reader, _| {
             if reader.peek_byte() != Some(b'"') {
-                return Err(reader.syntax_error("expected a field name in double quotes"));
+                return Err(reader.unexpected("a field name in double quotes"));
             }
             let name = reader.take_string()?;
             reader.skip_whitespace();
             if reader.peek_byte() != Some(b':') {
-                return Err(reader.syntax_error("expected `:` after a field name"));
+                return Err(reader.unexpected("`:` after a field name"));
             }
             reader.pos += 1;
             let key = name.clone();
@@ -298,7 +298,7 @@ impl<'a> JsonReader<'a> {
         mut on_element: impl FnMut(&mut Self, usize) -> Result<(), SyntaxError>,
     ) -> Result<(), SyntaxError> {
         if self.depth == MAX_DEPTH {
-            return Err(self.syntax_error("expected at most 64 levels of nesting"));
+            return Err(self.syntax_error("expected at most 64 levels of nesting, found more"));
         }
         self.depth += 1;
         self.pos += 1;
@@ -314,7 +314,7 @@ impl<'a> JsonReader<'a> {
                 Some(byte) if byte == closing => break,
                 _ => {
                     let closing = char::from(closing);
-                    return Err(self.syntax_error(format!("expected `,` or `{closing}`")));
+                    return Err(self.unexpected(&format!("`,` or `{closing}`")));
                 }
             }
         }
@@ -370,6 +370,16 @@ impl<'a> JsonReader<'a> {
         }
     }
 
+    /// Returns an "expected …, found …" syntax error that quotes the next character.
+    pub(super) fn unexpected(&self, expected: &str) -> SyntaxError {
+        let found = match self.text.get(self.pos..).and_then(|rest| rest.chars().next()) {
+            None => "end of input".to_owned(),
+            Some(next) if next.is_ascii_graphic() => format!("`{next}`"),
+            Some(next) => format!("{next:?}"),
+        };
+        self.syntax_error(format!("expected {expected}, found {found}"))
+    }
+
     pub(super) fn syntax_error(&self, detail: impl Into<String>) -> SyntaxError {
         let consumed = &self.text.as_bytes()[..self.pos.min(self.text.len())];
         let line_start = consumed.iter().rposition(|&byte| byte == b'\n').map_or(0, |pos| pos + 1);
@@ -413,17 +423,24 @@ mod tests {
     fn syntax_errors_report_line_and_column() {
         for (text, expected) in [
             ("", "expected a value, found end of input at line 1, column 1"),
-            ("{\"a\": 1,}", "expected a field name in double quotes at line 1, column 9"),
+            (
+                "{\"a\": 1,}",
+                "expected a field name in double quotes, found `}` at line 1, column 9",
+            ),
             ("[1,\n 2,]", "expected a value, found `]` at line 2, column 4"),
-            ("[1 2]", "expected `,` or `]` at line 1, column 4"),
-            ("{'a': 1}", "expected a field name in double quotes at line 1, column 2"),
-            ("[1] 2", "expected end of input after the first value at line 1, column 5"),
-            ("\"abc", "expected a closing `\"` for the string at line 1, column 2"),
+            ("[1 2]", "expected `,` or `]`, found `2` at line 1, column 4"),
+            ("{'a': 1}", "expected a field name in double quotes, found `'` at line 1, column 2"),
+            ("[1] 2", "expected end of input after the first value, found `2` at line 1, column 5"),
+            ("\"abc", "unterminated string (add a closing `\"`) at line 1, column 2"),
             (
                 "[\"\\x\"]",
                 "invalid escape sequence (write `\\\\` for a backslash) at line 1, column 4",
             ),
-            ("\"\\ud800\"", "expected a complete UTF-16 surrogate pair at line 1, column 8"),
+            (
+                "\"\\ud800\"",
+                "unpaired UTF-16 surrogate in a `\\u` escape (write both halves of the pair, or \
+                 the character itself) at line 1, column 8",
+            ),
             ("[01]", "expected a JSON value, found `01` at line 1, column 2"),
             ("[True]", "expected a JSON value, found `True` at line 1, column 2"),
         ] {

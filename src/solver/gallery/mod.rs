@@ -81,7 +81,7 @@ pub fn poisson_3d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
 /// # Errors
 /// Fails like [`poisson_2d`], or if `t` is negative, greater than 1e9 or NaN.
 pub fn heat_step(side: usize, t: f64, seed: u64) -> Result<LinearSystem, GalleryError> {
-    check_range("heat_step", "t", t, 0.0, 1e9)?;
+    check_range("heat_step", "time", t, 0.0, 1e9)?;
     let (mut matrix, rhs) = poisson_2d(side, seed)?.into_parts();
     for (row, mut entries) in matrix.outer_iterator_mut().enumerate() {
         entries.iter_mut().for_each(|(col, value)| *value = f64::from(col == row) + t * *value);

@@ -95,7 +95,7 @@ pub enum EditError {
     ColOutOfRange { col: usize, order: usize },
     #[error("expected a finite value, found {value}")]
     NotFinite { value: f64 },
-    #[error("expected a finite old value, found {value}")]
+    #[error("expected a finite `old_value`, found {value}")]
     OldValueNotFinite { value: f64 },
     /// A compare-and-set failed: the entry has changed since the sender read it.
     #[error(

@@ -37,7 +37,7 @@ def _compressed(A: Any) -> Any:
     if not sparse.issparse(A):
         A = sparse.csr_array(as_floats(A, "A", 2))
     if A.ndim != 2 or A.shape[0] != A.shape[1]:
-        raise InvalidSystem(f"expected a square matrix, found shape {A.shape}", "invalid_system")
+        raise InvalidSystem(f"expected A to be a square matrix, found shape {A.shape}", "invalid_system")
     if A.dtype.kind == "c":
         raise InvalidSystem("A is complex; weir solves only real systems", "invalid_system", COMPLEX_HINT)
     # SciPy's format conversions support only the native byte order.
@@ -109,7 +109,7 @@ def as_indices(indices: Any, size: int) -> Array:
     if array.size == 0:
         return np.empty(0, np.int64)
     if array.dtype.kind not in "iu":
-        raise TypeError(f"expected an integer index, found {array.flat[0]}")
+        raise TypeError(f"expected an integer index, found {array.flat[0]} of type {type(array.flat[0]).__name__}")
     invalid = (array >= size) | (array < -size)
     if invalid.any():
         raise IndexError(f"index {array[invalid][0]} is out of range; expected {-size} to {size - 1}")

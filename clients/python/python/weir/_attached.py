@@ -23,7 +23,7 @@ class NoLocalCopy:
         self.size = size
 
     def to_request(self) -> NoReturn:
-        hint = "the client that created the system must open it again"
+        hint = "the client that created the system must open it again; then attach to the new session"
         raise AttachedSessionEnded(
             "the session no longer exists, or has lost updates from this client", "unknown_session", hint
         )

@@ -42,7 +42,7 @@ def npz(arrays: Mapping[str, np.ndarray[Any, Any]]) -> list[Buffer]:
         head, data = npy(array)
         name, size = f"{key}.npy".encode(), len(head) + len(data)
         if position + size > MAX_ARCHIVE_BYTES - 1024:
-            raise OverflowError("the arrays exceed the 4 GiB limit of an npz archive; send fewer entries at a time")
+            raise OverflowError("A exceeds the 4 GiB that this client can send; use a matrix with fewer nonzeros")
         # Version 2.0, no flags, no compression, 1980-01-01; then the CRC, both sizes and the length of the name.
         common = struct.pack("<5H3I2H", 20, 0, 0, 0, 0x21, zlib.crc32(data, zlib.crc32(head)), size, size, len(name), 0)
         archive += [b"PK\x03\x04" + common + name + head, data]

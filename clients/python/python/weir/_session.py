@@ -260,7 +260,7 @@ class Session:
             self._count_updates(session, self.server.request_json("GET", f"sessions/{session}")["system_version"])
             if update.version:
                 self.abandon()
-                hint = "if the client does not recover automatically, open a new system with weir.live(A, b)"
+                hint = "open a new system with weir.live(A, b)"
                 raise SessionGone("the server restarted from an outdated state", hint=hint) from None
             hint = "set the entries instead of adding to them: system.set((i, j), value)"
             detail = "cannot add to entries of A that another client has changed"

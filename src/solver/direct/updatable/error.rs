@@ -9,19 +9,24 @@ pub enum FactorizationError {
     #[error("an updatable factor would need {}, but the limit is {}", ByteSize(*needed_bytes), ByteSize(*limit_bytes))]
     OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
     #[error(
-        "the factorization would need {:.2} operations, but the limit is {:.2}",
+        "the factorization would need {:.2} operations, but the limit is {:.2}; try an iterative \
+         method such as `gmres`",
         Decimal(*flops),
         Decimal(*limit)
     )]
     OutOfWorkBudget { flops: f64, limit: f64 },
     /// The factor is too large for 32-bit indices.
-    #[error("the factor would have {entries} entries, too many for 32-bit indices")]
+    #[error(
+        "the factor would have {entries} entries, too many for 32-bit indices; try an iterative \
+         method such as `gmres`"
+    )]
     TooManyEntries { entries: u64 },
     /// The pivot of `row` is zero or lost to cancellation. The factorization does not exchange
     /// rows.
     #[error(
         "the pivot of row {row} is numerically zero ({:.3}, from terms of magnitude \
-         {:.3}); the matrix is singular or needs pivoting",
+         {:.3}); the matrix is singular or needs pivoting, so check that it is nonsingular, or \
+         try method `gmres`",
         Decimal(*pivot),
         Decimal(*magnitude)
     )]
@@ -29,7 +34,7 @@ pub enum FactorizationError {
     /// Element growth has made the factors too inaccurate to represent `A`.
     #[error(
         "the factorization has a backward error of {backward_error:.2e}, but the limit is \
-         {limit:e}; the matrix needs pivoting"
+         {limit:e}; the matrix needs pivoting, so try method `gmres`"
     )]
     Inaccurate { backward_error: f64, limit: f64 },
     /// `A` has an entry outside the sparsity pattern that was computed for the factor.
