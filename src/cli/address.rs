@@ -19,9 +19,9 @@ pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
 pub fn parse_reachable(text: &str) -> Result<SocketAddr, String> {
     let address = parse_address(text)?;
     match address.ip().is_unspecified() || address.ip().is_multicast() || address.port() == 0 {
-        true => {
-            Err("expected a unicast address and a nonzero port, such as 10.0.0.7:3000".to_owned())
-        }
+        true => Err("expected an address that other nodes can connect to, such as 10.0.0.7:3000 \
+                     (not 0.0.0.0, a multicast address or port 0)"
+            .to_owned()),
         false => Ok(address),
     }
 }
@@ -35,7 +35,9 @@ pub fn parse_host(text: &str) -> Result<String, String> {
     match is_address || is_name {
         true => Ok(name.to_owned()),
         false => {
-            Err("expected a host name without scheme or port, such as weir.example".to_owned())
+            Err("expected a host name without scheme, port or path, such as weir.example, or \
+                      an IPv6 address in brackets"
+                .to_owned())
         }
     }
 }

@@ -132,9 +132,9 @@ fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
     let listed = read_validators(list)?;
     if !keys.iter().all(|key| key.exists()) || listed.all() != validators()? {
         return Err(format!(
-            "{VALIDATORS_FILE} does not match this cluster (validators listed: {}; expected \
-             {nodes}, with their keys in {KEY_DIR}/); move the file away, or run in another \
-             directory",
+            "{VALIDATORS_FILE} does not match this cluster (validators listed: {}; --nodes: \
+             {nodes}): it must list exactly one validator per node, each matching its key in \
+             {KEY_DIR}/; move the file away, or run in another directory",
             listed.all().len()
         ));
     }
@@ -204,8 +204,8 @@ fn start_node(
     match address.filter(|_| read.is_some_and(|read| read.is_ok())) {
         Some(address) => Ok((node, address)),
         None => {
-            Err("a node failed to start; if its port is in use, choose another --port (0 picks \
-                 free ports)"
+            Err("a node failed to start; see its error above, and if its port is in use, choose \
+                 another --port (0 picks free ports)"
                 .to_owned())
         }
     }

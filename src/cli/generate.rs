@@ -177,7 +177,7 @@ impl Kind {
 
 #[derive(Debug, thiserror::Error)]
 enum InputError {
-    #[error(transparent)]
+    #[error("--{} must be {}, found {}", .0.parameter, .0.expected, .0.found)]
     Size(#[from] GalleryError),
     #[error("cannot write {}: {source}; choose another path with --output", path.display())]
     Output { path: PathBuf, source: std::io::Error },

@@ -66,7 +66,7 @@ fn parse_name(name: &str) -> Result<String, String> {
 /// An error while adding a key to an access file.
 #[derive(Debug, thiserror::Error)]
 enum AddKeyError {
-    #[error("{0} (it must be readable text in an existing, writable directory)")]
+    #[error("{0} (the file must be readable text in an existing, writable directory)")]
     File(#[from] io::Error),
     #[error("the file would be invalid with the new entry: {0}")]
     Content(#[from] AccessFileError),

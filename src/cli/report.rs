@@ -72,7 +72,7 @@ fn write_report(arguments: &ReportArguments) -> Result<(), String> {
     let output = arguments.output.clone().unwrap_or_else(|| path.with_extension("html"));
     if output == *path {
         return Err(format!(
-            "{} would overwrite the recording; choose another path with --output",
+            "the report would overwrite the recording {}; choose another path with --output",
             output.display()
         ));
     }

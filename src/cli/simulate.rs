@@ -146,7 +146,7 @@ pub(super) fn describe_violation(violation: &Violation) -> String {
 pub(super) fn write_output(text: &str, path: Option<&Path>) -> Result<(), String> {
     match path {
         Some(path) => fs::write(path, text).map_err(|error| {
-            format!("cannot write {}: {error}; choose another path", path.display())
+            format!("cannot write {}: {error}; choose another path with --trace", path.display())
         }),
         None => match std::io::stdout().write_all(text.as_bytes()) {
             // Ignore a broken pipe, as with `| head`.

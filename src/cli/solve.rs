@@ -182,16 +182,19 @@ enum InputError {
          remove these flags", path.display())]
     NotANetwork { path: PathBuf },
     #[error(
-        "a network does not take a right-hand side file; omit the file and specify the currents \
-         with --inject"
+        "a .csv file is read as a resistor network, which takes no right-hand side file; omit \
+         that file and specify the currents with --inject, or pass a matrix as .mtx, .npz or .npy"
     )]
     RhsWithNetwork,
     #[error(
         "no current is injected into the network; specify a node and a current, such as --inject \
-         battery=1"
+         battery=1 (a .csv file is read as a resistor network; pass a matrix as .mtx, .npz or .npy)"
     )]
     NoInjection,
-    #[error("--entries is not supported for networks; omit it to solve for all nodes")]
+    #[error(
+        "--entries is not supported for resistor networks (.csv files); omit it to solve for all \
+         nodes"
+    )]
     EntriesWithNetwork,
     #[error("cannot write {}: {source}; choose another path with --output", path.display())]
     Output { path: PathBuf, source: std::io::Error },
@@ -201,7 +204,7 @@ enum InputError {
         "--entries takes at most {max} indices, found {found}; omit it to solve the whole system"
     )]
     TooManyEntries { max: usize, found: usize },
-    #[error("{0}")]
+    #[error("{0} (omit --entries)")]
     EntryQuery(EntrySolveError),
     #[error(
         "standard input can be read only once; use - for at most one of A, b and --initial-guess"

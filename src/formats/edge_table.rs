@@ -25,15 +25,16 @@ pub enum EdgeTableError {
     Csv(#[from] csv::Error),
     #[error(
         "line 1: expected a header with the columns `from`, `to` and `ohm` (or `siemens`), found \
-         `{found}`"
+         `{found}`; name the columns in the first line, separated by commas or semicolons"
     )]
     MissingColumns { found: String },
     #[error("line {line}: expected {expected}, found `{found}`")]
     InvalidValue { line: u64, expected: &'static str, found: String },
-    #[error("unknown node `{name}`: expected a name from the `from` or `to` column{}", format_suggestion(.suggestion.as_deref()))]
+    #[error("unknown node `{name}` in --ground or --inject: expected a name from the `from` or `to` column{}", format_suggestion(.suggestion.as_deref()))]
     UnknownNode { name: String, suggestion: Option<String> },
     #[error(
-        "cannot inject current into node `{name}` because it is grounded; choose an ungrounded node"
+        "cannot inject current into node `{name}` because it is grounded; remove it from \
+         --ground, or choose another node for --inject"
     )]
     InjectionAtGround { name: String },
     #[error(
@@ -42,8 +43,8 @@ pub enum EdgeTableError {
     )]
     AllGrounded,
     #[error(
-        "{}; check the conductances and the injected currents",
-        .0.first().map(ToString::to_string).unwrap_or_default()
+        "the conductances or the injected currents at a node add up to more than 1.8e308, the \
+         largest supported number; correct the extreme values or use other units"
     )]
     InvalidSystem(Vec<SystemError>),
 }

@@ -67,7 +67,10 @@ pub enum MatrixMarketError {
     )]
     TrailingData { line: usize, quantity: &'static str, expected: usize },
     /// The shape of the right-hand side does not match the matrix.
-    #[error("line {line}: expected a right-hand side of {expected} by 1, found {rows} by {cols}")]
+    #[error(
+        "line {line}: expected a vector of {expected} by 1 (one value per matrix row), found \
+         {rows} by {cols}"
+    )]
     RhsShape { line: usize, expected: usize, rows: usize, cols: usize },
     /// A data line of the matrix file does not match the format that the file's header declares.
     #[error("line {line}: expected {declared}, found {found}; {hint}")]
@@ -173,7 +176,7 @@ pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMar
     let header = read_header(&mut lines)?;
     if header.symmetry != Symmetry::General {
         return Err(lines.unsupported(
-            "a symmetric right-hand side",
+            "a vector declared symmetric",
             "write it as an n by 1 `array real general` matrix",
         ));
     }
@@ -210,7 +213,7 @@ fn sum_entries<R: BufRead>(
 ) -> Result<Vec<f64>, MatrixMarketError> {
     if order > entries.values.len().saturating_add(MAX_SPARSE_RHS_ZEROS) {
         return Err(lines.unsupported(
-            "a sparse right-hand side with this many empty rows",
+            "a sparse vector with more than 2^24 empty rows",
             "write it as an n by 1 `array real general` matrix",
         ));
     }
@@ -454,7 +457,7 @@ fn read_plain<R: BufRead>(
             return Err(lines.trailing_data("numbers (one per matrix row)", order));
         }
         values.push(line.real()?);
-        line.expect_end()?;
+        line.expect_end().map_err(|_| line.syntax_error("one number per line".to_owned()))?;
     }
     if values.len() < order {
         return Err(lines.truncated("numbers (one per matrix row)", order, values.len()));

@@ -31,8 +31,8 @@ pub const ARCHIVE_MAGIC: &[u8] = b"PK\x03\x04";
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum NumpyError {
     #[error(
-        "cannot read the `.npz` archive: {message}; save it again with `scipy.sparse.save_npz` or \
-         `numpy.savez`"
+        "cannot read the `.npz` archive: {message}; save it again with `scipy.sparse.save_npz` \
+         for a matrix, or `numpy.savez` for an update"
     )]
     Archive { message: String },
     #[error("{}: {message}; save the file again with NumPy or SciPy", describe_array(array))]
@@ -84,7 +84,7 @@ pub fn read_rhs(file: &[u8], order: usize) -> Result<Vec<f64>, NumpyError> {
     if file.starts_with(ARCHIVE_MAGIC) {
         return Err(NumpyError::Unsupported {
             array: String::new(),
-            found: "an `.npz` archive as the right-hand side".to_owned(),
+            found: "an `.npz` archive as a vector".to_owned(),
             hint: "save the vector with `numpy.save(\"b.npy\", b)`, using `b.toarray()` if it is \
                  sparse",
         });

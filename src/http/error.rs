@@ -155,8 +155,10 @@ impl From<SessionError> for Problem {
         match error {
             SessionError::Forbidden(permission) => Self::forbidden(permission),
             SessionError::UnknownSession(_) => Self::new(ProblemKind::UnknownSession, detail),
-            SessionError::NotLive => Self::new(ProblemKind::NotLive, detail)
-                .with_hint("create a session with `\"options\": {\"live\": true}`"),
+            SessionError::NotLive => Self::new(ProblemKind::NotLive, detail).with_hint(
+                "create a session with `\"options\": {\"live\": true}`, or with `weir.live` in \
+                 Python",
+            ),
             SessionError::Ended => Self::new(ProblemKind::SessionEnded, detail),
             SessionError::Evicted | SessionError::StoreUnavailable => {
                 Self::new(ProblemKind::StoreUnavailable, detail)
@@ -184,7 +186,8 @@ impl From<SessionError> for Problem {
             )
             .with_retry_after(std::time::Duration::from_secs(1))
             .with_hint(
-                "set `at_least` to the `system_version` of an acknowledged update of this session",
+                "retry shortly; if this persists, check that `at_least` is the `system_version` of \
+                 an acknowledged update of this session",
             ),
             SessionError::LeaseExpired => Self::new(ProblemKind::LeaseExpired, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))

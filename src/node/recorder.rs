@@ -230,7 +230,7 @@ impl Reader {
                 tracing::warn!(%node, "{event}; unless it was stopped, check the peer and the network")
             }
             Event::LedgerFailed { .. } => {
-                tracing::warn!(%node, "{event}; if this persists, check the `--ledger` file")
+                tracing::warn!(%node, "{event}")
             }
             Event::QuorumMissed { .. } => {
                 tracing::warn!(%node, "{event}; check the validators with `GET /api/v1/swarm`")

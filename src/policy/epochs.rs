@@ -33,13 +33,14 @@ pub struct EpochHistory {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum VersionError {
     #[error(
-        "the update with version {} was lost in a restart or failover; its epoch ends at version {}",
+        "the update with version {} was lost in a restart or failover, which rolled the session \
+         back to version {}",
         .required.0, .last_surviving.0
     )]
     Lost { required: SystemVersion, last_surviving: SystemVersion },
     #[error(
         "the update with version {} may have been lost; the session remembers only its last \
-         {MAX_EPOCHS} epochs",
+         {MAX_EPOCHS} restarts or failovers",
         .required.0
     )]
     Forgotten { required: SystemVersion },

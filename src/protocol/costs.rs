@@ -166,8 +166,10 @@ pub fn read_line(line: &[u8], session: Option<SessionId>) -> ParsedUpdate {
 
 fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
     std::str::from_utf8(body).map_err(|error| {
-        let detail =
-            format!("invalid UTF-8 at byte {}; encode the body as UTF-8", error.valid_up_to());
+        let detail = format!(
+            "invalid UTF-8 at byte {} of the body or NDJSON line; encode it as UTF-8",
+            error.valid_up_to()
+        );
         Problem::new(ProblemKind::MalformedBody, detail)
     })
 }

@@ -68,7 +68,10 @@ struct Entry {
 /// The error returned when a validator's ledger of signed versions has no free slot for a new
 /// session, and every session in it may still be running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the ledger is full and none of its sessions has expired; retry later")]
+#[error(
+    "the ledger is full, so this validator signs for no new session until an entry expires; wait, \
+     or open fewer sessions with `swarm_enabled`, but do not delete the ledger"
+)]
 pub struct LedgerFull;
 
 impl Disk for File {

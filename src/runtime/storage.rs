@@ -280,7 +280,7 @@ pub enum StorageError {
     )]
     DataLost,
     /// Another node has taken over or ended the session.
-    #[error("another node has taken over the session; retry the request")]
+    #[error("another node has taken over the session")]
     Fenced,
 }
 

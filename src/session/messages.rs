@@ -356,7 +356,7 @@ pub enum SessionError {
     UnknownSession(SessionId),
     #[error("the `{0}` permission is required; use an API key or token that grants it")]
     Forbidden(Permission),
-    #[error("the session was not opened with `live`")]
+    #[error("this request requires a live session, but the session was not opened with `live`")]
     NotLive,
     #[error("the session has ended; open a new session")]
     Ended,
@@ -391,7 +391,10 @@ pub enum SessionError {
          acknowledgements, then retry"
     )]
     TooManyPending { pending: usize, max_pending: usize },
-    #[error("the server has stopped; retry later or use another server")]
+    #[error(
+        "the request was interrupted by a server shutdown or an internal failure; retry later or \
+         use another server"
+    )]
     Stopped,
 }
 

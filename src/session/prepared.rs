@@ -74,7 +74,7 @@ impl TryFrom<PreparedSolve> for PreparedSession {
         let prepared = prepared.map_err(|error| match error.diagnosis() {
             Diagnosis::Rejected(reason) => reason.clone().into(),
             _ => Problem::new(ProblemKind::InvalidSystem, error.to_string())
-                .with_hint("omit `live` to solve the system once"),
+                .with_hint("to solve the system once, omit the options `live` and `swarm_enabled`"),
         })?;
         Ok(Self { warnings, ..prepared })
     }

@@ -40,7 +40,7 @@ pub enum RecoveryError {
     Missing { after: u64, next: u64 },
     #[error("invalid stored system: {0}")]
     System(String),
-    #[error("no method can solve the stored system: {0}")]
+    #[error("cannot build a solver for the stored system: {0}")]
     Solver(String),
 }
 

@@ -33,12 +33,14 @@ impl AgentsPlan {
     pub(super) fn unmet_requirement(&self) -> Option<&'static str> {
         match () {
             () if self.honest == 0 || self.rounds == 0 => {
-                Some("at least one honest agent and one round")
+                Some("`honest` and `rounds` to be at least 1")
             }
             () if usize::from(self.honest.saturating_add(self.byzantine)) > MAX_AGENTS => {
-                Some("at most 64 agents in total")
+                Some("`honest` and `byzantine` to add up to at most 64")
             }
-            () if self.aggregation().is_none() => Some("an `aggregation` such as `median`"),
+            () if self.aggregation().is_none() => {
+                Some("`aggregation` to be one of weighted_average, sum, median, trimmed_mean, last")
+            }
             () => None,
         }
     }

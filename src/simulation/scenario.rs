@@ -306,12 +306,15 @@ impl Scenario {
             let found = self.sessions.len();
             return Err(ScenarioError::SessionCount { found, limit: MAX_SESSIONS });
         }
-        let is_valid = |workers| (1..=64).contains(&workers);
-        if !is_valid(self.node.workers) || !is_valid(self.node.heavy_workers) {
-            return Err(ScenarioError::Workers);
+        let pools = [("workers", self.node.workers), ("heavy_workers", self.node.heavy_workers)];
+        for (field, found) in pools {
+            if !(1..=64).contains(&found) {
+                return Err(ScenarioError::Workers { field, found });
+            }
         }
         if self.link.latency_min > self.link.latency_max {
-            return Err(ScenarioError::Latency);
+            let (min, max) = (self.link.latency_min.to_string(), self.link.latency_max.to_string());
+            return Err(ScenarioError::Latency { min, max });
         }
         self.faults.iter().try_for_each(|fault| self.validate_fault(fault))?;
         self.validate_validators()?;
@@ -361,7 +364,7 @@ impl Scenario {
     fn validate_fault(&self, fault: &NodeFault) -> Result<(), ScenarioError> {
         let (NodeFault { node, kind, peer, .. }, has_store) = (*fault, self.node.store.is_some());
         if kind.needs_store() && !has_store {
-            return Err(ScenarioError::NeedsStore);
+            return Err(ScenarioError::NeedsStore { kind: kind.as_str() });
         }
         if kind.needs_cluster() && (self.nodes == 1 || !has_store) {
             return Err(ScenarioError::NeedsCluster { kind: kind.as_str() });

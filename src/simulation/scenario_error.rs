@@ -20,14 +20,14 @@ pub enum ScenarioError {
     SessionCount { found: usize, limit: usize },
     #[error("two sessions are named `{name}`; give each session a unique `name`")]
     DuplicateName { name: String },
-    #[error("`node.workers` and `node.heavy_workers` must be 1 to 64")]
-    Workers,
-    #[error("session `{session}`: costs.{field} must be {expected}")]
-    Costs { session: String, field: &'static str, expected: &'static str },
+    #[error("`node.{field}` must be 1 to 64, found {found}")]
+    Workers { field: &'static str, found: u16 },
+    #[error("session `{session}`: `costs.{field}` must be {expected}, found {found}")]
+    Costs { session: String, field: &'static str, expected: &'static str, found: String },
     #[error("session `{session}`: `agents` requires {requirement}")]
     Agents { session: String, requirement: &'static str },
-    #[error("faults: store faults require a store; set `node.store`")]
-    NeedsStore,
+    #[error("faults: `{kind}` requires a store; set `node.store`")]
+    NeedsStore { kind: &'static str },
     #[error(
         "faults: `{kind}` requires several nodes and a store; set `nodes` to at least 2 and set \
          `node.store`"
@@ -38,7 +38,7 @@ pub enum ScenarioError {
          name a different node in a `cut`, `one_way_cut` or `lost_replies` fault"
     )]
     Peer { kind: &'static str, node: u16, peer: u16 },
-    #[error("`max_nodes` must be {min} to {limit}, found {found}")]
+    #[error("`max_nodes` must be {min} to {limit} (at least `nodes`), found {found}")]
     MaxNodes { found: u16, min: u16, limit: u16 },
     #[error(
         "session `{session}`: `subscriber_node`, `sender_node`, `load_balanced` and \
@@ -64,10 +64,10 @@ pub enum ScenarioError {
     )]
     UnknownVersions { session: String },
     #[error(
-        "`link.latency_min` must not exceed `link.latency_max`; set both, because an omitted one \
-         keeps its default"
+        "`link.latency_min` ({min}) must not exceed `link.latency_max` ({max}); lower the minimum \
+         or raise the maximum"
     )]
-    Latency,
+    Latency { min: String, max: String },
     #[error("session `{session}`: `{field}`: {error}")]
     Name { session: String, field: &'static str, error: ParseNameError },
     #[error("session `{session}`: {error}")]

@@ -237,8 +237,8 @@ impl SessionPlan {
     pub(super) fn validate_agents(&self) -> Result<(), ScenarioError> {
         let requirement =
             self.agents.as_ref().and_then(|agents| match self.client.reconnects_after {
-                _ if self.costs.is_some() => Some("a session without `costs`"),
-                None => Some("`client.reconnects_after`"),
+                _ if self.costs.is_some() => Some("a session without `costs`; remove one of them"),
+                None => Some("a client that reconnects; set `client.reconnects_after`"),
                 Some(_) => agents.unmet_requirement(),
             });
         requirement.map_or(Ok(()), |requirement| {
@@ -248,19 +248,26 @@ impl SessionPlan {
 
     pub(super) fn validate_costs(&self) -> Result<(), ScenarioError> {
         let Some(costs) = self.costs else { return Ok(()) };
-        let invalid = |field, expected| {
-            Err(ScenarioError::Costs { session: self.name.clone(), field, expected })
+        let invalid = |field, expected, found: String| {
+            Err(ScenarioError::Costs { session: self.name.clone(), field, expected, found })
         };
         match () {
             () if !(1..=MAX_UPDATES).contains(&costs.updates) => {
-                invalid("updates", "1 to 1,000,000")
+                invalid("updates", "1 to 1,000,000", costs.updates.to_string())
             }
-            () if costs.costs > MAX_EDITS || costs.entries > MAX_EDITS => {
-                invalid("costs and costs.entries", "at most 100,000")
+            () if costs.costs > MAX_EDITS => {
+                invalid("costs", "at most 100,000", costs.costs.to_string())
             }
-            () if !costs.magnitude.is_finite() => invalid("magnitude", "a finite number"),
-            () if !(0.0..=MAX_DECADES).contains(&costs.decades) => invalid("decades", "0 to 100"),
-            () if costs.burst == 0 => invalid("burst", "at least 1"),
+            () if costs.entries > MAX_EDITS => {
+                invalid("entries", "at most 100,000", costs.entries.to_string())
+            }
+            () if !costs.magnitude.is_finite() => {
+                invalid("magnitude", "a finite number", costs.magnitude.to_string())
+            }
+            () if !(0.0..=MAX_DECADES).contains(&costs.decades) => {
+                invalid("decades", "0 to 100", costs.decades.to_string())
+            }
+            () if costs.burst == 0 => invalid("burst", "at least 1", costs.burst.to_string()),
             () => Ok(()),
         }
     }

@@ -141,7 +141,7 @@ pub(crate) fn for_strategy_error(stop: &StrategyError, requested: MethodName) ->
         StrategyError::Method(reason) => {
             for_stop_reason(reason, AlternativeMethod::None).or(match reason {
                 StopReason::IterationLimit { .. } => None,
-                _ => hybrid,
+                _ => hybrid.or_else(|| general_advice(reason).map(str::to_owned)),
             })
         }
         StrategyError::Rejected(error) => for_method_error(error),

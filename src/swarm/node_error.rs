@@ -46,10 +46,14 @@ pub enum NodeError {
     /// limit, or because the two nodes disagree about what is a valid request or response.
     #[error(
         "cannot relay the response from another node; send the request directly to the session's \
-         owner (`owner` in the session's status)"
+         owner (`owner` in the session's status), or check that all nodes run the same version \
+         of weir"
     )]
     RelayFailed,
-    #[error("the server has stopped; retry later or use another server")]
+    #[error(
+        "the request was interrupted by a server shutdown or an internal failure; retry later or \
+         use another server"
+    )]
     Stopped,
 }
 

@@ -317,7 +317,9 @@ impl Handler<Commit> for Validator {
 
     fn handle(&mut self, _: Commit, _: &mut Self::Context) {
         let committed = self.signer.ledger().commit();
-        let committed = committed.map_err(|error| self.report_ledger_failure(&error));
+        let hint = "check that the `--ledger` file is writable and that its disk has space";
+        let committed =
+            committed.map_err(|error| self.report_ledger_failure(&format!("{error}; {hint}")));
         self.is_failing = committed.is_err();
         for (vote, reply) in self.uncommitted.drain(..) {
             drop(reply.send(committed.map_or_else(ValidatorReply::Declined, |()| {

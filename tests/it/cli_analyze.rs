@@ -96,7 +96,7 @@ fn invalid_input_reports_what_to_fix() {
         (&["analyze", "absent.mtx"][..], "absent.mtx: "),
         (&["analyze", "wide.mtx"], "cols: expected 2 (the matrix must be square), found 3"),
         (&["analyze", "wide.mtx", "--picture", "x.jpg"], "ends in .svg or .png"),
-        (&["generate", "poisson-2d", "--side", "0"], "`side` must be from 1 to "),
+        (&["generate", "poisson-2d", "--side", "0"], "--side must be from 1 to "),
         (&["generate", "poisson-2d", "-o", "no/such/place.mtx"], "cannot write no/such/place.mtx"),
         (&["generate", "dominant", "-o", "-", "--known-solution"], "writes only the matrix"),
     ] {

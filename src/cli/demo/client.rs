@@ -19,7 +19,7 @@ pub enum ClientError {
     Request(String),
     #[error("the stream was interrupted: {0}; run the demo again, and report a bug if it recurs")]
     BrokenStream(String),
-    #[error("line {line} of the stream is not valid JSON: {source}; please report this as a bug")]
+    #[error("line {line} of the response is not valid JSON: {source}; please report this as a bug")]
     NotJson { line: u64, source: serde_json::Error },
 }
 

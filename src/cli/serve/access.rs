@@ -91,8 +91,8 @@ impl AccessArguments {
             let file = self.access.as_deref().unwrap_or(Path::new("WEIR_KEY")).display();
             errln!("weir: cannot load the access settings from {file}: {error}");
             errln!(
-                "hint: create an access file with `weir key --name operator --permissions admin \
-                 --add access.yaml`"
+                "hint: if you have no API key yet, create one with `weir key --name operator \
+                 --permissions admin --add access.yaml`"
             );
             ExitCode::from(2)
         })

@@ -13,6 +13,8 @@ pub fn read_roster(path: &Path) -> Result<Arc<Roster>, ExitCode> {
     let text = std::fs::read(path).map_err(|error| error.to_string());
     let roster = text.and_then(|text| roster_from_json(&text).map_err(|problem| problem.detail));
     roster.map(Arc::new).map_err(|error| {
+        // The parser's messages are worded for HTTP requests.
+        let error = error.replace("request body:", "top level:").replace("the body", "the file");
         errln!("weir: cannot load the agent roster {}: {error}", path.display());
         errln!(r#"hint: expected {{"agents": [{{"node_id": "NAME", "public_key": "64 hexadecimal digits"}}]}}"#);
         ExitCode::from(2)

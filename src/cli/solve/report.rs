@@ -251,7 +251,11 @@ impl Report {
             }
             EndReason::Stopped(error) => {
                 self.end_reason = error.kind().code();
-                self.detail = error.to_string();
+                self.detail = error
+                    .to_string()
+                    .replace("`max_iterations` or `tolerance`", "--max-iterations or --tolerance")
+                    .replace("`max_iterations`", "--max-iterations")
+                    .replace("`max_memory_bytes`", "--memory-limit");
                 self.hint = error.hint().map(str::to_owned);
             }
             EndReason::TimeBudget(budget) => {

@@ -276,7 +276,7 @@ impl<'a> Line<'a> {
     pub fn size(&mut self, label: &'static str, limit: usize) -> Result<usize, MatrixMarketError> {
         let token = self.next_token();
         let Some(size) = parse_unsigned(token) else {
-            return Err(self.syntax_error(format!("the number of {label}")));
+            return Err(self.syntax_error(format!("the number of {label} (digits only)")));
         };
         match usize::try_from(size) {
             Ok(size) if size <= limit => Ok(size),
@@ -306,7 +306,7 @@ impl<'a> Line<'a> {
         match value.or_else(|| parse_fortran_real(token)) {
             Some(value) if value.is_finite() => Ok(value),
             Some(_) => Err(self.syntax_error("a finite number".to_owned())),
-            None => Err(self.syntax_error("a number".to_owned())),
+            None => Err(self.syntax_error("a number such as -1.5e3".to_owned())),
         }
     }
 

@@ -113,8 +113,9 @@ impl<'f> Archive<'f> {
             _ => {
                 return Err(NumpyError::Unsupported {
                     array: name.to_owned(),
-                    found: "the compression method".to_owned(),
-                    hint: "save it with `scipy.sparse.save_npz` or `numpy.savez`",
+                    found: "a compression method other than deflate".to_owned(),
+                    hint: "save a matrix with `scipy.sparse.save_npz`, or an update with \
+                           `numpy.savez`",
                 });
             }
         };

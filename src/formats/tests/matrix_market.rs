@@ -98,7 +98,7 @@ fn syntax_errors_report_line_and_column() {
     );
     assert_rejected(
         &format!("{GENERAL}2 2 1\n1 1 four\n"),
-        "line 3, column 5: expected a number, found `four`",
+        "line 3, column 5: expected a number such as -1.5e3, found `four`",
     );
     assert_rejected(
         &format!("{GENERAL}2 2 1\n1 1 nan\n"),
@@ -323,7 +323,7 @@ fn declared_order_does_not_allocate_rhs() {
     let text = format!("{GENERAL}{order} 1 1\n1 1 1\n");
     assert_eq!(
         read_rhs(text.as_bytes(), order).unwrap_err().to_string(),
-        "line 3: a sparse right-hand side with this many empty rows is not supported; write it as \
+        "line 3: a sparse vector with more than 2^24 empty rows is not supported; write it as \
          an n by 1 `array real general` matrix"
     );
     let text = format!("{GENERAL}5000000 1 1\n7 1 1\n");
@@ -358,15 +358,15 @@ fn rhs_of_wrong_size_is_rejected() {
     for (text, message) in [
         (
             "%%MatrixMarket matrix array real general\n2 1\n1\n2\n",
-            "line 2: expected a right-hand side of 3 by 1, found 2 by 1",
+            "line 2: expected a vector of 3 by 1 (one value per matrix row), found 2 by 1",
         ),
         (
             "%%MatrixMarket matrix coordinate real general\n4000000000 1 1\n1 1 1\n",
-            "line 2: expected a right-hand side of 3 by 1, found 4000000000 by 1",
+            "line 2: expected a vector of 3 by 1 (one value per matrix row), found 4000000000 by 1",
         ),
         (
             "%%MatrixMarket matrix array real general\n1 3\n1\n2\n3\n",
-            "line 2: expected a right-hand side of 3 by 1, found 1 by 3",
+            "line 2: expected a vector of 3 by 1 (one value per matrix row), found 1 by 3",
         ),
         (
             "1\n2\n",
@@ -378,10 +378,10 @@ fn rhs_of_wrong_size_is_rejected() {
             "line 4: too many numbers (one per matrix row): expected 3; remove the extra lines or \
              correct the matrix size",
         ),
-        ("1\n2,5\n3\n", "line 2, column 1: expected a number, found `2,5`"),
+        ("1\n2,5\n3\n", "line 2, column 1: expected a number such as -1.5e3, found `2,5`"),
         (
             "%%MatrixMarket matrix array real symmetric\n1 1\n1\n",
-            "line 1: a symmetric right-hand side is not supported; write it as an n by 1 `array \
+            "line 1: a vector declared symmetric is not supported; write it as an n by 1 `array \
              real general` matrix",
         ),
     ] {

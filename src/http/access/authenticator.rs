@@ -99,7 +99,7 @@ pub struct KeySource {
 /// invalid, or configures no credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum KeySourceError {
-    #[error("cannot read the file: {0}; check the path given to `--access`")]
+    #[error("cannot read the file: {0}; check that `--access` names a readable, non-empty file")]
     Unreadable(#[from] std::io::Error),
     #[error(transparent)]
     Invalid(#[from] AccessFileError),
@@ -480,7 +480,10 @@ impl Authenticator {
         let stream_limits = subjects.filter_map(|(subject, limit)| Some((subject, limit.streams?)));
         let stream_limits: Vec<(Subject, u32)> = stream_limits.collect();
         self.rate_limiter().acquire_stream(&stream_limits).map_err(|policies| {
-            quota_problem("too many open streams", policies, Duration::from_secs(1))
+            quota_problem("too many open streams", policies, Duration::from_secs(1)).with_hint(
+                "close a stream, retry later, or ask the operator to raise `limits` in the access \
+                 file",
+            )
         })?;
         Ok(StreamPermit { authenticator: Arc::clone(self), stream_limits })
     }
@@ -537,7 +540,8 @@ impl Drop for StreamPermit {
 fn quota_problem(reason: &str, policies: Vec<&'static str>, retry_after: Duration) -> Problem {
     let detail = format!("{reason} (policy `{}`)", policies.join("`, `"));
     let problem = Problem::new(ProblemKind::QuotaExceeded, detail).with_retry_after(retry_after);
-    let problem = problem.with_hint("retry later, or raise `limits` in the server's access file");
+    let problem =
+        problem.with_hint("retry later, or ask the operator to raise `limits` in the access file");
     let extensions =
         ProblemExtensions { violated_policies: policies, ..ProblemExtensions::default() };
     Problem { extensions: Some(Box::new(extensions)), ..problem }

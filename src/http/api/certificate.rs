@@ -98,7 +98,7 @@ fn unsolvable_problem(unsolvable_reason: &str) -> Problem {
         ProblemKind::SolutionNotReady,
         format!("no solution to certify: {unsolvable_reason}"),
     )
-    .with_hint("update the system to make it solvable")
+    .with_hint("update the system to make it solvable, or open a session with another `method`")
 }
 
 fn no_quorum_problem(
@@ -111,9 +111,10 @@ fn no_quorum_problem(
     let detail = format!(
         "{signed} of {validators} validators signed, but the quorum is {quorum}: {unconfirmed}"
     );
-    Problem::new(ProblemKind::NoQuorum, detail)
-        .with_retry_after(Duration::from_secs(1))
-        .with_hint("retry when more validators are available; `GET /api/v1/swarm` lists them")
+    Problem::new(ProblemKind::NoQuorum, detail).with_retry_after(Duration::from_secs(1)).with_hint(
+        "retry; if this persists, check the logs of the validators that did not sign \
+             (`GET /api/v1/swarm` lists all validators)",
+    )
 }
 
 fn parse_query(request: &HttpRequest) -> Result<CertificateRequest, Problem> {

@@ -169,10 +169,12 @@ fn entries_problem(cause: EntrySolveError) -> Problem {
         EntrySolveError::Rejected(rejection) => rejection.into(),
         EntrySolveError::Stopped(ref reason) => {
             let error = weir_solver::Error::from(Diagnosis::Stopped(reason.clone()));
-            let hint = error.hint().unwrap_or(
-                "`POST /api/v1/solve-stream` lets you set `method`, `preconditioner` and \
-                 `max_iterations`",
-            );
+            let endpoint = "`POST /api/v1/solve-stream` lets you set `method`, `preconditioner` \
+                            and `max_iterations`";
+            let hint = match error.hint() {
+                Some(hint) => format!("{hint}; {endpoint}"),
+                None => endpoint.to_owned(),
+            };
             Problem::new(ProblemKind::from_solver_error(&error), cause.to_string()).with_hint(hint)
         }
         // Unreachable: indices and options were validated during parsing.

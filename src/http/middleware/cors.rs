@@ -91,10 +91,12 @@ pub async fn reject_cross_origin_writes<B: MessageBody + 'static>(
         allowed.is_none_or(|origins| !origins.allows(origin, request_authority(request.head())))
     });
     if !is_read_only && is_foreign {
+        let origin = request.headers().get(ORIGIN).and_then(|origin| origin.to_str().ok());
+        let origin: String = origin.unwrap_or_default().chars().take(100).collect();
         let problem = HttpProblem::from(
             Problem::new(
                 ProblemKind::OriginNotAllowed,
-                "cross-origin requests from this site are not allowed",
+                format!("cross-origin requests from `{origin}` are not allowed"),
             )
             .with_hint("start the server with `--cors-origin` set to the site's origin"),
         );

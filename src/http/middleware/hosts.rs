@@ -72,12 +72,16 @@ pub async fn reject_unknown_hosts<B: MessageBody + 'static>(
     let is_allowed = |host: Option<&str>| {
         host.is_some_and(|host| allowed.is_some_and(|allowed| allowed.allows(host)))
     };
-    if authority.into_iter().chain(headers).all(is_allowed) {
+    let rejected = authority.into_iter().chain(headers).find(|host| !is_allowed(*host));
+    let rejected: Option<String> =
+        rejected.map(|host| host.unwrap_or("(not ASCII)").chars().take(100).collect());
+    let Some(host) = rejected else {
         return Ok(next.call(request).await?.map_into_left_body());
-    }
-    let detail = "the requested host name is not allowed";
+    };
+    let detail = format!("the requested host `{host}` is not allowed");
     let problem = HttpProblem::from(Problem::new(ProblemKind::HostNotAllowed, detail).with_hint(
-        "connect to `localhost`, or start the server with `--allow-host` set to this name",
+        "connect to `localhost`, or start the server with `--allow-host` set to this name, \
+         without the port",
     ));
     Ok(request.into_response(problem.error_response()).map_into_right_body())
 }

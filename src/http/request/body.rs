@@ -146,7 +146,10 @@ impl BodyMeter {
         let chunk = chunk.map_err(|error| {
             Problem::new(
                 ProblemKind::MalformedBody,
-                format!("the request body was interrupted: {error}; retry the request"),
+                format!(
+                    "the request body was interrupted: {error}; send it again in full (a multipart \
+                     form must end with its closing boundary)"
+                ),
             )
         })?;
         self.record_progress(chunk.len(), waited)?;
@@ -296,11 +299,15 @@ pub fn content_format(
         ("gzip" | "x-gzip", BodyKind::Form | BodyKind::Ndjson | BodyKind::Numpy) => {
             Err(unsupported(
                 "`Content-Encoding: gzip` is not supported for this content type".to_owned(),
-            ))
+            )
+            .with_hint("send the body uncompressed, without `Content-Encoding`"))
         }
         (other, _) => {
             let truncated: String = other.chars().take(40).collect();
-            Err(unsupported(format!("unsupported content encoding `{truncated}`")))
+            Err(unsupported(format!("unsupported content encoding `{truncated}`")).with_hint(
+                "send the body uncompressed, without `Content-Encoding`; JSON and Matrix Market \
+                 bodies can also use `gzip`",
+            ))
         }
     }
 }
@@ -321,7 +328,7 @@ pub fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
         member.read_to_end(&mut inflated).map_err(|error| {
             malformed(format!(
                 "the uploaded data is not valid gzip: {error}; compress it again, or send it \
-                 uncompressed"
+                 uncompressed and without `Content-Encoding`"
             ))
         })?;
         if inflated.len() > max_bytes {

@@ -117,8 +117,14 @@ impl Form {
         let matrix = self.matrix.ok_or_else(|| {
             invalid_part("matrix", "a Matrix Market, Harwell-Boeing or NumPy file", "nothing")
         })?;
-        let matrix = inflate_if_gzip(matrix, max_bytes)?;
-        let vector = self.vector.map(|vector| inflate_if_gzip(vector, max_bytes)).transpose()?;
+        let inflate = |name: &str, part: Vec<u8>| {
+            inflate_if_gzip(part, max_bytes).map_err(|mut problem| {
+                problem.detail = format!("part `{name}`: {}", problem.detail);
+                problem
+            })
+        };
+        let matrix = inflate("matrix", matrix)?;
+        let vector = self.vector.map(|vector| inflate("vector", vector)).transpose()?;
         Ok(InflatedForm { matrix, vector, options: self.options })
     }
 }

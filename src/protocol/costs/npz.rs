@@ -139,8 +139,20 @@ impl NpzReader<'_> {
     }
 
     fn push_numpy_error(&mut self, name: &str, error: &NumpyError) {
-        let found = format!("an unusable array ({error})");
-        self.push_error(name, "an array of numbers".to_owned(), found);
+        let (expected, found) = match error {
+            NumpyError::Shape { expected, found, .. } => (expected.clone(), found.clone()),
+            NumpyError::Unsupported { found, hint, .. } => {
+                (format!("a supported array ({hint})"), found.clone())
+            }
+            NumpyError::TooLarge { quantity, found, limit } => {
+                (format!("at most {limit} {quantity}"), found.to_string())
+            }
+            NumpyError::Malformed { message, .. } => {
+                ("an array saved by `numpy.savez`".to_owned(), format!("invalid data ({message})"))
+            }
+            _ => ("an array saved by `numpy.savez`".to_owned(), "unreadable data".to_owned()),
+        };
+        self.push_error(name, expected, found);
     }
 
     fn push_error(&mut self, name: &str, expected: String, found: String) {

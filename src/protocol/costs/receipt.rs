@@ -159,12 +159,12 @@ impl Receipt {
             ),
             EditError::TooLarge { value } => (
                 pointer_to("new_value"),
-                format!("a magnitude of at most {MAX_VALUE:e}"),
+                format!("a resulting magnitude of at most {MAX_VALUE:e}"),
                 format!("{value:e}"),
             ),
             EditError::TooManyEntries { max_entries } => (
                 pointer_to(""),
-                format!("at most {max_entries} stored matrix entries"),
+                format!("at most {max_entries} stored matrix entries (set others to 0 first)"),
                 "more".to_owned(),
             ),
         };

@@ -117,7 +117,8 @@ impl<'a> JsonReader<'a> {
         let mut seen = BTreeSet::new();
         self.for_each_field(|reader, name| {
             if seen.len() == MAX_FIELDS {
-                return Err(reader.syntax_error("expected at most 256 fields, found more"));
+                let detail = "expected at most 256 fields in an object, found more";
+                return Err(reader.syntax_error(detail));
             }
             if !seen.insert(name.clone()) {
                 reader.push_error("a unique field name", "a duplicate field");
@@ -366,7 +367,9 @@ impl<'a> JsonReader<'a> {
                 Some(found @ (']' | '}' | ',')) => format!("expected a value, found `{found}`"),
                 found => format!("expected a value, found {:?}", found.unwrap_or_default()),
             }),
-            _ => self.syntax_error(format!("expected a JSON value, found `{token}`")),
+            _ => self.syntax_error(format!(
+                "expected a JSON value (such as `1.5`, `\"text\"` or `true`), found `{token}`"
+            )),
         }
     }
 
@@ -441,8 +444,16 @@ mod tests {
                 "unpaired UTF-16 surrogate in a `\\u` escape (write both halves of the pair, or \
                  the character itself) at line 1, column 8",
             ),
-            ("[01]", "expected a JSON value, found `01` at line 1, column 2"),
-            ("[True]", "expected a JSON value, found `True` at line 1, column 2"),
+            (
+                "[01]",
+                "expected a JSON value (such as `1.5`, `\"text\"` or `true`), found `01` at \
+                 line 1, column 2",
+            ),
+            (
+                "[True]",
+                "expected a JSON value (such as `1.5`, `\"text\"` or `true`), found `True` at \
+                 line 1, column 2",
+            ),
         ] {
             assert_eq!(
                 syntax_error(text).map(|error| error.to_string()).as_deref(),

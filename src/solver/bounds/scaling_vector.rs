@@ -36,7 +36,7 @@ pub struct ScalingVector {
 /// Why no scaling vector was found or verified.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum ScalingVectorError {
-    #[error("diagonal entry {row} is 0, so the matrix is not an H-matrix")]
+    #[error("the diagonal entry of row {row} is 0, so the matrix is not an H-matrix")]
     ZeroDiagonal { row: usize },
     /// `A` is provably not an H-matrix: an H-matrix has `⟨A⟩⁻¹ ≥ 0`, so `⟨A⟩ v > 0` would imply
     /// `v > 0`.
@@ -58,7 +58,10 @@ pub enum ScalingVectorError {
     /// The length of `v` differs from the order of the matrix.
     #[error("scaling vector: expected length {expected}, found {found}")]
     Length { expected: usize, found: usize },
-    #[error("scaling vector, entry {row}: expected a finite number, found {value}")]
+    #[error(
+        "scaling vector, entry {row}: expected a finite number, found {value}; the matrix may be \
+         badly scaled"
+    )]
     NotFinite { row: usize, value: f64 },
 }
 

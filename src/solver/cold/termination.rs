@@ -42,12 +42,13 @@ impl ColdSolve {
             self.factorization_failure = Some(reason.clone());
         }
         self.choice.record_failure(&reason);
+        let explanation = format!("{reason}; the solve recovers automatically");
         match self.choice.pop_next() {
-            Some(next) => self.switch_method(next, reason.to_string(), Some(reason)),
+            Some(next) => self.switch_method(next, explanation, Some(reason)),
             None if self.may_switch_method(&reason) => {
                 self.enable_hybrid();
                 match self.choice.pop_next() {
-                    Some(next) => self.switch_method(next, reason.to_string(), Some(reason)),
+                    Some(next) => self.switch_method(next, explanation, Some(reason)),
                     None => self.stop(reason),
                 }
             }

@@ -103,7 +103,7 @@ impl EntryOutcome {
 /// the wrong length, or the scaling vector is no longer valid.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EntryQueryError {
-    #[error("expected an entry index less than {order}, found {entry}")]
+    #[error("`entry`: expected an index of `x` less than {order}, found {entry}")]
     OutOfRange { entry: usize, order: usize },
     #[error("`{field}`: expected length {expected}, found {found}")]
     Length { field: &'static str, expected: usize, found: usize },

@@ -146,12 +146,12 @@ pub enum EntrySolveError {
     /// The entry requires a full solve, which could not start.
     #[error(
         "this entry requires a full solve, which could not start: {0}; solve the whole \
-         system to get a diagnosis"
+         system to change solver options or get a diagnosis"
     )]
     Rejected(#[from] MethodError),
     #[error(
         "this entry requires a full solve, which failed: {0}; solve the whole \
-         system to get a diagnosis"
+         system to change solver options or get a diagnosis"
     )]
     Stopped(#[from] StopReason),
 }

@@ -41,7 +41,10 @@ pub(super) fn check_integer_range(
     if (min..=max).contains(&found) {
         return Ok(());
     }
-    let expected = format!("from {min} to {max}");
+    let expected = match max {
+        usize::MAX => format!("at least {min}"),
+        _ => format!("from {min} to {max}"),
+    };
     Err(GalleryError { kind, parameter, expected, found: found.to_string() })
 }
 

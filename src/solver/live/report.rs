@@ -92,11 +92,17 @@ pub enum StrategyError {
     Rejected(#[from] MethodError),
     /// The requested method relies on generalized diagonal dominance, which can no longer be
     /// proven.
-    #[error("method `{method}` requires an H-matrix: {reason}")]
+    #[error(
+        "method `{method}` requires an H-matrix (one that is diagonally dominant after scaling): \
+         {reason}"
+    )]
     DominanceLost { method: MethodName, reason: String, alternative: MethodName },
     #[error("relaxation requires a proof that the matrix is an H-matrix: {reason}")]
     NoRelaxationProof { reason: String },
-    #[error("no strategy can solve the updated system")]
+    #[error(
+        "no strategy can solve the updated system; check that the matrix is nonsingular and well \
+         scaled"
+    )]
     NoStrategy,
     #[error("relaxation failed: {0}")]
     Relaxation(RelaxationFailure),

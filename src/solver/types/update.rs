@@ -107,7 +107,7 @@ pub enum EditError {
     Overflow { current: f64, added: f64 },
     /// The value exceeds `MAX_VALUE`. A system with such a value cannot be opened, so it could not
     /// be restored after a restart.
-    #[error("expected a magnitude of at most {MAX_VALUE:e}, found {value:e}")]
+    #[error("expected a resulting magnitude of at most {MAX_VALUE:e}, found {value:e}")]
     TooLarge { value: f64 },
     #[error(
         "the matrix has reached its limit of {max_entries} stored entries; set other entries to 0 \

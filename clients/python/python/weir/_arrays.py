@@ -72,12 +72,15 @@ def as_floats(values: Any, name: str, dimensions: int | None = None) -> Vector:
     try:
         array = np.asarray(values)
         if array.dtype.kind == "c":
-            raise InvalidSystem(f"{name} is complex; weir solves only real systems", "invalid_system", COMPLEX_HINT)
+            hint = COMPLEX_HINT if name in ("A", "b") else "pass real numbers"
+            raise InvalidSystem(f"{name} is complex; weir solves only real systems", "invalid_system", hint)
         floats: Vector = array.astype(np.float64, copy=False)
     except (TypeError, ValueError) as error:
         if isinstance(error, InvalidSystem):
             raise
-        raise InvalidSystem(f"expected {name} to be an array of numbers: {error}", "invalid_system") from error
+        detail = f"cannot convert {name} to an array of numbers: {error}"
+        hint = "pass a dense array or a list that contains only numbers, with rows of equal length"
+        raise InvalidSystem(detail, "invalid_system", hint) from error
     if dimensions is not None and floats.ndim != dimensions:
         raise InvalidSystem(f"expected {name} to have {dimensions} dimensions, found {floats.ndim}", "invalid_system")
     if not np.isfinite(floats).all():
@@ -87,8 +90,10 @@ def as_floats(values: Any, name: str, dimensions: int | None = None) -> Vector:
     return floats
 
 
-def as_indices(indices: Any, size: int) -> Array:
+def as_indices(indices: Any, size: int, name: str) -> Array:
     """Convert a NumPy-style index (integers, possibly negative, a slice or a mask) to an array of non-negative indices.
+
+    `name` identifies the index in error messages.
 
     Raises
     ------
@@ -104,15 +109,16 @@ def as_indices(indices: Any, size: int) -> Array:
     array = np.atleast_1d(np.asarray(indices))
     if array.dtype.kind == "b":
         if array.shape != (size,):
-            raise IndexError(f"expected a mask of shape ({size},), found {array.shape}")
+            raise IndexError(f"{name}: expected a boolean mask of shape ({size},), found {array.shape}")
         return np.flatnonzero(array)
     if array.size == 0:
         return np.empty(0, np.int64)
     if array.dtype.kind not in "iu":
-        raise TypeError(f"expected an integer index, found {array.flat[0]} of type {type(array.flat[0]).__name__}")
+        found = array.flat[0]
+        raise TypeError(f"{name}: expected an integer index, found {found} of type {type(found).__name__}")
     invalid = (array >= size) | (array < -size)
     if invalid.any():
-        raise IndexError(f"index {array[invalid][0]} is out of range; expected {-size} to {size - 1}")
+        raise IndexError(f"{name}: expected an index from {-size} to {size - 1}, found {array[invalid][0]}")
     array = array.astype(np.int64)
     return np.where(array < 0, array + size, array)
 

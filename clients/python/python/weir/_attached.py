@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NoReturn
 
+import numpy as np
 from weir._arrays import Array, Vector
 from weir._client import Client
 from weir._errors import AttachedSessionEnded, InvalidOption, PermissionDenied, ServerError, WeirError
@@ -73,9 +74,10 @@ class Attached(Live):
 
     def _resolve_entries(self, index: Any, value: Any) -> tuple[tuple[Array, ...], Vector]:
         parts = index if isinstance(index, tuple) else (index,)
-        if len(self) == UNKNOWN_SIZE and any(isinstance(part, slice) for part in parts):
+        if len(self) == UNKNOWN_SIZE and any(isinstance(p, slice) or np.asarray(p).dtype == bool for p in parts):
             raise PermissionDenied(
-                "a slice needs the size of the system, which requires the read permission", hint="pass explicit indices"
+                "a slice or mask needs the size of the system, which this API key or token may not read",
+                hint="pass explicit indices, or connect with a key that has the read permission",
             )
         return super()._resolve_entries(index, value)
 

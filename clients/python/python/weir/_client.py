@@ -47,6 +47,7 @@ class Client:
 
     _is_disconnected = False
     _warned_of_rate_limit = False
+    _unreachable_hint = "check that the server is reachable, or pass a larger retry_timeout to weir.connect"
 
     def __init__(
         self,
@@ -126,13 +127,13 @@ class Client:
             except QuotaExceeded as error:
                 deadline = deadline or time.monotonic() + self._retry_timeout
                 self._wait_for_quota(error, deadline)
-        response_type = response.headers.get("content-type", "nothing")
+        response_type = response.headers.get("content-type", "none")
         if response.status != 204 and accept not in ("*/*", response_type.partition(";")[0]):
             self.close_connection()
             raise ServerError(
-                f"{self.url} returned {response_type} instead of {accept}",
-                    "unexpected_response",
-                    "check that the URL points to a weir server",
+                f"expected a response of content type {accept} from {self.url}, found {response_type}",
+                "unexpected_response",
+                "check that the URL points to a weir server",
             )
         return response
 
@@ -168,13 +169,13 @@ class Client:
         body = response.read()
         if response.status < 400:
             # Following a redirect could send the key to another host, or without TLS.
-            hint = "pass the final URL to weir.connect"
-            raise ServerError(
-                f"{self.url} returned a redirect ({response.status}), which is not followed", "redirect", hint
-            )
+            target = response.headers.get("location", "another URL").partition("?")[0].partition("/api/v1/")[0]
+            detail = f"{self.url} returned a redirect ({response.status}) to {target}, which is not followed"
+            hint = "pass the server's final URL to weir.connect, or set WEIR_URL to it"
+            raise ServerError(detail, "redirect", hint)
         error = error_from_response(response.status, body)
         if isinstance(error, AuthenticationError) and self._refresh_key(response.address):
-            raise KeyRefreshed(str(error))
+            raise KeyRefreshed(f"{self.url} rejected the API key or token: {error.args[0]}")
         raise error
 
     def _refresh_key(self, rejected: Address) -> bool:
@@ -261,8 +262,10 @@ class Client:
                     if isinstance(error, WeirError):
                         raise
                     detail = f"{error} (retried for {self._retry_timeout:g} s)"
-                    hint = "check that the server is reachable, or pass a larger retry_timeout to weir.connect"
-                    raise ServerError(detail, "unreachable", hint) from error
+                    hint = self._unreachable_hint
+                    if isinstance(error, KeyRefreshed):
+                        hint = "repeat the call, which will use the new token from the key function"
+                    raise ServerError(detail, "unreachable", getattr(error, "hint", hint)) from error
                 time.sleep(wait)
                 pause = min(2 * pause + 0.01, 1.0)
                 if thread in self._interrupted:

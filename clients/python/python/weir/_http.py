@@ -35,6 +35,18 @@ MAX_HEADER_BYTES = 1 << 20
 MAX_SINGLE_WRITE_BYTES = 1 << 18
 """A request with a body up to this size is sent in one write."""
 
+CERTIFICATE_HINTS = {
+    9: "check this computer's clock, or wait until the certificate is valid",
+    10: "ask the server's operator to renew the certificate, or check this computer's clock",
+    62: "use a host name in the URL that the certificate lists",
+    64: "use a host name or IP address in the URL that the certificate lists",
+}
+"""Hints by OpenSSL's verification code: not yet valid, expired, wrong host name and wrong IP address."""
+UNKNOWN_ISSUER_HINT = (
+    "set SSL_CERT_FILE to a PEM file that contains this certificate or its CA certificate; "
+    "if you pass a context to weir.connect, load the file into that context instead"
+)
+
 
 class ConnectionLost(ConnectionError):
     """The connection failed. The server may or may not have processed the request."""
@@ -50,9 +62,14 @@ class Address:
     def __init__(self, url: str, key: str | None = None, context: ssl.SSLContext | None = None) -> None:
         parts = urlsplit(url if "://" in url else f"http://{url}")
         if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ValueError(f"expected a server URL such as http://127.0.0.1:3000, found {url!r}")
+            raise ValueError(
+                f"expected a server URL such as http://127.0.0.1:3000 in weir.connect or WEIR_URL, found {url!r}"
+            )
         if key and not (key.isascii() and key.isprintable()):
-            raise ValueError("an API key or token must be printable ASCII; remove any line break or stray character")
+            raise ValueError(
+                "the API key or token in weir.connect or WEIR_KEY must be printable ASCII; "
+                "remove any line break or stray character"
+            )
         self.key = key
         self.was_key_accepted = False
         """Whether any request with this key has succeeded."""
@@ -79,7 +96,7 @@ class Address:
             raise ServerError(
                 f"the TLS certificate of {self.url} is not trusted: {error.verify_message}",
                 "untrusted_certificate",
-                "set SSL_CERT_FILE to a PEM file that contains this certificate or its CA certificate",
+                CERTIFICATE_HINTS.get(error.verify_code, UNKNOWN_ISSUER_HINT),
             ) from None
 
 
@@ -181,8 +198,10 @@ class Connection:
         """Read text up to the delimiter `end`, which is consumed but not returned."""
         while (position := self._received.find(end)) < 0:
             received = self._socket.recv(RECEIVE_SIZE)
-            if not received or len(self._received) > MAX_HEADER_BYTES:
-                raise ConnectionLost(f"{self.address.url} closed the connection")
+            if not received:
+                raise ConnectionLost(f"{self.address.url} closed the connection before it had finished responding")
+            if len(self._received) > MAX_HEADER_BYTES:
+                raise ConnectionLost(f"{self.address.url} sent over 1 MiB of headers, so it may not be a weir server")
             self._received += received
         text = self._received[:position].decode("latin-1")
         self._received = self._received[position + len(end) :]
@@ -204,6 +223,8 @@ class Connection:
         while status < 200:
             # Lowercasing everything is safe: no header value that this client uses is case-sensitive.
             first, *lines = self.read_until(b"\r\n\r\n").lower().split("\r\n")
+            if not first.startswith("http/"):
+                raise ConnectionLost(f"{self.address.url} did not respond with HTTP, so it may not be a weir server")
             status = int(first.split(" ", 2)[1])
         headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
         self._last_used = time.monotonic()

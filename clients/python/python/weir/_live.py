@@ -244,19 +244,22 @@ class Live:
         """Convert a NumPy-style index to flat coordinates, and broadcast `value` to one value per entry."""
         if isinstance(index, tuple):
             if len(index) != 2:
-                raise IndexError(f"expected an index of b, or a pair (row, column) of A, found {len(index)} indices")
-            parts = [as_indices(part, len(self)) for part in index]
+                raise IndexError(
+                    f"expected a pair (row, column) as the index of A, found a tuple of length {len(index)}; "
+                    "to select entries of b, pass a list"
+                )
+            parts = [as_indices(index[0], len(self), "row of A"), as_indices(index[1], len(self), "column of A")]
             if any(isinstance(part, slice) for part in index):
                 parts = list(np.ix_(*parts))
             coords = tuple(np.broadcast_arrays(*parts))
         else:
-            coords = (as_indices(index, len(self)),)
+            coords = (as_indices(index, len(self), "entry of b"),)
         values, shape = as_floats(value, "value"), coords[0].shape
         if values.size != coords[0].size:
             try:
                 values = np.broadcast_to(values, shape)
             except ValueError:
-                detail = f"expected one value, or one for each of {coords[0].size:,} entries, found {values.size:,}"
+                detail = f"value: expected one number, or shape {shape} to match the index, found shape {values.shape}"
                 raise InvalidSystem(detail, "invalid_system") from None
         # `flatten` copies, so the caller cannot modify values that may have to be resent.
         return tuple(part.ravel() for part in coords), values.flatten()
@@ -352,7 +355,7 @@ class Live:
         Entries
             The values and their error bounds.
         """
-        selected = as_indices(indices, len(self)).ravel()
+        selected = as_indices(indices, len(self), "entry of x").ravel()
         query: dict[str, Any] = {"accuracy": accuracy if absolute_accuracy is None else {"absolute": absolute_accuracy}}
         if confidence is not None:
             query["confidence"] = confidence
@@ -387,7 +390,7 @@ class Live:
         self._read()
         query: dict[str, Any] = {"exhaustive": True}
         if rows is not None:
-            query = {"rows": as_indices(rows, len(self)).ravel().tolist()}
+            query = {"rows": as_indices(rows, len(self), "rows").ravel().tolist()}
         elif probes is not None:
             query = {"probe_count": probes}
         result = self._query("verify", query)
@@ -472,8 +475,9 @@ class Live:
                 error.x = x if len(x) else None
             raise error
         if "end_reason" in status:
-            hint = "open a new system with weir.live(A, b)"
-            raise SessionGone(f"the session has ended: {status['end_reason']}", hint=hint)
+            # The caller sees this only if retrying has failed.
+            detail = f"the server ended the session (reason: {status['end_reason']}), and it was not restored in time"
+            raise SessionGone(detail, hint="check that the server is running, then repeat the call")
 
 
 def _or_default(value: float | None, default: float) -> float:

@@ -64,7 +64,7 @@ def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = T
     is_sparse = sparse.issparse(b)
     columns = as_floats(b.toarray() if is_sparse else b, "b")
     if columns.ndim not in (1, 2) or len(columns) != matrix.shape[0]:
-        detail = f"expected b with {matrix.shape[0]:,} rows to match A, found shape {columns.shape}"
+        detail = f"expected b as a vector or matrix with {matrix.shape[0]:,} rows like A, found shape {columns.shape}"
         raise InvalidSystem(detail, "invalid_system")
     dtype = np.float32 if _is_single(A) and _is_single(b) else np.float64
     if columns.ndim == 1 or columns.shape[1] == 1:
@@ -121,9 +121,8 @@ def factorized(A: Any) -> Callable[[Any], Array]:
     def solve(b: Any) -> Array:
         columns = as_floats(b, "b")
         if columns.ndim not in (1, 2) or len(columns) != rows:
-            raise InvalidSystem(
-                f"expected b with {rows:,} rows to match A, found shape {columns.shape}", "invalid_system"
-            )
+            detail = f"expected b as a vector or matrix with {rows:,} rows like A, found shape {columns.shape}"
+            raise InvalidSystem(detail, "invalid_system")
         if columns.ndim == 1:
             return solve_column(columns).copy()
         return np.stack([solve_column(b) for b in columns.T], axis=1) if columns.size else columns.copy()

@@ -73,6 +73,7 @@ class PrivateServer(Server):
 
     _process: subprocess.Popen[bytes] | None = None
     _starts = 0
+    _unreachable_hint = "weir runs its solver as a local server; check that no firewall blocks 127.0.0.1, then retry"
 
     def __init__(self) -> None:
         super().__init__("http://127.0.0.1")
@@ -103,7 +104,7 @@ class PrivateServer(Server):
             if self._starts > max_starts:
                 report = self._exit_report(self._process)
                 raise ServerError(
-                    f"the private server exited {MAX_STARTS} times during this operation: {report}",
+                    f"weir's solver process exited {MAX_STARTS} times during this operation: {report}",
                     "server_ended",
                     "free some memory or solve a smaller system; if memory is not the cause, report this as a bug",
                 )
@@ -253,7 +254,8 @@ def _connect_and_check(
     except (ServerBusy, PermissionDenied, QuotaExceeded):
         pass  # The server is reachable.
     except ConnectionLost as error:
-        raise ServerError(str(error), "unreachable", "check the URL, and that the server is running") from error
+        hint = "check that the server is running, and the scheme, host and port of the URL in weir.connect or WEIR_URL"
+        raise ServerError(str(error), "unreachable", hint) from error
     return server
 
 

@@ -162,12 +162,15 @@ class Session:
         if self._observed[1]:
             # The extra update may be this client's own, if Ctrl-C interrupted its acknowledgement.
             self.execute(lambda *_: None)
-        self._raise_on_foreign_updates()
+        self._raise_on_foreign_updates(
+            "update individual entries with add or set, or open a new system with weir.live(A, b)"
+        )
 
-    def _raise_on_foreign_updates(self) -> None:
+    def _raise_on_foreign_updates(
+        self, hint: str = "the session cannot be restored from that copy; open a new system with weir.live(A, b)"
+    ) -> None:
         """Raise :class:`UpdateConflict` if foreign updates have invalidated the local copy."""
         if self._observed[1] and self._attached_id is None:
-            hint = "update individual entries with add or set, or open a new system with weir.live(A, b)"
             detail = "another client has updated the system, so the local copy of A and b is out of date"
             raise UpdateConflict(detail, "update_conflict", hint)
 
@@ -211,6 +214,8 @@ class Session:
 
     def _check_open(self) -> None:
         if self.is_closed:
+            if self._attached_id is not None:
+                raise Closed(f"the attached system is closed; attach again with server.attach({self._attached_id!r})")
             raise Closed("the live system is closed; open a new one with weir.live(A, b)")
 
     def _flush(self) -> None:
@@ -261,7 +266,8 @@ class Session:
             if update.version:
                 self.abandon()
                 hint = "open a new system with weir.live(A, b)"
-                raise SessionGone("the server restarted from an outdated state", hint=hint) from None
+                detail = "the server restarted and lost recent updates, which this client could not apply again"
+                raise SessionGone(detail, hint=hint) from None
             hint = "set the entries instead of adding to them: system.set((i, j), value)"
             detail = "cannot add to entries of A that another client has changed"
             raise UpdateConflict(detail, "update_conflict", hint) from None

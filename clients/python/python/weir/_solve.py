@@ -203,6 +203,25 @@ def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buff
     return [*body, f"--{boundary}--\r\n".encode()], f"multipart/form-data; boundary={boundary}"
 
 
+class _SolveLost(ConnectionLost):
+    """A solve was lost on a reachable server. `hint` is shown if the retries fail too."""
+
+    def __init__(self, message: str, hint: str) -> None:
+        super().__init__(message)
+        self.hint = hint
+
+
+_RETRY_HINT = "call weir.solve again, or pass a larger retry_timeout to weir.connect"
+
+_LOST_SOLVES = {
+    "draining": ("the server is shutting down", "call weir.solve again after it has restarted, or use another server"),
+    "expired": ("it reached the server's time limit", "ask the server's operator to increase --max-session-duration"),
+    "deleted": ("its session was deleted", _RETRY_HINT),
+    "lost": ("its session was lost or became unreachable", _RETRY_HINT),
+}
+"""The cause and the hint for each reason for which the server ends a solve that is then retried."""
+
+
 def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> Solution:
     """Solve a validated system on `server`."""
     # The stream only reports progress. Fetching x separately in binary is faster.
@@ -222,7 +241,7 @@ def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> So
         try:
             return summary.solution(server)
         except SessionGone as error:
-            raise ConnectionLost("the server discarded the solution before it was read") from error
+            raise _SolveLost("the server discarded the solution before it was read", _RETRY_HINT) from error
 
     return server.retry(attempt)
 
@@ -274,10 +293,12 @@ class _SolveSummary:
             If the solve did not converge.
         """
         if self.end is None:
-            raise ConnectionLost("the stream ended before the solve had finished")
+            hint = "check the server's log and the timeouts of any proxy, then call weir.solve again"
+            raise _SolveLost("the server's response ended before the solve had finished", hint)
         reason, session = self.end["reason"], self.end["session_id"]
-        if reason in ("draining", "expired", "deleted", "lost"):
-            raise ConnectionLost(f"the server ended the solve: {self.end['detail']}")
+        if reason in _LOST_SOLVES:
+            cause, hint = _LOST_SOLVES[reason]
+            raise _SolveLost(f"the server ended the solve: {cause}", hint)
         x = server.request("GET", f"sessions/{session}/solution", accept="application/octet-stream").read_floats()
         if reason != "converged":
             problem = {"type": reason, "hint": LIMIT_HINTS.get(reason), **self.problem}

@@ -43,9 +43,12 @@ pub enum FactorizationError {
          new ordering"
     )]
     OutsideFill { row: usize, col: usize },
-    #[error("the factorization was cancelled on request")]
+    #[error("the factorization was cancelled on request; no action is needed")]
     Cancelled,
-    #[error("expected a system of order {expected} as in the factorization plan, found {found}")]
+    #[error(
+        "expected a system of order {expected} as in the factorization plan, found {found}; please \
+         report this bug"
+    )]
     DimensionMismatch { expected: usize, found: usize },
 }
 
@@ -74,7 +77,7 @@ pub enum FactorUpdateError {
         "entry ({row}, {col}) is outside the {order} by {order} matrix; use indices below {order}"
     )]
     OutOfBounds { row: usize, col: usize, order: usize },
-    #[error("expected a finite number, found {found}")]
+    #[error("change to an entry of `A` or `b`: expected a finite number, found {found}")]
     NotFinite { found: f64 },
     /// The updated entry of `A` is outside the sparsity pattern of the factor, so it cannot be
     /// applied in place. Plan and factorize the updated matrix instead.
@@ -87,7 +90,7 @@ pub enum FactorUpdateError {
     /// value, losing it to rounding. Factorize the updated matrix instead.
     #[error(
         "the pivot of row {row} would shrink to {:.3} times its value; the solver recovers \
-         automatically",
+         automatically, so no action is needed",
         Decimal(*pivot_ratio)
     )]
     VanishingPivot { row: usize, pivot_ratio: f64 },

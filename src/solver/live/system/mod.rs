@@ -117,7 +117,10 @@ pub enum LiveSystemError {
 pub enum ReplayError {
     #[error(transparent)]
     System(#[from] LiveSystemError),
-    #[error("update {index} cannot be replayed: {}", errors.iter().map(UpdateError::to_string).collect::<Vec<_>>().join(", "))]
+    #[error(
+        "logged update {index} (counting from 0) cannot be replayed: {}",
+        errors.iter().map(UpdateError::to_string).collect::<Vec<_>>().join(", ")
+    )]
     Rejected { index: usize, errors: Vec<UpdateError> },
 }
 

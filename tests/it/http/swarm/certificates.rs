@@ -479,5 +479,5 @@ fn invalid_validator_list_or_key_prevents_startup() {
     ] {
         serve(&format!("--validators validators.json --key {key}"), text);
     }
-    dir.assert_command("cluster --validators --port 0", 2, "validators listed: 2; expected 4");
+    dir.assert_command("cluster --validators --port 0", 2, "validators listed: 2; --nodes: 4");
 }
