@@ -147,13 +147,18 @@ pub(crate) fn for_strategy_error(stop: &StrategyError, requested: MethodName) ->
         StrategyError::Rejected(error) => for_method_error(error),
         StrategyError::DominanceLost { alternative, .. } => Some(use_method(*alternative)),
         StrategyError::FactorUpdate(FactorizationError::OutOfMemoryBudget { .. }) => {
-            Some("increase the memory limit".to_owned())
+            Some("increase the memory limit, `max_memory_bytes`".to_owned())
         }
         StrategyError::NoRelaxationProof { .. }
-        | StrategyError::NoStrategy
         | StrategyError::Relaxation(_)
+        | StrategyError::NoFactorUpdate { .. } => hybrid.or_else(|| {
+            Some(
+                "check that the matrix is nonsingular and well scaled, or increase `tolerance`"
+                    .to_owned(),
+            )
+        }),
+        StrategyError::NoStrategy
         | StrategyError::FactorUpdate(_)
-        | StrategyError::NoFactorUpdate { .. }
         | StrategyError::SetupLost { .. } => None,
     };
     match other {

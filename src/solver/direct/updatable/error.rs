@@ -40,7 +40,7 @@ pub enum FactorizationError {
     /// `A` has an entry outside the sparsity pattern that was computed for the factor.
     #[error(
         "entry ({row}, {col}) is outside the planned sparsity pattern, so the factor needs a \
-         new ordering"
+         new ordering; create a new solver for this matrix"
     )]
     OutsideFill { row: usize, col: usize },
     #[error("the factorization was cancelled on request; no action is needed")]

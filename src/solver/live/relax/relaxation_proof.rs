@@ -31,11 +31,15 @@ pub struct RelaxationProof {
 /// or `A` has changed since it was issued.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 pub enum RelaxationError {
-    #[error("expected a positive H-matrix margin min (<A>v)_i / v_i, found {margin}")]
+    #[error(
+        "relaxation requires a matrix that is diagonally dominant after scaling, but the margin \
+         is {margin}; use method `hybrid`"
+    )]
     NoMargin { margin: f64 },
     /// `A` has changed since the proof was issued.
     #[error(
-        "the relaxation proof is for matrix version {proven}, but the current version is {current}"
+        "the relaxation proof is for matrix version {proven}, but the current version is \
+         {current}; issue a new proof"
     )]
     Stale { proven: u64, current: u64 },
 }
