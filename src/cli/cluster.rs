@@ -13,7 +13,9 @@ use futures_util::future::{Either, select};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::duration::parse_lease;
-use crate::cli::keygen::{load_or_create_validator, read_validators, with_path, write_validators};
+use crate::cli::keygen::{
+    io_error_at, load_or_create_validator, read_validators, write_validators,
+};
 use crate::cli::serve::next_signal;
 use crate::policy::quorum::quorum_size;
 use crate::runtime::clock::Clock;
@@ -126,7 +128,7 @@ fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
     let validators =
         || keys.iter().map(|key| load_or_create_validator(key)).collect::<Result<Vec<_>, _>>();
     if !list.exists() {
-        std::fs::create_dir_all(dir).map_err(with_path(dir))?;
+        std::fs::create_dir_all(dir).map_err(io_error_at(dir))?;
         write_validators(list, validators()?)?;
     }
     let listed = read_validators(list)?;

@@ -39,7 +39,7 @@ pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
         if let Some(list) = add {
             // Exclude concurrent runs. The list is replaced by a rename, so the lock is on its
             // directory.
-            let dir = File::open(list.with_file_name(".")).map_err(with_path(list))?;
+            let dir = File::open(list.with_file_name(".")).map_err(io_error_at(list))?;
             dir.lock().map_err(with_path(list))?;
             let mut all =
                 if list.exists() { read_validators(list)?.all().to_vec() } else { vec![] };
@@ -80,7 +80,7 @@ pub fn load_or_create_validator(path: &Path) -> Result<ValidatorInfo, String> {
 
 /// Reads a signing key stored in hexadecimal.
 pub fn read_key(path: &Path) -> Result<SigningKey, String> {
-    let secret = fs::read_to_string(path).map_err(with_path(path))?.trim().parse();
+    let secret = fs::read_to_string(path).map_err(io_error_at(path))?.trim().parse();
     let Hex(secret) = secret.map_err(|error| {
         with_path(path)(format!("{error}; generate a signing key with `weir keygen`"))
     })?;
@@ -88,7 +88,7 @@ pub fn read_key(path: &Path) -> Result<SigningKey, String> {
 }
 
 pub fn read_validators(path: &Path) -> Result<ValidatorSet, String> {
-    ValidatorSet::from_json(&fs::read(path).map_err(with_path(path))?).map_err(with_path(path))
+    ValidatorSet::from_json(&fs::read(path).map_err(io_error_at(path))?).map_err(with_path(path))
 }
 
 /// Atomically replaces the file that lists the validators' names and public keys.
@@ -96,7 +96,14 @@ pub fn write_validators(path: &Path, validators: Vec<ValidatorInfo>) -> Result<(
     let validators = ValidatorSet::new(validators).map_err(with_path(path))?;
     let text = serde_json::to_string_pretty(&validators).map_err(with_path(path))? + "\n";
     let temp_path = path.with_added_extension("new");
-    fs::write(&temp_path, text).and_then(|()| fs::rename(temp_path, path)).map_err(with_path(path))
+    fs::write(&temp_path, text)
+        .and_then(|()| fs::rename(temp_path, path))
+        .map_err(io_error_at(path))
+}
+
+/// Returns a function that describes an I/O error on `path`, with advice.
+pub fn io_error_at(path: &Path) -> impl Fn(std::io::Error) -> String {
+    move |error| format!("{}: {error}; check the path and its permissions", path.display())
 }
 
 /// Returns a function that prefixes an error with `path`.

@@ -12,7 +12,7 @@ use weir_formats::matrix_market::MatrixMarketError;
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{LinearSystem, Replica, assemble};
 
-use super::keygen::{read_validators, with_path};
+use super::keygen::{io_error_at, read_validators, with_path};
 use super::{OutputFormat, fail};
 use crate::protocol::certificate::{Certificate, Statement, matrix_digest, vector_digest};
 use crate::protocol::solve::{SolveRequest, invalid_system};
@@ -234,7 +234,7 @@ fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
         statement: Option<Statement>,
         x: Option<serde::de::IgnoredAny>,
     }
-    let text = fs::read(path).map_err(with_path(path))?;
+    let text = fs::read(path).map_err(io_error_at(path))?;
     match serde_json::from_slice(&text).map_err(with_path(path))? {
         Response { statement: Some(_), .. } => {
             serde_json::from_slice(&text).map_err(with_path(path))
@@ -254,7 +254,7 @@ fn read_matrix(path: &Path) -> Result<CsrMatrix, String> {
     if path.extension().is_none_or(|extension| extension != "json") {
         return Ok(read_matrix_file(path).map_err(|error| error.to_string())?.into_parts().0);
     }
-    let mut text = fs::read(path).map_err(with_path(path))?;
+    let mut text = fs::read(path).map_err(io_error_at(path))?;
     if text.trim_ascii_start().starts_with(b"[") {
         text = [br#"{"vector": [], "matrix": "#, &text[..], b"}"].concat();
     }
@@ -268,7 +268,7 @@ fn read_matrix(path: &Path) -> Result<CsrMatrix, String> {
 /// Reads a vector in any supported format. Raw little-endian `f64` is tried last, because it has no
 /// header and can start with any byte.
 fn read_vector(path: &Path, unknowns: usize) -> Result<Vec<f64>, String> {
-    let bytes = fs::read(path).map_err(with_path(path))?;
+    let bytes = fs::read(path).map_err(io_error_at(path))?;
     parse_vector(path, &bytes, unknowns).or_else(|error| match bytes.as_chunks() {
         (numbers, []) if numbers.len() == unknowns => {
             Ok(numbers.iter().copied().map(f64::from_le_bytes).collect())

@@ -7,7 +7,7 @@ use weir_solver::advanced::OptionError;
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
     /// A parse error. Its message includes the line and column.
-    #[error("{0}")]
+    #[error("{0}\ncorrect the scenario's YAML; `weir simulate --schema` lists the valid fields")]
     Yaml(#[from] serde_saphyr::Error),
     #[error("`nodes` must be 1 to {limit}, found {found}")]
     NodeCount { found: u16, limit: u16 },

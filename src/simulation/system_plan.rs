@@ -64,7 +64,11 @@ impl SystemPlan {
             Self::Poisson2d { side } => gallery::poisson_2d(side, seed),
             Self::Poisson3d { side } => gallery::poisson_3d(side, seed),
             Self::DiagonallyDominant { unknowns, nonzeros } => {
-                gallery::diagonally_dominant(unknowns, nonzeros, seed)
+                gallery::diagonally_dominant(unknowns, nonzeros, seed).map_err(|error| {
+                    let parameter =
+                        if error.parameter == "order" { "unknowns" } else { "nonzeros" };
+                    GalleryError { parameter, ..error }
+                })
             }
             Self::ConvectionDiffusion { side, peclet } => {
                 gallery::convection_diffusion(side, peclet, seed)

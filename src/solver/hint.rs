@@ -91,7 +91,8 @@ pub(crate) fn for_stop_reason(
         }
         StopReason::OutOfMemoryBudget { needed_bytes, .. } => {
             let raise = format!(
-                "increase the memory limit to at least {} MiB",
+                "increase the memory limit to at least {} MiB (a server also caps it at what is \
+                 free of its `--max-memory`)",
                 needed_bytes.div_ceil(1 << 20)
             );
             Some(match for_alternative(alternative) {

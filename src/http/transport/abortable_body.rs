@@ -65,12 +65,19 @@ impl<T> Drop for AbortOnDrop<T> {
 }
 
 /// The error that ends a body whose client has stopped reading for too long.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the client stopped reading for too long; make it read continuously, or increase \
      `--stall-timeout`"
 )]
 pub struct ClientStalled;
+
+// actix logs body errors in their `Debug` form.
+impl std::fmt::Debug for ClientStalled {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
+}
 
 impl<P: ChunkSource + 'static> AbortableBody<P> {
     /// Creates a body that streams `source` in response to `request`. When a session aborts

@@ -217,7 +217,8 @@ impl ProofState {
             }
             Err(error) => {
                 self.back_off();
-                description = format!("continuing without an H-matrix proof: {error}");
+                description =
+                    format!("continuing automatically, without an H-matrix proof: {error}");
                 // Keep a violated scaling vector: later updates may make it valid again.
                 self.error = Some(error);
             }

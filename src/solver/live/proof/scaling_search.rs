@@ -56,7 +56,7 @@ impl ScalingTask {
         touched_entries += search.touched_entries;
         let description = match &search.result {
             Ok(_) => "H-matrix proof".to_owned(),
-            Err(error) => format!("continuing without an H-matrix proof: {error}"),
+            Err(error) => format!("continuing automatically, without an H-matrix proof: {error}"),
         };
         ScalingResult { found: search.result, description, work: entry_work(touched_entries) }
     }

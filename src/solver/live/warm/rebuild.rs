@@ -142,10 +142,16 @@ impl WarmMethod {
             self.staleness.postpone_rebuild();
             let description = match error {
                 MethodSetupError::Failed(reason) => {
-                    format!("the rebuild failed, so the previous setup stays in use: {reason}")
+                    format!(
+                        "the rebuild failed, so the previous setup stays in use: {reason}; \
+                         no action is needed"
+                    )
                 }
                 MethodSetupError::TooExpensive(reason) => {
-                    format!("the rebuild was skipped, so the previous setup stays in use: {reason}")
+                    format!(
+                        "the rebuild was skipped, so the previous setup stays in use: {reason}; \
+                         no action is needed"
+                    )
                 }
             };
             return (prepared(Preparation { description, work }), None);
