@@ -265,7 +265,7 @@ class Client:
                     hint = self._unreachable_hint
                     if isinstance(error, KeyRefreshed):
                         hint = "repeat the call, which will use the new token from the key function"
-                    raise ServerError(detail, "unreachable", getattr(error, "hint", hint)) from error
+                    raise ServerError(detail, "unreachable", getattr(error, "hint", None) or hint) from error
                 time.sleep(wait)
                 pause = min(2 * pause + 0.01, 1.0)
                 if thread in self._interrupted:

@@ -42,6 +42,7 @@ CERTIFICATE_HINTS = {
     64: "use a host name or IP address in the URL that the certificate lists",
 }
 """Hints by OpenSSL's verification code: not yet valid, expired, wrong host name and wrong IP address."""
+WRONG_SERVER_HINT = "check that the URL, and any proxy, leads to a weir server"
 UNKNOWN_ISSUER_HINT = (
     "set SSL_CERT_FILE to a PEM file that contains this certificate or its CA certificate; "
     "if you pass a context to weir.connect, load the file into that context instead"
@@ -50,6 +51,11 @@ UNKNOWN_ISSUER_HINT = (
 
 class ConnectionLost(ConnectionError):
     """The connection failed. The server may or may not have processed the request."""
+
+    def __init__(self, message: str, hint: str | None = None) -> None:
+        super().__init__(message)
+        self.hint = hint
+        """What to do if the retries fail too, or None for the client's general advice."""
 
 
 class KeyRefreshed(ConnectionLost):
@@ -201,7 +207,7 @@ class Connection:
             if not received:
                 raise ConnectionLost(f"{self.address.url} closed the connection before it had finished responding")
             if len(self._received) > MAX_HEADER_BYTES:
-                raise ConnectionLost(f"{self.address.url} sent over 1 MiB of headers, so it may not be a weir server")
+                raise ConnectionLost(f"{self.address.url} sent over 1 MiB of headers", WRONG_SERVER_HINT)
             self._received += received
         text = self._received[:position].decode("latin-1")
         self._received = self._received[position + len(end) :]
@@ -224,7 +230,7 @@ class Connection:
             # Lowercasing everything is safe: no header value that this client uses is case-sensitive.
             first, *lines = self.read_until(b"\r\n\r\n").lower().split("\r\n")
             if not first.startswith("http/"):
-                raise ConnectionLost(f"{self.address.url} did not respond with HTTP, so it may not be a weir server")
+                raise ConnectionLost(f"{self.address.url} did not respond with HTTP", WRONG_SERVER_HINT)
             status = int(first.split(" ", 2)[1])
         headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
         self._last_used = time.monotonic()

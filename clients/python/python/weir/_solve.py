@@ -203,14 +203,6 @@ def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buff
     return [*body, f"--{boundary}--\r\n".encode()], f"multipart/form-data; boundary={boundary}"
 
 
-class _SolveLost(ConnectionLost):
-    """A solve was lost on a reachable server. `hint` is shown if the retries fail too."""
-
-    def __init__(self, message: str, hint: str) -> None:
-        super().__init__(message)
-        self.hint = hint
-
-
 _RETRY_HINT = "call weir.solve again, or pass a larger retry_timeout to weir.connect"
 
 _LOST_SOLVES = {
@@ -241,7 +233,7 @@ def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> So
         try:
             return summary.solution(server)
         except SessionGone as error:
-            raise _SolveLost("the server discarded the solution before it was read", _RETRY_HINT) from error
+            raise ConnectionLost("the server discarded the solution before it was read", _RETRY_HINT) from error
 
     return server.retry(attempt)
 
@@ -294,11 +286,11 @@ class _SolveSummary:
         """
         if self.end is None:
             hint = "check the server's log and the timeouts of any proxy, then call weir.solve again"
-            raise _SolveLost("the server's response ended before the solve had finished", hint)
+            raise ConnectionLost("the server's response ended before the solve had finished", hint)
         reason, session = self.end["reason"], self.end["session_id"]
         if reason in _LOST_SOLVES:
             cause, hint = _LOST_SOLVES[reason]
-            raise _SolveLost(f"the server ended the solve: {cause}", hint)
+            raise ConnectionLost(f"the server ended the solve: {cause}", hint)
         x = server.request("GET", f"sessions/{session}/solution", accept="application/octet-stream").read_floats()
         if reason != "converged":
             problem = {"type": reason, "hint": LIMIT_HINTS.get(reason), **self.problem}
