@@ -330,7 +330,9 @@ impl<'a> Line<'a> {
     pub fn expect_end(&mut self) -> Result<(), MatrixMarketError> {
         match self.next_token() {
             [] | [b'%', ..] => Ok(()),
-            _ => Err(self.syntax_error("the end of the line".to_owned())),
+            _ => Err(self.syntax_error(
+                "the end of the line (remove the extra text, or correct the header)".to_owned(),
+            )),
         }
     }
 

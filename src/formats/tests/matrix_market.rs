@@ -110,7 +110,8 @@ fn syntax_errors_report_line_and_column() {
     );
     assert_rejected(
         &format!("{GENERAL}2 2 1\n1 1 1 1\n"),
-        "line 3, column 7: expected the end of the line, found `1`",
+        "line 3, column 7: expected the end of the line (remove the extra text, or correct the \
+         header), found `1`",
     );
     assert_rejected(
         "%%MatrixMarket matrix coordinate integer general\n1 1 1\n1 1 1.5\n",

@@ -243,7 +243,7 @@ impl LiveState {
             let threshold = self.tolerance.row_threshold();
             self.system
                 .set_threshold(threshold)
-                .expect("a row threshold is a positive normal number");
+                .expect("a row threshold must be a positive normal number; please report this bug");
         }
         if !(applied.rhs.is_empty() && applied.entries.is_empty()) {
             self.warm.system_changed();
@@ -713,7 +713,7 @@ fn to_start_error(error: LiveSystemError) -> LiveStartError {
         LiveSystemError::Length { .. }
         | LiveSystemError::NotFinite { .. }
         | LiveSystemError::Threshold { .. } => {
-            unreachable!("a cold solve hands over a finite x of length n: {error}")
+            unreachable!("cannot start the live system: {error}; please report this bug")
         }
     }
 }

@@ -183,7 +183,7 @@ impl LiveState {
             let threshold = self.tolerance.row_threshold();
             self.system
                 .set_threshold(threshold)
-                .expect("a row threshold is a positive normal number");
+                .expect("a row threshold must be a positive normal number; please report this bug");
         }
     }
 }
