@@ -168,7 +168,8 @@ impl From<SessionError> for Problem {
                 .with_retry_after(std::time::Duration::from_secs(1))
                 .with_hint(
                     "retry if the update has a `sequence` or `update_id`; without one, a retry \
-                     may apply it twice",
+                     may apply it twice, so set the affected entries to their intended values \
+                     instead",
                 ),
             SessionError::OwnedElsewhere(_, owner) => Self::not_owner(detail, &owner.to_string()),
             SessionError::Unreachable(owner) => Self::owner_unreachable(detail, &owner.to_string()),

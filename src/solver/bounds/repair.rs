@@ -29,7 +29,8 @@ pub enum RepairError {
     )]
     OverBudget { touched_entries: u64, max_entries: u64, violated_rows: usize },
     #[error(
-        "cannot repair the scaling vector: diagonal entry {row} is 0; the solver recovers automatically, so no action is needed"
+        "cannot repair the scaling vector: diagonal entry {row} is 0; the solver recovers \
+         automatically, so no action is needed"
     )]
     ZeroDiagonal { row: usize },
     #[error("entry {row} of the scaling vector overflows; falling back to a full search")]
