@@ -145,7 +145,10 @@ impl State {
         let (is_new, retry) = self.log.record_failure();
         if is_new {
             self.record(Event::DurabilityLost { session: self.id, error: error.to_string() });
-            let detail = Some(format!("writing to the store failed and will be retried: {error}"));
+            let detail = Some(format!(
+                "writing to the store failed and will be retried: {error}; be ready to resend your \
+                 updates until `durable` is true again"
+            ));
             let changed = DurabilityChanged { durable: false, detail };
             self.publish(vec![FrameBody::Durability(changed)]);
         }
