@@ -67,7 +67,7 @@ impl Picture {
     /// Computes the picture of `matrix`, or returns `None` if it has no legible layout and `x` is
     /// better plotted by index.
     ///
-    /// The result is deterministic. Takes up to two seconds for [`MAX_ENTRIES`] entries.
+    /// The result is deterministic. Needs up to two seconds for [`MAX_ENTRIES`] entries.
     pub fn from_matrix(matrix: &CsrMatrix) -> Option<Self> {
         let rows = Rows::from_matrix(matrix);
         let picture = match Grid::detect(rows) {

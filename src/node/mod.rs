@@ -680,7 +680,7 @@ impl Node {
         // Renewing the lease detects recent data loss in the store while the sessions can still
         // rewrite their state.
         OptionFuture::from(relay.map(Relay::refresh_peers)).await;
-        // Drain the relay first, so that other nodes are not told that a session has ended.
+        // Drain the relay first, so that other nodes do not see a session as ended.
         let sessions = async { self.inner.directory.send(Drain).await };
         // A node that has stopped has nothing left to drain.
         let _ = join(OptionFuture::from(relay.map(Relay::drain)), sessions).await;

@@ -68,7 +68,7 @@ pub struct Client {
 /// planned, gave up, or lost the session and must start over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ClientOutcome {
-    /// The simulated client read its session's stream to the end, or until the scenario told it to
+    /// The simulated client read its session's stream to the end, or until the scenario made it
     /// leave.
     Completed,
     Failed,

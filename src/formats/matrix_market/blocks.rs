@@ -9,7 +9,7 @@ use super::{MatrixMarketError, Triplets};
 use rayon::prelude::*;
 use std::io::BufRead;
 
-/// Bytes of text buffered at a time. The parsed chunks can take up to eight times as much memory
+/// Bytes of text buffered at a time. The parsed chunks can need up to eight times as much memory
 /// until they are concatenated.
 const BLOCK_BYTES: usize = 2 << 20;
 /// Bytes of text per parallel task. Smaller chunks are not worth waking another thread for.

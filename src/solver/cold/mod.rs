@@ -191,7 +191,7 @@ impl ColdSolve {
     }
 
     /// Creates a new instance of the selected solution method, without its preconditioner or
-    /// factors. A direct solver is told if the matrix is known to be nonsingular.
+    /// factors. A direct solver is notified if the matrix is known to be nonsingular.
     fn fresh_method(&self) -> Method {
         let mut method = self.choice.new_method();
         if self.assumes_nonsingular {

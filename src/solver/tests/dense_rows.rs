@@ -129,7 +129,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     /// A tree causes no fill, so the factors have barely more entries than the matrix. Each entry
-    /// takes up to 48 bytes at the peak, whereas a dense factorization would take at least 24 n²
+    /// needs up to 48 bytes at the peak, whereas a dense factorization would take at least 24 n²
     /// bytes.
     #[test]
     fn few_dense_borders_cost_little_memory_and_no_accuracy(

@@ -1,6 +1,6 @@
 //! Background setups: decides which setups can be detached, and installs their results.
 //!
-//! At most one runs at a time, and [`PendingSetup`] is its only record. Strategies are told what is
+//! At most one runs at a time, and [`PendingSetup`] is its only record. Strategies can see what is
 //! pending, and receive the intervening updates when it completes.
 
 use super::LiveState;
