@@ -102,8 +102,9 @@ const frameHandlers = {
       setSessionStatus('Solving…', `Relative residual ${formatNumber(relative_residual, 2)} after ${formatCount(iteration)} iterations.`);
     }
   },
-  async convergence_signal({ timestamp, converged }) {
-    if (!converged || sessionInfo.solvedHeadline) return;
+  async convergence_signal({ timestamp, converged, system_version, settled_version }) {
+    // With validators, the signal can be for an earlier version.
+    if (!converged || settled_version < system_version || sessionInfo.solvedHeadline) return;
     sessionInfo.solvedHeadline = 'Solved.';
     const { iteration, residual_norm, error_bound } = await refreshErrorBound();
     // A few iterations make no useful convergence plot. A point with a bound switches the chart to the time axis.

@@ -106,7 +106,7 @@ class Session {
   /** Updates the local copy of x and the settled version from a frame. */
   applyFrame({ type, system_version, settled_version = -1, x, x_partial, converged, problem }) {
     if (type === 'error' && !problem.type.startsWith('/problems/feed-')) this.isUnsolvable = true;
-    if (converged) this.isUnsolvable = false;
+    if (converged && (x || settled_version === system_version)) this.isUnsolvable = false;
     this.settledVersion = Math.max(this.settledVersion, settled_version);
     // A snapshot precedes frames that carry every change of x, so polling is no longer needed.
     if (type === 'snapshot') Object.assign(this, { x: Float64Array.from(x), hasSnapshot: true });

@@ -96,6 +96,7 @@ impl Totals {
             | Event::SessionRemoved { .. }
             | Event::Relayed { .. }
             | Event::LinkRejected { .. }
+            | Event::SolutionConfirmed { .. }
             | Event::ReplicaMismatch { .. }
             | Event::ValidatorContradicted { .. }
             | Event::QuorumMissed { .. }
@@ -258,6 +259,7 @@ impl Reader {
             }
             Event::FramesConflated { .. }
             | Event::ReplicaFetched { .. }
+            | Event::SolutionConfirmed { .. }
             | Event::SetupStarted { .. }
             | Event::SetupDone { .. }
             | Event::SessionRejected { .. }

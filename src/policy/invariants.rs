@@ -15,6 +15,7 @@ pub enum Invariant {
     ResidualsAreTrue,
     StatesAreNotStale,
     NoFalseCertificates,
+    AgreementIsTrue,
     SessionsHaveOneOwner,
     ClockSkewIsSafe,
     FramesAreNumbered,
@@ -33,7 +34,7 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::UpdatesApplyOnce,
         Self::QuorumsAreValid,
@@ -42,6 +43,7 @@ impl Invariant {
         Self::ResidualsAreTrue,
         Self::StatesAreNotStale,
         Self::NoFalseCertificates,
+        Self::AgreementIsTrue,
         Self::SessionsHaveOneOwner,
         Self::ClockSkewIsSafe,
         Self::FramesAreNumbered,
@@ -71,6 +73,7 @@ impl Invariant {
             Self::ResidualsAreTrue => "residuals-are-true",
             Self::StatesAreNotStale => "states-are-not-stale",
             Self::NoFalseCertificates => "no-false-certificates",
+            Self::AgreementIsTrue => "agreement-is-true",
             Self::SessionsHaveOneOwner => "sessions-have-one-owner",
             Self::ClockSkewIsSafe => "clock-skew-is-safe",
             Self::FramesAreNumbered => "frames-are-numbered",
@@ -120,6 +123,10 @@ impl Invariant {
                 "Byzantine nodes cannot get a false claim or a conflicting system certified, or \
                  an honest node blamed; an idle session gets a certificate unless its owner is \
                  still Byzantine."
+            }
+            Self::AgreementIsTrue => {
+                "A frame reports only the agreement that validators have given to its own \
+                 version, and signals convergence only with the required agreement."
             }
             Self::SessionsHaveOneOwner => {
                 "No two nodes hold a valid fencing token for the same session, and writes with a \

@@ -80,14 +80,16 @@ pub enum ValidatorOutcome {
     LedgerFailed,
 }
 
-/// A summary of the validators' most recent vote on a session's solution: how many voted, what
-/// fraction confirmed it, and the latest certified version.
+/// The result of the validators' vote on one version of a session's system, and the latest
+/// certified version.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SwarmConsensus {
-    /// Number of validators that confirmed or refuted the solution in the latest vote.
-    pub participating_nodes: u32,
-    /// Fraction of all validators that confirmed the solution in the latest vote.
-    pub agreement_level: f64,
+    /// Number of validators that confirmed or refuted the solution of the frame's `system_version`;
+    /// `null` unless a vote on that version is over.
+    pub participating_nodes: Option<u32>,
+    /// Fraction of all validators that confirmed the solution of the frame's `system_version`;
+    /// `null` unless a vote on that version is over.
+    pub agreement_level: Option<f64>,
     /// System version of the latest certificate, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certified_version: Option<SystemVersion>,
@@ -116,6 +118,17 @@ pub struct Contradiction {
 }
 
 impl Certification {
+    /// Returns the fraction of all validators that confirmed the solution.
+    pub fn agreement(&self) -> f64 {
+        self.signed as f64 / self.validators.len() as f64
+    }
+
+    /// Returns the number of validators that confirmed or refuted the solution.
+    pub fn participants(&self) -> usize {
+        let refuted = self.validators.iter().filter(|it| it.outcome == ValidatorOutcome::Refuted);
+        self.signed + refuted.count()
+    }
+
     /// Returns `true` if the quorum was missed only because validators had already signed a later
     /// system version, or a different system for the same version.
     pub fn is_superseded(&self) -> bool {

@@ -266,29 +266,34 @@ pub struct IterationUpdate {
     /// accept updates to `A` and `b`.
     #[serde(flatten)]
     pub live: Option<LiveStatus>,
-    /// The result of the validators' latest vote. Present only in certified sessions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub swarm_consensus: Option<SwarmConsensus>,
-    /// The result of the latest check of `x` against recomputed rows of `b − A x`, if there has
-    /// been one.
+    /// The result of the validators' vote on the frame's `system_version`. Its fields are `null`
+    /// until that vote is over, and in a session without validators.
+    // Cluster links omit an empty result, but clients always get the field.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(!default, !skip_serializing_if)]
+    pub swarm_consensus: SwarmConsensus,
+    /// The result of the latest check of `x` against recomputed rows of `b − A x`.
     #[serde(flatten)]
-    pub verification: Option<LastVerification>,
+    pub verification: LastVerification,
 }
 
 /// A summary of the latest check of `x` against recomputed rows of `b − A x`: whether it passed,
 /// its score, and the version and iteration that it checked.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LastVerification {
-    /// Whether the latest verification passed and the current state also meets the tolerance.
-    pub verified: bool,
+    /// Whether the latest verification passed and the current state also meets the tolerance;
+    /// `null` before the first verification.
+    pub verified: Option<bool>,
     /// The fraction of the rows checked by the latest verification that were fault-free and within
-    /// tolerance.
+    /// tolerance; `null` before the first verification.
     #[serde(rename = "verification_score")]
-    pub score: f64,
-    /// The version of the system at the time of the latest verification of `x`.
-    pub checked_version: SystemVersion,
-    /// The solver's iteration count at the time of the latest verification of `x`.
-    pub checked_iteration: u64,
+    pub score: Option<f64>,
+    /// The version of the system at the time of the latest verification of `x`, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked_version: Option<SystemVersion>,
+    /// The solver's iteration count at the time of the latest verification of `x`, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked_iteration: Option<u64>,
 }
 
 /// The convergence status, strategy and error bound of a live session.
@@ -458,7 +463,8 @@ pub struct CorrectionEffect {
     pub repaired_rows: u64,
 }
 
-/// Whether the solve has converged, and by which criteria.
+/// Whether the solve has converged, and by which criteria. With validators, it is sent when their
+/// vote is over, whatever the result.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConvergenceSignal {
     /// What convergence requires: the residual threshold, and the number of consecutive iterations
@@ -467,11 +473,11 @@ pub struct ConvergenceSignal {
     /// The current residual norm and number of iterations below the threshold, for comparison with
     /// the convergence `criteria`.
     pub current_state: ConvergenceState,
-    /// Whether the solve has converged.
+    /// Whether the solve has converged. With validators, this includes their agreement.
     pub converged: bool,
-    /// In a live session, the system version to which `criteria` and `current_state` refer. Each
-    /// version gets at most one signal, and a version that is superseded before it is solved gets
-    /// none.
+    /// In a live session, the system version that `x` solves, and to which `criteria` and
+    /// `current_state` refer. It may be earlier than `system_version`. A version that is superseded
+    /// before it is solved or put to a vote gets no signal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<SystemVersion>,
     /// Number of earlier `convergence_signal` frames that this one replaces because the subscriber
@@ -487,8 +493,7 @@ pub struct ConvergenceCriteria {
     #[serde(serialize_with = "finite")]
     pub residual_threshold: f64,
     pub consecutive_iterations: u64,
-    /// In a certified session, the fraction of validators required for a certificate. `converged`
-    /// does not wait for their votes.
+    /// In a certified session, the fraction of validators that must confirm the solution.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swarm_agreement: Option<f64>,
 }
@@ -500,8 +505,8 @@ pub struct ConvergenceState {
     #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
     pub iterations_below_threshold: u64,
-    /// Fraction of validators that confirmed the last solution sent to them, which is older than
-    /// the one that this signal describes.
+    /// Fraction of validators that confirmed the solution of the version that this signal
+    /// describes. Absent without validators, or if the session ended before their vote was over.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swarm_consensus: Option<f64>,
 }

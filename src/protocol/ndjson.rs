@@ -146,17 +146,13 @@ fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
     if let Some(live) = live {
         write_live(object, live);
     }
-    if let Some(consensus) = swarm_consensus {
-        object.value("swarm_consensus", consensus);
-    }
-    if let Some(LastVerification { verified, score, checked_version, checked_iteration }) =
-        verification
-    {
-        object
-            .boolean("verified", *verified)
-            .number("verification_score", *score)
-            .integer("checked_version", checked_version.0)
-            .integer("checked_iteration", *checked_iteration);
+    let LastVerification { verified, score, checked_version, checked_iteration } = verification;
+    object
+        .value("swarm_consensus", swarm_consensus)
+        .value("verified", verified)
+        .optional_number("verification_score", *score);
+    if let Some((version, iteration)) = checked_version.zip(*checked_iteration) {
+        object.integer("checked_version", version.0).integer("checked_iteration", iteration);
     }
 }
 

@@ -17,7 +17,7 @@ use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, Strea
 use crate::protocol::warning::Warning;
 
 /// The names of all solver and stream options that a solve request accepts.
-pub(super) const OPTIONS: [&str; 22] = [
+pub(super) const OPTIONS: [&str; 23] = [
     "method",
     "tolerance",
     "update_tolerance",
@@ -38,6 +38,7 @@ pub(super) const OPTIONS: [&str; 22] = [
     "cost_aggregation",
     "live",
     "swarm_enabled",
+    "swarm_agreement",
     "verification_enabled",
     "verification_interval",
 ];
@@ -117,6 +118,7 @@ impl RequestOptions {
                 set_if_some(&mut stream.swarm_enabled, reader.boolean()?);
                 stream.live |= stream.swarm_enabled;
             }
+            "swarm_agreement" => stream.swarm_agreement = read_fraction(reader)?,
             "verification_enabled" => {
                 set_if_some(&mut stream.verification_enabled, reader.boolean()?)
             }
@@ -222,6 +224,14 @@ fn read_milliseconds(
     Ok(reader.integer(1..=max.as_millis() as u64)?.map(Duration::from_millis))
 }
 
+fn read_fraction(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
+    let mut fraction = reader.number()?;
+    if let Some(invalid) = fraction.take_if(|it| *it <= 0.0 || *it > 1.0) {
+        reader.push_error("a fraction greater than 0 and at most 1", invalid.to_string());
+    }
+    Ok(fraction)
+}
+
 fn read_max_x_partial_entries(
     reader: &mut JsonReader<'_>,
 ) -> Result<Option<PartialXLimit>, SyntaxError> {
@@ -285,6 +295,15 @@ mod tests {
         assert!(!live(&[("live", "false")]) && !live(&[]));
         let problem = RequestOptions::from_query([("live", "2")]).unwrap_err();
         assert_eq!(problem.errors[0].pointer, "?live");
+    }
+
+    #[test]
+    fn swarm_agreement_is_a_positive_fraction() {
+        let parse = |value| RequestOptions::from_query([("swarm_agreement", value)]);
+        assert_eq!(parse("1").unwrap().stream.swarm_agreement, Some(1.0));
+        for invalid in ["0", "-0.5", "95", "most"] {
+            assert_eq!(parse(invalid).unwrap_err().errors[0].pointer, "?swarm_agreement");
+        }
     }
 
     #[test]

@@ -95,7 +95,7 @@ pub enum RecordError {
 
 /// Version of the record format. Increment it whenever the layout of a record changes. Records of
 /// other versions are rejected.
-const FORMAT_VERSION: u8 = 4;
+const FORMAT_VERSION: u8 = 5;
 const KIND_SESSION: u8 = b's';
 const KIND_UPDATES: u8 = b'u';
 const KIND_CLOSE: u8 = b'c';
@@ -151,6 +151,7 @@ struct EncodedStreamOptions {
     feeds: Vec<FeedCursor>,
     cost_aggregation: CostAggregation,
     swarm_enabled: bool,
+    swarm_agreement: Option<f64>,
     verification_enabled: bool,
     verification_interval: NonZeroU64,
 }
@@ -446,6 +447,7 @@ impl EncodedStreamOptions {
             ref feeds,
             cost_aggregation,
             swarm_enabled,
+            swarm_agreement,
             verification_enabled,
             verification_interval,
         } = stream;
@@ -466,6 +468,7 @@ impl EncodedStreamOptions {
             feeds: feeds.clone(),
             cost_aggregation,
             swarm_enabled,
+            swarm_agreement,
             verification_enabled,
             verification_interval,
         }
@@ -485,6 +488,7 @@ impl EncodedStreamOptions {
             feeds: self.feeds,
             cost_aggregation: self.cost_aggregation,
             swarm_enabled: self.swarm_enabled,
+            swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,
             verification_interval: self.verification_interval,
         }
@@ -579,6 +583,7 @@ mod tests {
                 live: true,
                 time_budget: Some(Duration::from_millis(1_500)),
                 linger: Some(Duration::from_secs(9)),
+                swarm_agreement: Some(0.95),
                 ..StreamOptions::default()
             },
             epochs: EpochHistory::default(),

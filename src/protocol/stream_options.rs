@@ -13,7 +13,7 @@ use crate::protocol::feeds::FeedCursor;
 
 /// Options that control a session's lifetime and the frames that it publishes. Build with
 /// `..Default::default()`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct StreamOptions {
     /// Time after opening at which the session, including a live one, ends with reason
     /// `time_budget`. The server's maximum session duration applies in any case.
@@ -36,6 +36,9 @@ pub struct StreamOptions {
     pub cost_aggregation: CostAggregation,
     /// Whether validators certify the session's solutions. Implies `live`.
     pub swarm_enabled: bool,
+    /// Fraction of validators that must confirm a solution for it to be signaled as converged, in
+    /// `(0, 1]`. `None` requires a quorum.
+    pub swarm_agreement: Option<f64>,
     /// Whether the session verifies itself automatically: all rows of a state that it reports as
     /// solved, and a random sample of rows otherwise.
     pub verification_enabled: bool,
@@ -56,6 +59,7 @@ impl Default for StreamOptions {
             feeds: vec![],
             cost_aggregation: CostAggregation::default(),
             swarm_enabled: false,
+            swarm_agreement: None,
             verification_enabled: true,
             verification_interval: verification::DEFAULT_INTERVAL,
         }

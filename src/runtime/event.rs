@@ -177,6 +177,11 @@ pub enum Event {
         session: SessionId,
         version: SystemVersion,
     },
+    /// This validator confirmed a proposed solution of `version`.
+    SolutionConfirmed {
+        session: SessionId,
+        version: SystemVersion,
+    },
     /// A copy of a session's `A` and `b` that is used for certification differs from the session's
     /// own system, although it has applied every update up to `version`.
     ReplicaMismatch {
@@ -220,6 +225,7 @@ impl Event {
             | Self::SubscriberJoined { session, .. }
             | Self::Relayed { session, .. }
             | Self::ReplicaFetched { session, .. }
+            | Self::SolutionConfirmed { session, .. }
             | Self::ReplicaMismatch { session, .. }
             | Self::QuorumMissed { session, .. }
             | Self::ValidatorsMissing { session }
@@ -378,6 +384,9 @@ impl fmt::Display for Event {
             }
             Self::ReplicaFetched { session, version } => {
                 write!(f, "replica_fetched {session} at version {}", version.0)
+            }
+            Self::SolutionConfirmed { session, version } => {
+                write!(f, "solution_confirmed {session} at version {}", version.0)
             }
             Self::ReplicaMismatch { session, version } => {
                 write!(f, "replica_mismatch {session} at version {}", version.0)

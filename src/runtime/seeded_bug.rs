@@ -73,10 +73,12 @@ pub enum SeededBug {
     /// A validator sums the increments to an entry before applying them, which changes the
     /// rounding.
     MergesAdditions,
+    /// A failed vote is reported with the agreement of the previous one.
+    RepeatsAgreement,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::AcknowledgesTooEarly,
         Self::SkipsDeduplication,
         Self::ResumesOneTooLate,
@@ -104,5 +106,6 @@ impl SeededBug {
         Self::QuorumOffByOne,
         Self::SkipsLedger,
         Self::MergesAdditions,
+        Self::RepeatsAgreement,
     ];
 }

@@ -22,9 +22,9 @@ use crate::policy::epochs::{EpochHistory, VersionError};
 use crate::policy::idempotency::IdempotencyTable;
 use crate::policy::reports::Reports;
 use crate::policy::residuals::{Observation, ResidualHistory};
-use crate::protocol::certification::{CertificateRequest, Certification, SwarmConsensus};
+use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::feeds::FeedCursor;
-use crate::protocol::frame::EndReason;
+use crate::protocol::frame::{ConvergenceSignal, EndReason};
 use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
 use crate::protocol::status::SessionStatus;
 use crate::protocol::stream_options::StreamOptions;
@@ -526,8 +526,8 @@ pub enum ToCoordinator {
     /// produced one system version.
     Accepted(Vec<Update>),
     /// Gives the consensus coordinator an `x` that solves the current system version, for the
-    /// validators to certify.
-    Settled(Arc<Vec<f64>>),
+    /// validators to certify, and the signal that awaits their vote.
+    Settled(Arc<Vec<f64>>, ConvergenceSignal),
     /// A certificate request. While the coordinator holds the `Arc`, the session counts a waiting
     /// client and does not become idle.
     Request(RequestCertificate, Arc<()>),
@@ -548,7 +548,21 @@ pub enum FromCoordinator {
     /// Requests a new epoch, because validators would sign the state only under a later version. A
     /// busy session ignores this until the next ballot.
     WantsNewEpoch,
-    Decided(SwarmConsensus),
+    /// A quorum has confirmed the solution of this version.
+    Certified(SystemVersion),
+    /// A routine ballot has closed, with or without a quorum.
+    Voted(ClosedVote),
+}
+
+/// The final tally of the validators' vote on one solved state.
+#[derive(Debug, Clone, Copy)]
+pub struct ClosedVote {
+    /// The signal that was sent with the state in [`ToCoordinator::Settled`].
+    pub signal: ConvergenceSignal,
+    /// Number of validators that confirmed or refuted the solution.
+    pub participants: u32,
+    /// Fraction of all validators that confirmed the solution.
+    pub agreement: f64,
 }
 
 // ---- drift ------------------------------------------------------------------------------------

@@ -260,7 +260,8 @@ impl State {
             feed: PendingFeed::default(),
             queries: PendingQueries::default(),
             verification: VerificationState::new(&stream, rng),
-            certification: validators.map(CertificationState::new),
+            certification: validators
+                .map(|count| CertificationState::new(count, stream.swarm_agreement)),
             corrections: Corrections::default(),
             eviction: EvictionState::new(now, config),
             readers: vec![],

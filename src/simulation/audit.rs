@@ -7,6 +7,7 @@
 //! A statement is treated as certified if the Byzantine nodes could complete a quorum with their
 //! keys, whether or not a certificate was actually assembled.
 
+mod agreement;
 mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -164,6 +165,7 @@ impl Auditor {
     /// signatures are checked.
     pub fn check(&self, trace: &TraceLog, findings: &mut Findings) {
         let mut state = self.state();
+        agreement::check(trace, state.validators.all().len(), &state.byzantine, findings);
         let mut record = |invariant: Invariant,
                           label: &str,
                           version: Option<SystemVersion>,

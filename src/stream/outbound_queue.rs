@@ -325,8 +325,8 @@ mod tests {
             withheld: 0,
             performance: Performance::default(),
             live: None,
-            verification: None,
-            swarm_consensus: None,
+            verification: Default::default(),
+            swarm_consensus: Default::default(),
         }));
         frame(sequence, body)
     }

@@ -1,8 +1,9 @@
 //! The actor that obtains quorum certificates for one session. It replicates accepted updates to
 //! the validators, proposes a solution, verifies each vote, and waits for a quorum or the deadline.
 //!
-//! Routine ballots repeat, with a pause between them, until the current solution is certified. A
-//! client that sends a nonce gets a dedicated ballot.
+//! Routine ballots repeat, with a pause between them, until the current solution is certified with
+//! the agreement that the session requires. Their tallies are the ones that subscribers get. A
+//! client that sends a nonce gets a dedicated ballot, which that client may cut short.
 //!
 //! Validators never retract a signature. If they have signed a different system for the current
 //! version, the session starts a new epoch, which gives it new version numbers.
@@ -25,15 +26,15 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::certificate::{
     Certificate, Statement, Vote, VoteKind, matrix_digest, vector_digest,
 };
-use crate::protocol::certification::{
-    CertificateRequest, Certification, Freshness, SwarmConsensus, ValidatorOutcome,
-};
+use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
+use crate::protocol::frame::ConvergenceSignal;
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::keyring::Keyring;
+use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::tasks::race;
 use crate::session::messages::{
-    FromCoordinator, QueryError, RequestCertificate, SessionError, ToCoordinator,
+    ClosedVote, FromCoordinator, QueryError, RequestCertificate, SessionError, ToCoordinator,
 };
 use crate::session::timer::run_later;
 use crate::swarm::ballot::Ballot;
@@ -87,6 +88,8 @@ pub struct ConsensusCoordinator {
     /// The latest vote of each validator, by name.
     last_votes: BTreeMap<String, Vote>,
     routine: RoutineState,
+    /// The latest version on which a routine ballot reached the required agreement.
+    agreed_version: Option<SystemVersion>,
     /// The counter from which IDs are assigned to validator ballots and to clients waiting for a
     /// certificate; holds the last ID used.
     last_id: u64,
@@ -109,6 +112,8 @@ enum RoutineState {
 
 struct OpenBallot {
     ballot: Ballot,
+    /// The convergence signal that awaits the result of a routine ballot.
+    signal: Option<ConvergenceSignal>,
     /// Keeps the proposal and its replica alive. Validator links skip a proposal that has been
     /// dropped.
     _round: Arc<Round>,
@@ -161,6 +166,7 @@ impl ConsensusCoordinator {
             links: vec![],
             last_votes: BTreeMap::new(),
             routine: RoutineState::AwaitingState,
+            agreed_version: None,
             last_id: 0,
             ballots: BTreeMap::new(),
             clients: BTreeMap::new(),
@@ -219,13 +225,14 @@ impl ConsensusCoordinator {
     }
 
     /// Proposes the solution `x` to the validators. Opens the periodic ballot if one is due and `x`
-    /// is not yet certified, and one ballot for each client with a nonce that has none.
-    fn propose(&mut self, x: Arc<Vec<f64>>, ctx: &mut Context<Self>) {
+    /// is not yet agreed on, and one ballot for each client with a nonce that has none.
+    fn propose(&mut self, x: Arc<Vec<f64>>, signal: ConvergenceSignal, ctx: &mut Context<Self>) {
         let is_current = |it: &Certificate| {
             it.statement.system_version == self.version && it.x.as_ref() == Some(&x)
         };
         let mut is_routine = self.routine == RoutineState::AwaitingState;
-        if is_routine && self.latest_certificate().is_some_and(is_current) {
+        let has_agreement = self.agreed_version == Some(self.version);
+        if is_routine && has_agreement && self.latest_certificate().is_some_and(is_current) {
             self.notify_session(FromCoordinator::WantsNextState);
             is_routine = false;
         }
@@ -247,7 +254,7 @@ impl ConsensusCoordinator {
                 return coordinator.end(SessionError::Stopped, ctx);
             };
             if is_routine {
-                let round = coordinator.open_ballot(proposal.clone(), &replica, ctx);
+                let round = coordinator.open_ballot(proposal.clone(), Some(signal), &replica, ctx);
                 let ballot = round.ballot;
                 coordinator.routine = RoutineState::AwaitingVotes(ballot);
                 coordinator.schedule(round.timeout(), ctx, move |coordinator, ctx| {
@@ -257,7 +264,7 @@ impl ConsensusCoordinator {
             for (client, nonce) in nonces {
                 let mut proposal = proposal.clone();
                 proposal.statement.nonce = nonce;
-                let ballot = coordinator.open_ballot(proposal, &replica, ctx).ballot;
+                let ballot = coordinator.open_ballot(proposal, None, &replica, ctx).ballot;
                 coordinator.clients.entry(client).and_modify(|client| client.ballot = Some(ballot));
             }
             coordinator.replica = Some(replica);
@@ -267,6 +274,7 @@ impl ConsensusCoordinator {
     fn open_ballot(
         &mut self,
         proposal: Proposal,
+        signal: Option<ConvergenceSignal>,
         replica: &Replica,
         ctx: &Context<Self>,
     ) -> Arc<Round> {
@@ -283,15 +291,17 @@ impl ConsensusCoordinator {
         let round =
             Arc::new(Round { ballot: self.last_id, proposal, replica: replica.clone(), reply_to });
         self.links.iter().for_each(|link| link.propose(&round));
-        self.ballots.insert(self.last_id, OpenBallot { ballot, _round: Arc::clone(&round) });
+        self.ballots
+            .insert(self.last_id, OpenBallot { ballot, signal, _round: Arc::clone(&round) });
         round
     }
 
     /// Stops accepting validators' votes on a proposed solution, and reports the tally to the
     /// session and to the clients waiting for it.
     fn close_ballot(&mut self, id: u64, ctx: &mut Context<Self>) {
-        let Some(OpenBallot { ballot, .. }) = self.ballots.remove(&id) else { return };
+        let Some(OpenBallot { ballot, signal, .. }) = self.ballots.remove(&id) else { return };
         let outcome = ballot.outcome();
+        let vote = signal.map(|signal| self.tally(signal, &outcome));
         if outcome.is_superseded() {
             // Delay the request, because the next epoch may be superseded too.
             self.schedule(BALLOT_INTERVAL, ctx, |coordinator, _| {
@@ -301,15 +311,23 @@ impl ConsensusCoordinator {
             });
         }
         self.decide(id, outcome.clone(), ctx);
+        if let Some(vote) = vote {
+            self.notify_session(FromCoordinator::Voted(vote));
+        }
         self.respond(|_, client| client.ballot == Some(id), &Ok(outcome), ctx);
     }
 
-    /// Records the tally of a validator vote that has reached a quorum or closed, reports it to the
-    /// session, and answers waiting clients if it produced a certificate. Called again for late
-    /// votes.
+    /// Records the tally of a validator vote that has reached a quorum or closed. If it produced a
+    /// certificate, notifies the session and the waiting clients. Called again for late votes.
     fn decide(&mut self, id: u64, outcome: Certification, ctx: &mut Context<Self>) {
         let is_latest = |other: &Option<(u64, _)>| other.as_ref().is_none_or(|other| other.0 <= id);
-        if outcome.certified && is_latest(&self.certified) {
+        // A ballot that requires more than a quorum stays open until its timeout.
+        let awaited = self.ballots.get(&id).and_then(|open| open.signal);
+        let needs_more_votes = awaited.is_some_and(|signal| !is_agreed(&signal, &outcome));
+        if let Some(certificate) = &outcome.certificate
+            && is_latest(&self.certified)
+        {
+            self.notify_session(FromCoordinator::Certified(certificate.statement.system_version));
             self.certified = Some((id, outcome.clone()));
             self.respond_to_readers(ctx);
         }
@@ -324,8 +342,7 @@ impl ConsensusCoordinator {
             }
             self.decided = Some((id, outcome));
         }
-        self.report_consensus();
-        if self.routine == RoutineState::AwaitingVotes(id) {
+        if self.routine == RoutineState::AwaitingVotes(id) && !needs_more_votes {
             self.routine = RoutineState::Paused;
             self.schedule(BALLOT_INTERVAL, ctx, move |coordinator, ctx| {
                 coordinator.close_ballot(id, ctx);
@@ -335,17 +352,18 @@ impl ConsensusCoordinator {
         }
     }
 
-    fn report_consensus(&self) {
-        let Some((_, Certification { signed, validators, .. })) = &self.decided else { return };
-        let refuted =
-            validators.iter().filter(|result| result.outcome == ValidatorOutcome::Refuted).count();
-        self.notify_session(FromCoordinator::Decided(SwarmConsensus {
-            participating_nodes: (signed + refuted) as u32,
-            agreement_level: *signed as f64 / validators.len() as f64,
-            certified_version: self
-                .latest_certificate()
-                .map(|latest| latest.statement.system_version),
-        }));
+    /// Records and returns the final tally of the routine ballot for which `signal` has waited.
+    fn tally(&mut self, signal: ConvergenceSignal, outcome: &Certification) -> ClosedVote {
+        if is_agreed(&signal, outcome) {
+            self.agreed_version = signal.settled_version;
+        }
+        let is_stale = self.context.environment.has_seeded_bug(SeededBug::RepeatsAgreement);
+        let tally = self.decided.as_ref().filter(|_| is_stale).map_or(outcome, |(_, last)| last);
+        ClosedVote {
+            signal,
+            participants: tally.participants() as u32,
+            agreement: tally.agreement(),
+        }
     }
 
     fn add_client(
@@ -450,6 +468,11 @@ impl ConsensusCoordinator {
     }
 }
 
+/// Returns whether enough validators have confirmed a solution for `signal` to report convergence.
+fn is_agreed(signal: &ConvergenceSignal, outcome: &Certification) -> bool {
+    signal.criteria.swarm_agreement.is_some_and(|required| outcome.agreement() >= required)
+}
+
 /// Builds an unsigned proposal for `x`, with digests and residual bounds but no nonce. Costs
 /// O(nnz).
 fn build_proposal(
@@ -485,7 +508,7 @@ impl Handler<ToCoordinator> for ConsensusCoordinator {
         match message {
             ToCoordinator::Opened(version, replica) => self.start_replication(version, replica),
             ToCoordinator::Accepted(updates) => self.apply_updates(updates, ctx),
-            ToCoordinator::Settled(x) => self.propose(x, ctx),
+            ToCoordinator::Settled(x, signal) => self.propose(x, signal, ctx),
             ToCoordinator::Request(message, token) => self.add_client(message, token, ctx),
             ToCoordinator::Ended(reason) => self.end(reason, ctx),
         }

@@ -183,6 +183,10 @@ impl Validator {
         let recorded =
             self.signer.ledger().record(statement, self.environment.clock.wall(), self.retention);
         recorded.map_err(|error| self.report_ledger_failure(&error))?;
+        if vote.stance == VoteKind::Confirmed {
+            let version = statement.system_version;
+            self.environment.recorder.record(Event::SolutionConfirmed { session, version });
+        }
         proposed.inspect(|proposed| {
             self.evidence.check_contradiction(proposed, std::slice::from_ref(&vote))
         });

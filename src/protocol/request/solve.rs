@@ -204,6 +204,10 @@ pub struct Options {
     /// Whether validators certify the session's solutions. Implies `live`.
     #[schemars(extend("default" = defaults().stream.swarm_enabled))]
     pub swarm_enabled: Option<bool>,
+    /// Fraction of validators that must confirm a solution for its `convergence_signal` to report
+    /// `converged`; by default, the quorum. A certificate always requires exactly the quorum.
+    #[schemars(range(max = 1), extend("exclusiveMinimum" = 0))]
+    pub swarm_agreement: Option<f64>,
     /// Whether the session automatically checks its `x` by recomputing rows of the residual
     /// `b − A x`.
     #[schemars(extend("default" = defaults().stream.verification_enabled))]

@@ -1,31 +1,40 @@
 //! The session's side of certification: messages to its consensus coordinator, and the consensus
 //! fields of its frames.
+//!
+//! A certified session signals convergence when the vote on a version is over. Nothing else waits
+//! for a vote, and no frame reports the tally of another version.
 
 use std::sync::Arc;
 
-use weir_solver::advanced::{LinearSystem, Replica};
+use weir_solver::advanced::{LinearSystem, Replica, SolverExt};
 
 use super::State;
 use super::lifecycle::Lifecycle;
+use crate::ids::SystemVersion;
 use crate::policy::quorum::quorum_size;
 use crate::protocol::certification::SwarmConsensus;
+use crate::protocol::frame::{ConvergenceSignal, FrameBody};
 use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::protocol::warning::Warning;
 use crate::session::effect::Effect;
-use crate::session::messages::{FromCoordinator, RequestCertificate, ToCoordinator};
+use crate::session::messages::{ClosedVote, FromCoordinator, RequestCertificate, ToCoordinator};
 
 /// A session's progress in getting its solution signed by validators: what its coordinator is
 /// waiting for, the latest voting result, and the waiting clients.
 #[derive(Debug, Default)]
 pub struct CertificationState {
-    validators: usize,
+    /// Fraction of validators that must confirm a solution for it to be signaled as converged.
+    required_agreement: f64,
     /// Whether the consensus coordinator is waiting for an `x` that solves the system, to have
     /// validators certify it.
     coordinator_wants_state: bool,
     /// Whether the current `x` has already been sent to the consensus coordinator for
     /// certification.
     coordinator_has_state: bool,
-    consensus: SwarmConsensus,
+    last_vote: Option<ClosedVote>,
+    certified_version: Option<SystemVersion>,
+    /// The version and the `converged` field of the last convergence signal.
+    signaled: (Option<SystemVersion>, bool),
     /// The validators' voting result as last sent to subscribers in an `iteration_update` frame.
     published: SwarmConsensus,
     /// Counts the clients that are waiting for a certificate: the coordinator holds one clone of
@@ -34,19 +43,46 @@ pub struct CertificationState {
 }
 
 impl CertificationState {
-    pub fn new(validators: usize) -> Self {
-        Self { validators, ..Self::default() }
+    /// Creates the state of a session that requires `agreement` among its `validators`, or else a
+    /// quorum.
+    pub fn new(validators: usize, agreement: Option<f64>) -> Self {
+        let quorum = quorum_size(validators) as f64 / validators as f64;
+        Self { required_agreement: agreement.unwrap_or(quorum), ..Self::default() }
     }
 
-    /// Returns the fraction of validators that forms a quorum.
     pub fn required_agreement(&self) -> f64 {
-        quorum_size(self.validators) as f64 / self.validators as f64
+        self.required_agreement
     }
 
-    /// Returns the fraction of validators that confirmed the state in the last ballot (round of
-    /// voting).
-    pub fn agreement(&self) -> f64 {
-        self.consensus.agreement_level
+    /// Returns the result of the vote on `version`, without a tally unless that vote is over.
+    fn consensus(&self, version: SystemVersion) -> SwarmConsensus {
+        let vote = self.last_vote.filter(|vote| vote.signal.settled_version == Some(version));
+        SwarmConsensus {
+            participating_nodes: vote.map(|vote| vote.participants),
+            agreement_level: vote.map(|vote| vote.agreement),
+            certified_version: self.certified_version,
+        }
+    }
+
+    /// Adds the agreement on `version` to `signal`, which is no longer converged if that agreement
+    /// is unknown or insufficient.
+    pub fn add_agreement(&self, signal: &mut ConvergenceSignal, version: SystemVersion) {
+        let agreement = self.consensus(version).agreement_level;
+        signal.current_state.swarm_consensus = agreement;
+        signal.converged &= agreement.is_some_and(|it| it >= self.required_agreement);
+    }
+
+    /// Returns the signal for the last vote if it is due, and marks it as published. A failed vote
+    /// is repeated, so a version is signaled a second time if it converges after all.
+    fn take_signal(&mut self) -> Option<ConvergenceSignal> {
+        let mut signal = self.last_vote?.signal;
+        let version = signal.settled_version?;
+        self.add_agreement(&mut signal, version);
+        let verdict = (Some(version), signal.converged);
+        (verdict > self.signaled).then(|| {
+            self.signaled = verdict;
+            signal
+        })
     }
 
     /// Returns whether any client is waiting for a certificate.
@@ -54,10 +90,10 @@ impl CertificationState {
         Arc::strong_count(&self.waiters) > 1
     }
 
-    /// Returns the validators' latest voting result for the next `iteration_update` frame, and
-    /// marks it as published.
-    pub fn publish(&mut self) -> SwarmConsensus {
-        self.published = self.consensus;
+    /// Returns the voting result for an `iteration_update` frame of `version`, and marks it as
+    /// published.
+    pub fn publish(&mut self, version: SystemVersion) -> SwarmConsensus {
+        self.published = self.consensus(version);
         self.published
     }
 }
@@ -103,7 +139,8 @@ impl State {
             }
             FromCoordinator::WantsNextState => certification.coordinator_wants_state = true,
             FromCoordinator::WantsNewEpoch => return self.start_new_epoch(),
-            FromCoordinator::Decided(consensus) => certification.consensus = consensus,
+            FromCoordinator::Certified(version) => certification.certified_version = Some(version),
+            FromCoordinator::Voted(vote) => certification.last_vote = Some(vote),
         }
         self.advance();
     }
@@ -116,9 +153,14 @@ impl State {
         }
     }
 
-    /// Sends a solved state to the coordinator if it is waiting for one, and republishes the state
-    /// if the consensus has changed.
+    /// Publishes the result of a vote that is over, sends a solved state to the coordinator if it
+    /// is waiting for one, and republishes the state if the consensus has changed.
     pub(super) fn advance_certification(&mut self) {
+        let may_publish = !self.has_ended() && !self.eviction.is_closing();
+        let signal = self.certification.as_mut().filter(|_| may_publish);
+        if let Some(signal) = signal.and_then(CertificationState::take_signal) {
+            self.publish(vec![FrameBody::ConvergenceSignal(signal)]);
+        }
         let (Some(certification), Lifecycle::Local(solve)) =
             (&mut self.certification, &mut self.lifecycle)
         else {
@@ -127,14 +169,20 @@ impl State {
         if !solve.solver().is_settled() {
             return;
         }
+        let version = solve.system_version();
+        if may_publish && certification.published != certification.consensus(version) {
+            solve.request_publish();
+        }
         if certification.coordinator_wants_state && !certification.coordinator_has_state {
             (certification.coordinator_wants_state, certification.coordinator_has_state) =
                 (false, true);
-            self.effects
-                .push(Effect::Certify(ToCoordinator::Settled(Arc::new(solve.solver_mut().x()))));
-        }
-        if certification.published != certification.consensus && !self.eviction.is_closing() {
-            solve.request_publish();
+            let residual_norm = match solve.solver().settlement() {
+                Some(settlement) => settlement.residual_norm,
+                None => solve.residual_and_accuracy().0,
+            };
+            let x = Arc::new(solve.solver_mut().x());
+            let signal = self.signal(residual_norm, Some(version));
+            self.effects.push(Effect::Certify(ToCoordinator::Settled(x, signal)));
         }
     }
 

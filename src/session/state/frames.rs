@@ -23,29 +23,45 @@ impl State {
     /// iteration updates.
     pub(super) fn publish_solved(&mut self) {
         let Some(state) = self.current_state() else { return };
-        self.convergence.should_signal(state.system_version);
-        self.publish(vec![
-            FrameBody::ConvergenceSignal(ConvergenceSignal {
-                criteria: ConvergenceCriteria {
-                    residual_threshold: self.summary.residual_threshold,
-                    consecutive_iterations: CONSECUTIVE_STATES,
-                    swarm_agreement: self.certification.as_ref().map(|it| it.required_agreement()),
-                },
-                current_state: ConvergenceState {
-                    residual_norm: state.residual_norm,
-                    iterations_below_threshold: self.progress.states_below_threshold,
-                    swarm_consensus: self.certification.as_ref().map(|it| it.agreement()),
-                },
-                converged: true,
-                settled_version: Some(state.system_version),
-                skipped: 0,
-            }),
-            FrameBody::Solution(to_solution(&state)),
-        ]);
+        let mut bodies = vec![];
+        if self.certification.is_none() {
+            self.convergence.should_signal(state.system_version);
+            let signal = self.signal(state.residual_norm, Some(state.system_version));
+            bodies.push(FrameBody::ConvergenceSignal(signal));
+        } else if let Some(solve) = self.lifecycle.solve_mut() {
+            // The signal waits for the vote, so an iteration update reports the settled version.
+            solve.request_publish();
+        }
+        bodies.push(FrameBody::Solution(to_solution(&state)));
+        self.publish(bodies);
+    }
+
+    /// Returns the signal that the current state has converged, before any vote on it.
+    pub(super) fn signal(
+        &self,
+        residual_norm: f64,
+        settled_version: Option<SystemVersion>,
+    ) -> ConvergenceSignal {
+        ConvergenceSignal {
+            criteria: ConvergenceCriteria {
+                residual_threshold: self.summary.residual_threshold,
+                consecutive_iterations: CONSECUTIVE_STATES,
+                swarm_agreement: self.certification.as_ref().map(|it| it.required_agreement()),
+            },
+            current_state: ConvergenceState {
+                residual_norm,
+                iterations_below_threshold: self.progress.states_below_threshold,
+                swarm_consensus: None,
+            },
+            converged: true,
+            settled_version,
+            skipped: 0,
+        }
     }
 
     /// Returns a convergence signal if `report` is a live session's state that solves the current
-    /// or an earlier version. Each version is signaled at most once, in increasing order.
+    /// or an earlier version. Each version is signaled at most once, in increasing order. A
+    /// certified session signals after the vote instead.
     pub(super) fn convergence_signal(&mut self, report: &Report) -> Option<FrameBody> {
         let Report::State(StateReport { live: Some(live), .. }) = report else {
             return None;
@@ -58,22 +74,11 @@ impl State {
         if live.is_settled {
             self.stuck_reason = None;
         }
-        Some(FrameBody::ConvergenceSignal(ConvergenceSignal {
-            criteria: ConvergenceCriteria {
-                residual_threshold,
-                consecutive_iterations: CONSECUTIVE_STATES,
-                swarm_agreement: self.certification.as_ref().map(|it| it.required_agreement()),
-            },
-            current_state: ConvergenceState {
-                residual_norm,
-                // This state has not been counted yet.
-                iterations_below_threshold: self.progress.states_below_threshold + 1,
-                swarm_consensus: self.certification.as_ref().map(|it| it.agreement()),
-            },
-            converged: true,
-            settled_version: Some(version),
-            skipped: 0,
-        }))
+        let mut signal = self.signal(residual_norm, Some(version));
+        signal.criteria.residual_threshold = residual_threshold;
+        // This state has not been counted yet.
+        signal.current_state.iterations_below_threshold += 1;
+        self.certification.is_none().then_some(FrameBody::ConvergenceSignal(signal))
     }
 
     pub(super) fn report_frame(&mut self, report: Report) -> Option<FrameBody> {
@@ -152,7 +157,9 @@ impl State {
         }
         let verification = self.verification.last(is_settled);
         let update = self.summary.iteration_update(state, observed.rate, self.memory_usage_mb());
-        let swarm_consensus = self.certification.as_mut().map(|it| it.publish());
+        let version = self.published.system_version;
+        let swarm_consensus =
+            self.certification.as_mut().map(|it| it.publish(version)).unwrap_or_default();
         IterationUpdate { verification, swarm_consensus, ..update }
     }
 

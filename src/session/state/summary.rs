@@ -110,8 +110,8 @@ impl Summary {
                 flops: state.flops,
             },
             live: state.live.map(live_status),
-            verification: None,
-            swarm_consensus: None,
+            verification: Default::default(),
+            swarm_consensus: Default::default(),
         }
     }
 }

@@ -9,19 +9,16 @@ use weir_solver::CancelToken;
 use weir_solver::advanced::{Diagnosis, Outcome, StopReason};
 
 use crate::ids::FrameSequence;
-use crate::protocol::frame::{
-    ConvergenceCriteria, ConvergenceSignal, ConvergenceState, End, EndReason, FrameBody,
-    StreamError,
-};
+use crate::protocol::frame::{End, EndReason, FrameBody, StreamError};
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::event::Event;
 use crate::session::effect::Effect;
 use crate::session::messages::{SessionEnded, SessionError, SolutionState};
 use crate::session::solve::{Solve, WorkerFailure};
+use crate::session::state::State;
 use crate::session::state::lifecycle::{EndedSolve, Lifecycle, WorkerTask};
 use crate::session::state::setup::PendingSetup;
 use crate::session::state::summary::{milliseconds, to_solution};
-use crate::session::state::{CONSECUTIVE_STATES, State};
 
 impl State {
     /// Ends the session. If a worker is iterating, the end is deferred until the solve returns; a
@@ -137,24 +134,13 @@ impl State {
         let will_resume = self.stream.live
             && matches!(reason, EndReason::Evicted | EndReason::Moved | EndReason::Draining);
         if let Some(residual_norm) = residual_norm.filter(|_| !will_resume) {
-            bodies.push(FrameBody::ConvergenceSignal(ConvergenceSignal {
-                criteria: ConvergenceCriteria {
-                    residual_threshold: self.summary.residual_threshold,
-                    consecutive_iterations: CONSECUTIVE_STATES,
-                    swarm_agreement: self.certification.as_ref().map(|it| it.required_agreement()),
-                },
-                current_state: ConvergenceState {
-                    residual_norm,
-                    iterations_below_threshold: self.progress.states_below_threshold,
-                    swarm_consensus: self.certification.as_ref().map(|it| it.agreement()),
-                },
-                converged: reason == EndReason::Converged
-                    || self.stream.live && solution.as_ref().is_some_and(|state| state.converged),
-                settled_version: (solution.as_ref())
-                    .filter(|state| self.stream.live && state.converged)
-                    .map(|state| state.system_version),
-                skipped: 0,
-            }));
+            let settled = solution.as_ref().filter(|state| self.stream.live && state.converged);
+            let mut signal = self.signal(residual_norm, settled.map(|state| state.system_version));
+            signal.converged = reason == EndReason::Converged || settled.is_some();
+            if let Some(certification) = &self.certification {
+                certification.add_agreement(&mut signal, self.published.system_version);
+            }
+            bodies.push(FrameBody::ConvergenceSignal(signal));
         }
         bodies.extend(solution.as_ref().map(|state| FrameBody::Solution(to_solution(state))));
         bodies.push(FrameBody::End(End {

@@ -33,7 +33,7 @@ pub struct VerificationState {
     /// Whether the session has requested a periodic check of its solution and is still waiting for
     /// the result.
     is_in_flight: bool,
-    last: Option<LastVerification>,
+    last: LastVerification,
     /// The ID reported for the check of the final solution against all rows at the end of a solve.
     final_probe_id: ProbeId,
 }
@@ -47,15 +47,15 @@ impl VerificationState {
             budget: CheckBudget::default(),
             states: 0,
             is_in_flight: false,
-            last: None,
+            last: LastVerification::default(),
             final_probe_id: ProbeId(rng.next_u64()),
         }
     }
 
     /// Returns the last verification result, with `verified` cleared unless the current state meets
     /// its tolerance (`is_settled`).
-    pub fn last(&self, is_settled: bool) -> Option<LastVerification> {
-        self.last.map(|last| LastVerification { verified: last.verified && is_settled, ..last })
+    pub fn last(&self, is_settled: bool) -> LastVerification {
+        LastVerification { verified: self.last.verified.map(|it| it && is_settled), ..self.last }
     }
 
     /// Counts an iterate that a live session published as one iteration toward its next automatic
@@ -80,12 +80,12 @@ impl VerificationState {
         if let Some(schedule) = &mut self.schedule {
             schedule.record_check(probe.iteration + self.states, verified);
         }
-        self.last = Some(LastVerification {
-            verified,
-            score: probe.verdict.score,
-            checked_version: probe.system_version,
-            checked_iteration: probe.iteration,
-        });
+        self.last = LastVerification {
+            verified: Some(verified),
+            score: Some(probe.verdict.score),
+            checked_version: Some(probe.system_version),
+            checked_iteration: Some(probe.iteration),
+        };
     }
 }
 

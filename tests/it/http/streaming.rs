@@ -195,3 +195,30 @@ fn pipelined_requests_are_served_in_order_to_a_slow_reader() {
         assert_eq!(end["reason"], "converged");
     }
 }
+
+#[test]
+fn iteration_updates_have_every_field_with_null_for_the_unknown() {
+    let server = TestServer::start();
+    let options = json!({ "update_every": 1, "verification_enabled": false });
+    let body = poisson(6, "cg", options);
+    let mut frames = post_json(server.address, "/api/v1/solve-stream", &body).frames();
+    let first = frames.find(|frame| frame["type"] == "iteration_update").unwrap();
+    for unknown in [
+        "/convergence_rate",
+        "/verified",
+        "/verification_score",
+        "/swarm_consensus/participating_nodes",
+        "/swarm_consensus/agreement_level",
+    ] {
+        assert_eq!(first.pointer(unknown), Some(&Value::Null), "{unknown}: {first}");
+    }
+    for known in [
+        "/iteration",
+        "/residual_norm",
+        "/performance/iteration_time_ms",
+        "/performance/memory_usage_mb",
+        "/performance/flops",
+    ] {
+        assert!(first.pointer(known).is_some_and(Value::is_number), "{known}: {first}");
+    }
+}

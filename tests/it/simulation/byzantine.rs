@@ -65,8 +65,12 @@ fn invariants_hold_with_byzantine_minority() {
     }
     assert_eq!(injected, FaultKind::BYZANTINE.into());
     assert!(sizes.is_superset(&[(4, 1), (7, 2)].into()), "{sizes:?}");
-    let required =
-        [Invariant::QuorumsAreValid, Invariant::NoFalseCertificates, Invariant::ReplicasAreEqual];
+    let required = [
+        Invariant::QuorumsAreValid,
+        Invariant::NoFalseCertificates,
+        Invariant::ReplicasAreEqual,
+        Invariant::AgreementIsTrue,
+    ];
     assert!(checked.is_superset(&required.into()), "{checked:?}");
 }
 

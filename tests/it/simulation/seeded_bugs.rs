@@ -57,6 +57,7 @@ seeded_bugs! {
     counts_signer_twice: CountsSignerTwice breaks QuorumsAreValid in BYZANTINE at 5;
     quorum_off_by_one: QuorumOffByOne breaks QuorumsAreValid in BYZANTINE at 1;
     merges_additions: MergesAdditions breaks ReplicasAreEqual in BYZANTINE at 1;
+    repeats_agreement: RepeatsAgreement breaks AgreementIsTrue in BYZANTINE at 1;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for

@@ -109,7 +109,9 @@ class Subscription:
                         yield self._latest
                     elif frame["type"] == "convergence_signal" and frame["converged"]:
                         # During the initial solve, an `iteration_update` does not yet report convergence.
-                        if self._latest is not None and not self._latest.converged:
+                        # With validators, the signal can be for an earlier version.
+                        is_current = frame.get("settled_version") in (None, frame["system_version"])
+                        if is_current and self._latest is not None and not self._latest.converged:
                             self._latest = replace(self._latest, converged=True)
                             yield self._latest
                     elif frame["type"] == "end":

@@ -183,7 +183,8 @@ fn certification_waits_for_a_quorum() {
         json!({ "participating_nodes": 3, "agreement_level": 0.75, "certified_version": 0 });
     assert!(frames.any(|frame| frame["swarm_consensus"] == certified));
     other.add(&session, json!({}));
-    let signal = frames.find(|frame| frame["type"] == "convergence_signal").unwrap();
+    let is_signal = |frame: &Value| frame["type"] == "convergence_signal";
+    let signal = frames.find(|frame| is_signal(frame) && frame["settled_version"] == 1).unwrap();
     assert_eq!(
         [&signal["criteria"]["swarm_agreement"], &signal["current_state"]["swarm_consensus"]],
         [0.75; 2]
@@ -201,6 +202,71 @@ fn certification_waits_for_a_quorum() {
         json!([response["certified"], validator_fields(&response, "outcome")[3]]),
         json!([false, "timed_out"])
     );
+}
+
+/// Reads up to the next convergence signal. Returns its version, its required and actual agreement,
+/// and whether it converged.
+fn next_signal(frames: &mut impl Iterator<Item = Value>) -> Value {
+    let signal = frames.find(|frame| frame["type"] == "convergence_signal").unwrap();
+    json!([
+        signal["settled_version"],
+        signal["criteria"]["swarm_agreement"],
+        signal["current_state"]["swarm_consensus"],
+        signal["converged"]
+    ])
+}
+
+/// Starts four validators that know each other.
+fn start_four(redis: &Redis, dir: &ValidatorDir) -> [Node; 4] {
+    let nodes = [0, 1, 2, 3].map(|index| dir.start(redis, index, LONG_LEASE));
+    nodes[0].await_nodes(4);
+    nodes
+}
+
+#[test]
+fn signal_reports_the_agreement_of_its_own_version_with_two_of_four_validators_dead() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let [owner, _other, mut third, mut fourth] = start_four(&redis, &dir);
+    let session = owner.open(SYSTEM);
+    let mut frames = owner.get(&format!("{session}/stream")).frames();
+    assert_eq!(next_signal(&mut frames)[3], true);
+
+    third.kill();
+    fourth.kill();
+    owner.add(&session, json!({}));
+    let is_update = |it: &Value| it["type"] == "iteration_update" && it["system_version"] == 1;
+    let settled = frames.find(|it| is_update(it) && it["settled_version"] == 1).unwrap();
+    assert_eq!(
+        settled["swarm_consensus"],
+        json!({ "participating_nodes": null, "agreement_level": null, "certified_version": 0 })
+    );
+    assert_eq!(next_signal(&mut frames), json!([1, 0.75, 0.5, false]));
+    assert_eq!(
+        frames.find(is_update).unwrap()["swarm_consensus"],
+        json!({ "participating_nodes": 2, "agreement_level": 0.5, "certified_version": 0 })
+    );
+
+    third.restart();
+    assert_eq!(next_signal(&mut frames), json!([1, 0.75, 0.75, true]));
+}
+
+#[test]
+fn vote_that_times_out_is_signaled_and_delays_no_read() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let [owner, .., paused] = &start_four(&redis, &dir);
+    let session = owner.open(&SYSTEM.replace("true}", r#"true, "swarm_agreement": 0.95}"#));
+    let mut frames = owner.get(&format!("{session}/stream")).frames();
+    assert_eq!(next_signal(&mut frames), json!([0, 0.95, 1.0, true]));
+
+    paused.process.signal("-STOP");
+    owner.add(&session, json!({}));
+    // The quorum certifies version 1, while the vote still waits for the fourth validator.
+    let certified = frames.find(|it| it["swarm_consensus"]["certified_version"] == 1).unwrap();
+    assert_eq!(certified["swarm_consensus"]["agreement_level"], Value::Null);
+    assert_eq!(owner.get(&format!("{session}/solution?settled=1")).json()["settled"], true);
+    owner.add(&session, json!({}));
+    assert!(frames.any(|it| it["type"] == "iteration_update" && it["settled_version"] == 2));
+    assert_eq!(next_signal(&mut frames), json!([1, 0.95, 0.75, false]));
 }
 
 /// The client's own copy of `A` and `b`. Column `ORDER` holds `b`.
