@@ -7,7 +7,7 @@ use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError};
 use crate::ids::SessionId;
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
-use crate::protocol::options::{RequestOptions, locate_option_error, unused_field_warning};
+use crate::protocol::options::{RequestOptions, locate_option_error};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
@@ -15,6 +15,13 @@ use crate::protocol::warning::Warning;
 /// The known fields of a solve request, including those that are accepted but ignored.
 pub(super) const FIELDS: [&str; 8] =
     ["type", "session_id", "matrix", "vector", "method", "options", "initial_guess", "flow_nexus"];
+
+/// The fields of the compatibility object `flow_nexus`, and the values of the two that select
+/// nothing.
+const FLOW_NEXUS_FIELDS: [&str; 3] =
+    ["cost_aggregation", "swarm_topology", "verification_strategy"];
+const TOPOLOGIES: [&str; 4] = ["mesh", "hierarchical", "ring", "star"];
+const VERIFICATION_STRATEGIES: [&str; 1] = ["random_probe"];
 
 /// A parsed solve request. Field types are checked; [`assemble`](Self::assemble) checks that the
 /// arrays form a valid system.
@@ -130,6 +137,21 @@ pub(super) fn read_session(reader: &mut JsonReader<'_>) -> Result<Option<Session
     Ok(session)
 }
 
+/// Reads one of the strings `choices`. For any other value, records a field error and returns
+/// `None`.
+fn read_choice(
+    reader: &mut JsonReader<'_>,
+    choices: &[&'static str],
+) -> Result<Option<&'static str>, SyntaxError> {
+    let (expected, found) = (format!("one of {}", choices.join(", ")), reader.describe()?);
+    let Some(text) = reader.string("a name")? else { return Ok(None) };
+    let choice = choices.iter().copied().find(|choice| text == *choice);
+    if choice.is_none() {
+        reader.push_error(expected, found);
+    }
+    Ok(choice)
+}
+
 /// The description of a valid right-hand side, shown as `expected` in errors about a request's
 /// `vector` field.
 pub(super) const VECTOR_EXPECTED: &str = "the right-hand side as an array of numbers";
@@ -200,28 +222,28 @@ impl Fields {
         Ok(())
     }
 
-    /// Reads a field of the compatibility object `flow_nexus`. Only `cost_aggregation` has an
-    /// effect.
+    /// Reads a field of the compatibility object `flow_nexus`.
     fn read_flow_nexus_field(
         &mut self,
         reader: &mut JsonReader<'_>,
         name: &str,
     ) -> Result<(), SyntaxError> {
-        if name == "cost_aggregation" {
-            return self.options.read(reader, name);
-        }
-        if name != "swarm_topology" {
-            self.options.warnings.push(unused_field_warning(reader));
-            return reader.skip();
-        }
-        if !reader.null()?
-            && reader.string("a name such as \"mesh\"")?.is_some_and(|it| it != "mesh")
-        {
-            self.options.warnings.push(Warning {
-                pointer: reader.pointer().to_owned(),
-                detail: "treated as `mesh`: updates are always forwarded directly to the session's owner"
-                    .to_owned(),
-            });
+        match name {
+            _ if reader.null()? => {}
+            "cost_aggregation" => self.options.read(reader, name)?,
+            "verification_strategy" => drop(read_choice(reader, &VERIFICATION_STRATEGIES)?),
+            "swarm_topology" => {
+                if read_choice(reader, &TOPOLOGIES)?.is_some_and(|it| it != "mesh") {
+                    let detail = "treated as `mesh`: updates are always forwarded directly to the \
+                         session's owner";
+                    let pointer = reader.pointer().to_owned();
+                    self.options.warnings.push(Warning { pointer, detail: detail.to_owned() });
+                }
+            }
+            _ => {
+                self.options.warnings.push(unknown_field_warning(reader, name, &FLOW_NEXUS_FIELDS));
+                reader.skip()?;
+            }
         }
         Ok(())
     }

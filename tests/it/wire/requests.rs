@@ -336,3 +336,13 @@ fn other_topologies_fall_back_to_mesh_with_a_warning() {
             && it.detail.contains("forwarded directly")));
     }
 }
+
+#[test]
+fn unknown_topology_or_verification_strategy_is_rejected() {
+    for (field, known) in [("swarm_topology", "mesh"), ("verification_strategy", "random_probe")] {
+        let problem = problem(&FULL_EXAMPLE.replace(known, "other"));
+        assert_eq!((problem.kind, problem.errors.len()), (ProblemKind::InvalidRequest, 1));
+        assert_eq!(problem.errors[0].pointer, format!("/flow_nexus/{field}"));
+        assert!(problem.errors[0].expected.as_ref().unwrap().contains(known));
+    }
+}
