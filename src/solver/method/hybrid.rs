@@ -100,6 +100,13 @@ pub(crate) fn candidates(
     validate_method(analysis, rows, options)?;
     let method = options.method;
     let (preconditioner, reason) = match options.preconditioner {
+        // Scaling the rows by the diagonal does not change the iterates of these methods.
+        Some(PreconditionerName::Jacobi)
+            if matches!(method, MethodName::Jacobi | MethodName::GaussSeidel) =>
+        {
+            let reason = "as requested; the Jacobi preconditioner is part of the method";
+            (PreconditionerName::None, reason.to_owned())
+        }
         Some(requested) => (requested, "as requested".to_owned()),
         None => default_preconditioner(method, analysis),
     };
@@ -438,8 +445,14 @@ fn validate_method(analysis: &Analysis, rows: Rows, options: &Options) -> Result
         MethodName::Cg | MethodName::Bicgstab | MethodName::Gmres => false,
         MethodName::Direct | MethodName::Hybrid => false,
     };
-    let forbids_preconditioner = needs_diagonal || method == MethodName::Direct;
-    if forbids_preconditioner && preconditioner != PreconditionerName::None {
+    let is_supported = match preconditioner {
+        PreconditionerName::None => true,
+        PreconditionerName::Jacobi => method != MethodName::Direct,
+        PreconditionerName::Ilu | PreconditionerName::Amg => {
+            !needs_diagonal && method != MethodName::Direct
+        }
+    };
+    if !is_supported {
         return Err(MethodError::UnsupportedPreconditioner { method, preconditioner });
     }
     if method == MethodName::Cg {

@@ -349,6 +349,19 @@ fn badly_scaled_rows_are_handled() {
 }
 
 #[test]
+fn stationary_methods_accept_the_jacobi_preconditioner() {
+    let preconditioner = PreconditionerName::Jacobi;
+    let options = |method| Options { preconditioner: Some(preconditioner), ..options_for(method) };
+    for method in [Jacobi, GaussSeidel] {
+        assert_solves(&chain(3, 1.0), &[1.0; 3], options(method));
+    }
+    assert_eq!(
+        checked_outcome(&chain(3, 1.0), &[1.0; 3], options(Direct)),
+        Err(MethodError::UnsupportedPreconditioner { method: Direct, preconditioner })
+    );
+}
+
+#[test]
 fn unsupported_preconditioner_is_rejected() {
     for method in [Jacobi, GaussSeidel, Direct] {
         let ilu = Some(PreconditionerName::Ilu);
