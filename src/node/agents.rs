@@ -3,6 +3,9 @@
 //! If the node has a static roster, it applies to all tenants and the store is not consulted.
 //! Otherwise each tenant has its own roster in the store, or in memory if there is no store.
 //!
+//! Without a static roster, an unsigned report is accepted under any name, and the roster only
+//! supplies the keys for signed ones.
+//!
 //! The session's owner authenticates reports itself, so it does not have to trust a node that
 //! relays them.
 
@@ -23,7 +26,7 @@ use crate::runtime::moment::Moment;
 use crate::session::solve::SourcedUpdate;
 
 /// How long a node caches a tenant's roster (its registered agents and their public keys). An agent
-/// removed on another node can keep reporting for this long, or longer while the store is
+/// removed on another node can keep signing reports for this long, or longer while the store is
 /// unavailable.
 const ROSTER_CACHE_TTL: Duration = Duration::from_secs(1);
 /// Timeout for reading the roster (the registered agents and their keys) from the store to
@@ -89,8 +92,8 @@ impl Node {
         self.read_roster(&self.caller.tenant).await
     }
 
-    /// Registers an agent, allowing it to report to the sessions of the caller's tenant on every
-    /// node. Idempotent. Reads the store, and writes to it if the agent is new.
+    /// Registers an agent, allowing it to send signed reports to the sessions of the caller's
+    /// tenant on every node. Idempotent. Reads the store, and writes to it if the agent is new.
     ///
     /// # Errors
     /// A [`RosterError`], or any error of [`agents`](Self::agents).
@@ -125,9 +128,12 @@ impl Node {
         mut updates: Vec<SourcedUpdate>,
     ) -> Result<Vec<SourcedUpdate>, NodeError> {
         let tenant = self.find(Permission::Change, session).await?.tenant.clone();
-        let (roster, unknown_author) = self.roster_for(&tenant, &updates).await;
         let signature_required = self.has_static_roster();
         let has_signatures = reports(&updates).any(|report| report.signature.is_some());
+        let (roster, unknown_author) = match signature_required || has_signatures {
+            true => self.roster_for(&tenant, &updates).await,
+            false => Default::default(),
+        };
         let now = self.inner.environment.clock.wall();
         let identify = move || {
             for report in updates.iter_mut().filter_map(|update| update.report.as_deref_mut()) {
@@ -135,9 +141,9 @@ impl Node {
                     Timestamp { unix_microseconds }.duration_since(now)
                 });
                 report.author = match (roster.0.get(&report.agent), report.signature) {
-                    (None, _) => unknown_author,
                     _ if clock_skew > MAX_CLOCK_SKEW => Author::ClockSkew(clock_skew),
-                    (Some(&key), None) if !signature_required => Author::Agent(key),
+                    (_, None) if !signature_required => Author::Unsigned,
+                    (None, _) => unknown_author,
                     (Some(&key), _) if is_signed_by(key, session, report) => Author::Agent(key),
                     (Some(_), _) => Author::BadSignature,
                 };

@@ -23,7 +23,7 @@ pub const MAX_AGENTS: usize = 64;
 pub const MAX_REPORTED_VALUE: f64 = 1e28;
 const _: () = assert!(MAX_AGENTS as f64 * MAX_REPORTED_VALUE < MAX_VALUE);
 /// Maximum number of agents whose latest report timestamp is remembered. It exceeds the roster
-/// size, so a registered agent is never dropped.
+/// size, so no agent is dropped on a server that requires signatures.
 const MAX_TRACKED_AGENTS: usize = 2 * MAX_ROSTER_SIZE;
 /// Maximum time by which an agent's clock may be ahead. A report from the future would make all
 /// later reports look outdated.
@@ -46,8 +46,8 @@ pub struct CostReport {
     /// The entries of `b` that the agent reports, as pairs of row index and value.
     pub costs: Vec<(u32, f64)>,
     pub signature: Option<ByteArray<64>>,
-    /// The agent's public key if the report was authenticated, or why it was not. The session's
-    /// owner always overwrites it, so a relaying node cannot forge it.
+    /// The result of authenticating the report. The session's owner always overwrites it, so a
+    /// relaying node cannot forge it.
     pub author: Author,
 }
 
@@ -63,9 +63,12 @@ pub enum Author {
     UnknownAgent,
     /// The signature on an agent's report is invalid, or is required but missing.
     BadSignature,
+    /// The report is signed with this key of a registered agent.
     Agent(PublicKey),
     /// The agent's clock is ahead by this much, which exceeds [`MAX_CLOCK_SKEW`].
     ClockSkew(Duration),
+    /// The report has no signature and needs none, so its agent need not be registered.
+    Unsigned,
 }
 
 /// Why an agent's report of entries of `b`, or an update that edits such entries, was rejected. No
@@ -142,7 +145,8 @@ struct StoredValue(u8, f64, f64);
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct AgentSlot {
     index: u8,
-    key: PublicKey,
+    /// The key that signed the agent's latest values, if they were signed.
+    key: Option<PublicKey>,
     values: usize,
 }
 
@@ -204,7 +208,8 @@ impl Reports {
     ) -> Result<Option<SystemVersion>, ReportError> {
         let CostReport { agent, withdraws, costs, signature, .. } = report;
         let key = match report.author {
-            Author::Agent(key) => key,
+            Author::Agent(key) => Some(key),
+            Author::Unsigned => None,
             // Any caller may withdraw the values of an agent that has left the roster.
             Author::UnknownAgent
                 if *withdraws && costs.is_empty() && self.slots.contains_key(agent) =>
@@ -234,9 +239,11 @@ impl Reports {
         Ok(None)
     }
 
-    fn check_slot(&self, agent: &str, key: PublicKey) -> Result<(), ReportError> {
-        if let Some((other, _)) =
-            self.slots.iter().find(|(name, slot)| slot.key == key && *name != agent)
+    fn check_slot(&self, agent: &str, key: Option<PublicKey>) -> Result<(), ReportError> {
+        if let Some((other, _)) = self
+            .slots
+            .iter()
+            .find(|(name, slot)| key.is_some() && slot.key == key && *name != agent)
         {
             return Err(ReportError::KeyInUse { other: other.clone() });
         }
@@ -282,11 +289,12 @@ impl Reports {
     pub fn record(&mut self, report: &CostReport, version: SystemVersion) -> BTreeSet<usize> {
         let mut changed =
             if report.withdraws { self.withdraw(&report.agent) } else { BTreeSet::new() };
-        if let Author::Agent(key) = report.author {
+        // An unknown agent's withdrawal is not authenticated, so its timestamp is not recorded.
+        if report.author != Author::UnknownAgent {
             self.record_latest(report, version);
-            if !report.costs.is_empty() {
-                self.store_values(report, key);
-            }
+        }
+        if !report.costs.is_empty() {
+            self.store_values(report);
         }
         changed.extend(report.costs.iter().map(|(row, _)| *row as usize));
         changed
@@ -329,7 +337,8 @@ impl Reports {
         changed
     }
 
-    fn store_values(&mut self, report: &CostReport, key: PublicKey) {
+    fn store_values(&mut self, report: &CostReport) {
+        let key = if let Author::Agent(key) = report.author { Some(key) } else { None };
         let used = self.slots.values().fold(0_u64, |bits, slot| bits | 1 << slot.index);
         let free = AgentSlot { index: used.trailing_ones() as u8, key, values: 0 };
         let slot = self.slots.entry(report.agent.clone()).or_insert(free);

@@ -14,6 +14,8 @@ use crate::ids::{PublicKey, SessionId, SystemVersion};
 use crate::policy::durability::{Persistence, epoch_of};
 use crate::policy::invariants::Invariant;
 use crate::policy::reports::{CostReport, ReportError};
+use crate::protocol::costs::signed_bytes;
+use crate::protocol::keys::{Hex, SigningKey};
 use crate::runtime::clock::Clock;
 use crate::session::messages::{SessionError, SolutionState, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
@@ -98,9 +100,11 @@ impl Agents {
         }
     }
 
-    /// Retries a report until it is applied, registering its agent whenever the node does not know
-    /// it. Returns `None` if the session is gone or rejects the report.
-    async fn deliver(&self, report: CostReport) -> Option<AppliedReport> {
+    /// Signs a report and retries it until it is applied, registering its agent whenever the node
+    /// does not know it. Returns `None` if the session is gone or rejects the report.
+    async fn deliver(&self, mut report: CostReport) -> Option<AppliedReport> {
+        let secret = SigningKey::from_secret(blake3::hash(report.agent.as_bytes()).into());
+        report.signature = Some(secret.sign(&signed_bytes(self.session, &report)).0.into());
         loop {
             let process = self.machines.process().await;
             let log = |message: &str| {
@@ -138,7 +142,7 @@ impl Agents {
                     });
                 }
                 Some(UpdateVerdict::Report(ReportError::UnknownAgent { .. })) => {
-                    let key = PublicKey(blake3::hash(report.agent.as_bytes()).into());
+                    let key = PublicKey(Hex::from(secret.verifying_key()).0);
                     let joined = self
                         .machines
                         .call(&process, process.node.register_agent(&report.agent, key))

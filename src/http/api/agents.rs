@@ -29,8 +29,9 @@ pub const JOIN_SWARM: Endpoint = Endpoint {
         operation
             .named("joinSwarm", Tag::Updates, "Register an agent")
             .description(
-                "A registered agent can send cost reports to any node. Registering again with the \
-                 same key is idempotent.",
+                "Registers the key that verifies an agent's signed cost reports on every node. \
+                 Unsigned reports need no registration. Registering again with the same key is \
+                 idempotent.",
             )
             .typed_body::<JoinRequest>("application/json")
             .json::<JoinResponse>(200, "The agent is registered")

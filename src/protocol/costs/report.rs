@@ -19,7 +19,6 @@ use crate::protocol::costs::{
 };
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::keys::Signature;
-use crate::protocol::options::unused_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
@@ -115,10 +114,7 @@ impl Fields {
             "computation_confidence" => {
                 self.report.confidence = reader.number()?.unwrap_or_default()
             }
-            "network_latency" => {
-                self.warnings.push(unused_field_warning(reader));
-                reader.number()?;
-            }
+            "network_latency" => drop(reader.number()?),
             "signature" => {
                 const EXPECTED: &str = "an Ed25519 signature (128 hexadecimal digits)";
                 let Some(text) = reader.string(EXPECTED)? else { return Ok(()) };
@@ -200,8 +196,8 @@ impl Receipt {
                 format!("`{agent}`"),
             )
             .with_hint(
-                "register with `POST /api/v1/swarm/join` and resend the report; if the server \
-                 runs with `--agents`, ask the operator to add the agent to that file",
+                "register the signing key with `POST /api/v1/swarm/join` and resend the report; if \
+                 the server runs with `--agents`, ask the operator to add the agent to that file",
             ),
             ReportError::BadSignature { is_signed } => {
                 let expected = "the agent's signature over this report and session ID";

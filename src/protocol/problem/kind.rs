@@ -410,9 +410,10 @@ impl ProblemKind {
                 "unknown-agent",
                 403,
                 "Unknown agent",
-                "The agent has not joined, was removed, or is not in the server's fixed agent \
-                 list. The report was not applied. Register with `POST /api/v1/swarm/join`, or \
-                 ask the operator to add the agent to `--agents`.",
+                "The report is signed by an agent that has not joined or was removed, or its agent \
+                 is not in the server's fixed agent list. The report was not applied. Register \
+                 with `POST /api/v1/swarm/join`, or ask the operator to add the agent to \
+                 `--agents`.",
             ),
             Self::InvalidSignature => (
                 "invalid-signature",

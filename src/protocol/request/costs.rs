@@ -141,8 +141,8 @@ pub struct CostReport {
     pub signature: Option<Signature>,
 }
 
-/// A request to register an agent by name and public key, so that it may report values for entries
-/// of `b`.
+/// A request to register an agent by name and public key, so that it may sign its reports of
+/// entries of `b`.
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
 pub struct JoinRequest {

@@ -1,4 +1,4 @@
-//! Tests agents that join and report entries of `b`. The matrix is the identity, so `x` equals `b`.
+//! Tests agents that report entries of `b`. The matrix is the identity, so `x` equals `b`.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -102,7 +102,6 @@ fn latest_reports_are_merged_by_the_session_aggregation() {
             (0, 1.0, 0.75),
         ];
         for (agent, value, confidence) in reports {
-            join(server.address, &agent.to_string(), agent);
             session.assert_accepted(&with_field(
                 report(&agent.to_string(), 1, value),
                 "computation_confidence",
@@ -114,11 +113,29 @@ fn latest_reports_are_merged_by_the_session_aggregation() {
 }
 
 #[test]
+fn report_with_every_field_is_accepted_without_joining() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, None);
+    let report = json!({
+        "type": "cost_report",
+        "session_id": session.id,
+        "node_id": "node-abc123",
+        "timestamp": 1_758_310_011_605_u64,
+        "local_costs": {"indices": [0], "values": [2.5]},
+        "computation_confidence": 0.9,
+        "network_latency": 12.5,
+    });
+    let response = post_json(server.address, "/api/v1/swarm/costs", &report.to_string()).json();
+    assert_eq!((&response["status"], response.get("warnings")), (&json!("accepted"), None));
+    session.assert_first_cost(2.5);
+    assert_eq!(get(server.address, "/api/v1/swarm/agents").json()["agents"], json!([]));
+}
+
+#[test]
 fn reports_are_accepted_in_arrays_ndjson_and_websockets() {
     let server = TestServer::start();
     let session = Session::open(server.address, Some("sum"));
-    let [in_array, in_line, in_socket] = [1, 2, 4].map(|agent| {
-        join(server.address, &agent.to_string(), agent);
+    let [in_array, in_line, in_socket] = [1, 2, 4].map(|agent: u8| {
         with_field(
             report(&agent.to_string(), 1_758_310_011_605, agent.into()),
             "session_id",
@@ -127,8 +144,8 @@ fn reports_are_accepted_in_arrays_ndjson_and_websockets() {
     });
     let update = json!({"rhs_updates": [{"index": 0, "new_value": 100}]});
     let duplicate = with_field(in_array.clone(), "timestamp", "2025-09-19T19:26:51.605Z");
-    let response =
-        session.send(&json!([update, in_array, update, report("nobody", 1, 8.0), duplicate]));
+    let unknown = signed(&session, report("stranger", 1, 8.0), 9);
+    let response = session.send(&json!([update, in_array, update, unknown, duplicate]));
     assert_eq!([&response["accepted"], &response["duplicates"]], [2, 1], "{response}");
     assert_eq!(
         problem_summary(&response["results"][2]["problem"]),
@@ -149,7 +166,6 @@ fn invalid_report_is_rejected_by_field_and_changes_nothing() {
     session.assert_accepted(&report("a", 5, 3.0));
     let costs = |row: u32, value: Value| json!({"indices": [0, row], "values": [9, value]});
     for (field, value, problem, subpath) in [
-        ("node_id", json!("b"), "403 unknown-agent", ""),
         ("node_id", Value::Null, "422 invalid-request", ""),
         ("type", json!("cost_update"), "422 invalid-request", ""),
         ("local_costs", Value::Null, "422 invalid-request", ""),
@@ -169,7 +185,6 @@ fn invalid_report_is_rejected_by_field_and_changes_nothing() {
         let response = session.send(&with_field(report("a", 9, 9.0), field, value));
         assert_eq!(problem_summary(&response), format!("{problem} /{field}{subpath}"));
     }
-    join(server.address, "b", 2);
     assert_eq!(session.send(&report("b", 1, 5.0))["system_version"], 2);
     session.assert_first_cost(4.0);
 }
@@ -179,7 +194,6 @@ fn withdrawal_frees_the_agent_slot_and_its_entries() {
     let server = TestServer::start();
     let session = Session::open(server.address, Some("sum"));
     let names = Vec::from_iter((0..=64).map(|agent| format!("meter-{agent}")));
-    (0..).zip(&names).for_each(|(secret, name)| drop(join(server.address, name, secret)));
     session.send(&names[..64].iter().map(|name| report(name, 1, 1.0)).collect());
     assert_eq!(
         problem_summary(&session.send(&report("meter-64", 1, 5.0))),
@@ -212,7 +226,9 @@ fn agent_names_and_keys_map_one_to_one() {
         problem_summary(&send(with_field(agent("b", 2), "public_key", "00".repeat(32))).json()),
         "422 invalid-request /public_key"
     );
-    session.assert_accepted(&report("a/é", 1, 3.0));
+    let first = signed(&session, report("a/é", 1, 3.0), 1);
+    let renamed = signed(&session, report("b", 1, 4.0), 1);
+    session.assert_accepted(&first);
     assert_eq!(
         request(server.address, "DELETE /api/v1/swarm/agents/a%2F%C3%A9", &[], b"").status,
         204
@@ -222,13 +238,10 @@ fn agent_names_and_keys_map_one_to_one() {
         get(server.address, "/api/v1/swarm/agents").json()["agents"],
         json!([agent("b", 1)])
     );
-    assert_eq!(problem_summary(&session.send(&report("b", 1, 4.0))), "409 agent-conflict /node_id");
-    assert_eq!(
-        problem_summary(&session.send(&report("a/é", 2, 4.0))),
-        "403 unknown-agent /node_id"
-    );
+    assert_eq!(problem_summary(&session.send(&renamed)), "409 agent-conflict /node_id");
+    assert_eq!(problem_summary(&session.send(&first)), "403 unknown-agent /node_id");
     session.assert_accepted(&withdrawal("a/é"));
-    session.assert_accepted(&report("b", 1, 4.0));
+    session.assert_accepted(&renamed);
     session.assert_first_cost(4.0);
 }
 
@@ -237,18 +250,19 @@ fn agents_are_isolated_by_tenant() {
     let [grid, heat] =
         ["grid", "heat"].map(|tenant| ApiKey::new("operator", tenant, "solve, change"));
     let server = AuthServer::start(&[&grid, &heat], UNLIMITED);
-    let costs = format!("POST /api/v1/sessions/{}/costs", server.open(&grid));
+    let session = Session { server: server.inner.address, id: server.open(&grid).into() };
+    let costs = format!("POST {}/costs", session.path());
     let post_as = |line, key: &ApiKey, body: Value| {
         server.request(line, Some(&key.header()), &body.to_string()).status
     };
     for (key, secret, status) in [(&heat, 1, 403), (&grid, 2, 200)] {
         assert_eq!(post_as("POST /api/v1/swarm/join", key, agent("a", secret)), 200);
-        assert_eq!(post_as(&costs, &grid, report("a", 1, 1.0)), status);
+        assert_eq!(post_as(&costs, &grid, signed(&session, report("a", 1, 1.0), secret)), status);
     }
 }
 
 /// Signs a report with PyNaCl, using the code example in the manual.
-fn signed(session: &Session, report: Value, secret: u8) -> Value {
+pub fn signed(session: &Session, report: Value, secret: u8) -> Value {
     let manual = include_str!("../../../docs/how-to/agent-reports.md");
     let sign = manual.split("```").find_map(|block| block.strip_prefix("python")).unwrap();
     let script = format!(
@@ -280,6 +294,7 @@ fn agent_list_prevents_forged_altered_and_replayed_reports() {
         problem_summary(&session.send(&signed(&session, report("c", 1, 9.0), 3))),
         "403 unknown-agent /node_id"
     );
+    assert_eq!(problem_summary(&session.send(&report("c", 1, 9.0))), "403 unknown-agent /node_id");
     let costs = |indices: [u32; 2], last: f64| json!({"indices": indices, "values": [0.1, last]});
     let first =
         signed(&session, with_field(report("é", 7, 0.0), "local_costs", costs([1, 0], 3.0)), 1);

@@ -256,7 +256,7 @@ fn every_websocket_message_enforces_the_credential_table() {
     for (message, for_read, for_change, for_other) in [
         (solve, FORBIDDEN, FORBIDDEN, ""),
         (costs, FORBIDDEN, "", UNKNOWN),
-        (report, FORBIDDEN, "unknown-agent", UNKNOWN),
+        (report, FORBIDDEN, "", UNKNOWN),
         (session_message("verify"), "", FORBIDDEN, UNKNOWN),
         (session_message("subscribe"), "", FORBIDDEN, UNKNOWN),
         (session_message("cancel"), FORBIDDEN, FORBIDDEN, UNKNOWN),

@@ -2,7 +2,7 @@
 
 use crate::http::client::{get, post_json, request};
 use crate::http::process::Process;
-use crate::http::reports::{Session, join, problem_summary, report, withdrawal};
+use crate::http::reports::{Session, join, problem_summary, report, signed, withdrawal};
 use crate::http::swarm::node::{IDENTITY, Node, SHORT_LEASE, eventually};
 use crate::storage::Redis;
 
@@ -17,7 +17,7 @@ fn agents_are_shared_by_all_nodes_and_reports_survive_two_failovers() {
     session.server = second.address;
     for (name, value) in [("a", 1), ("b", 2), ("c", 4)] {
         join(second.address, name, value);
-        send(&session, report(name, 5, value.into()));
+        send(&session, signed(&session, report(name, 5, value.into()), value));
     }
     assert_eq!(problem_summary(&join(first.address, "a", 9)), "409 agent-conflict /node_id");
     // The second owner restores these reports from the log, the third from a checkpoint.
@@ -36,22 +36,25 @@ fn agents_are_shared_by_all_nodes_and_reports_survive_two_failovers() {
 
     first.restart();
     request(first.address, "DELETE /api/v1/swarm/agents/a", &[], b"");
+    let late = signed(&session, report("a", 6, 8.0), 1);
     eventually("the owner notices that the agent was removed", || {
-        (session.send(&report("a", 6, 8.0))["status"] == 403).then_some(())
+        (session.send(&late)["status"] == 403).then_some(())
     });
 }
 
 #[test]
-fn redis_outage_serves_known_agents_and_gives_others_503() {
+fn redis_outage_gives_503_only_to_signed_reports_of_unknown_agents() {
     let mut redis = Redis::start();
     let node = Node::start(&redis, "");
     let session = Session::open(node.address, None);
     join(node.address, "a", 1);
+    let [known, unknown] =
+        [("a", 1), ("b", 2)].map(|(name, secret)| signed(&session, report(name, 1, 3.0), secret));
     redis.kill();
     assert_eq!(join(node.address, "b", 2)["status"], 503);
-    let response = session.send(&[report("a", 1, 3.0), report("b", 1, 5.0)].into());
+    let response = session.send(&[known, unknown, report("c", 1, 5.0)].into());
     assert_eq!(response["results"][1]["problem"]["status"], 503, "{response}");
-    session.assert_first_cost(3.0);
+    session.assert_first_cost(4.0);
 }
 
 #[test]
@@ -61,8 +64,6 @@ fn reports_in_folder_store_survive_eviction_and_restart() {
     let mut server =
         Process::start(&["--store", store, "--max-sessions", "1", "--evictable-after", "100ms"]);
     let mut session = Session::open(server.address, Some("sum"));
-    join(server.address, "a", 1);
-    join(server.address, "b", 2);
     session.assert_accepted(&report("a", 5, 3.0));
     eventually("the session is evicted", || {
         (post_json(server.address, "/api/v1/sessions", IDENTITY).status == 201).then_some(())
