@@ -14,7 +14,9 @@ use rand::RngExt;
 use crate::cli::{OutputFormat, fail};
 use crate::ids::NodeId;
 use crate::policy::access::Permission;
-use crate::protocol::access_file::{AccessFileError, AccessSettings, KEY_PREFIX, KeyHash};
+use crate::protocol::access_file::{
+    AccessFileError, AccessSettings, KEY_PREFIX, KeyHash, parse_request_limit, parse_stream_limit,
+};
 use crate::runtime::entropy::Entropy;
 
 const EXAMPLES: &str = "\
@@ -23,6 +25,7 @@ The key is printed to standard output. Its entry for access.yaml is added to the
 Examples:
   weir key --name operator --permissions solve,change --add access.yaml
   weir key --name meter-7 --tenant grid --permissions change
+  weir key --name batch-job --permissions solve --requests 100000/1h --streams 50
   weir serve --bind 0.0.0.0:3000 --access access.yaml";
 
 /// Generate an API key
@@ -42,6 +45,14 @@ pub struct KeyArguments {
     /// values with commas
     #[arg(long, value_name = "PERMISSION", value_delimiter = ',', required = true, value_parser = parse_permission)]
     permissions: Vec<Permission>,
+    /// Request rate limit of the key, such as 100000/1h, or `off` [default: the server's limit per
+    /// user]
+    #[arg(long, value_name = "COUNT/WINDOW", value_parser = |text: &str| parse_limit(text, parse_request_limit))]
+    requests: Option<String>,
+    /// Maximum number of concurrent streams of the key, or `off` [default: the server's limit per
+    /// user]
+    #[arg(long, value_name = "COUNT", value_parser = |text: &str| parse_limit(text, parse_stream_limit))]
+    streams: Option<String>,
     /// Access file to add the key to; created if it does not exist
     #[arg(long, value_name = "FILE")]
     add: Option<PathBuf>,
@@ -50,6 +61,16 @@ pub struct KeyArguments {
 fn parse_permission(name: &str) -> Result<Permission, String> {
     let names = Permission::ALL.map(Permission::as_str).join(", ");
     Permission::from_name(name).ok_or_else(|| format!("expected one of {names}"))
+}
+
+/// Validates a limit with `parse`, and returns it without whitespace, as it is written to YAML.
+fn parse_limit<T>(
+    text: &str,
+    parse: fn(&str) -> Result<T, &'static str>,
+) -> Result<String, String> {
+    let text: String = text.split_whitespace().collect();
+    parse(&text).map_err(|expected| format!("expected {expected}"))?;
+    Ok(text)
 }
 
 /// Parses a user or tenant name, allowing only characters that need no escaping in YAML.
@@ -74,14 +95,20 @@ enum AddKeyError {
 
 /// Generates and prints an API key. Exits with code 2 if it cannot be added to the access file.
 pub fn run(arguments: &KeyArguments) -> ExitCode {
-    let KeyArguments { name, tenant, permissions, add } = arguments;
+    let KeyArguments { name, tenant, permissions, requests, streams, add } = arguments;
     let random: [u8; 32] = Entropy::system(NodeId::default()).stream("key").random();
     let key = format!("{KEY_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(random));
     let permissions =
         permissions.iter().map(|permission| permission.as_str()).collect::<Vec<_>>().join(", ");
     let hash = KeyHash::from_key(&key);
+    let limits = [("requests", requests), ("streams", streams)].into_iter();
+    let limits = limits.filter_map(|(name, limit)| Some(format!("{name}: {}", limit.as_ref()?)));
+    let limits = match Vec::from_iter(limits).join(", ") {
+        none if none.is_empty() => none,
+        limits => format!(", limits: {{{limits}}}"),
+    };
     let line = format!(
-        "- {{name: \"{name}\", tenant: \"{tenant}\", permissions: [{permissions}], hash: \"{hash}\"}}"
+        "- {{name: \"{name}\", tenant: \"{tenant}\", permissions: [{permissions}], hash: \"{hash}\"{limits}}}"
     );
     match add {
         Some(file) => {

@@ -33,8 +33,7 @@ impl Quota {
     }
 }
 
-/// The request and stream limits for one user, one IP address or the whole server. `None` means
-/// unlimited.
+/// The request and stream limits for one user or the whole server. `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
     pub requests: Option<Quota>,
@@ -42,26 +41,25 @@ pub struct Limit {
     pub streams: Option<u32>,
 }
 
-/// The limits on request rate and concurrent streams per user, per IP address and for the whole
-/// server.
+/// The limits on authenticated callers, per user and for the whole server, and the quota of
+/// unauthenticated requests per IP address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     pub user: Limit,
-    pub address: Limit,
+    pub address: Option<Quota>,
     pub all: Limit,
 }
 
 impl Default for Limits {
-    /// Returns the default limits: 1,000 requests per hour and 10 streams per user, 100 requests
-    /// per 5 minutes and 5 streams per IP address, and no server-wide limit.
+    /// Returns the default limits: 1,000 requests per hour and 10 streams per user, 100
+    /// unauthenticated requests per 5 minutes per IP address, and no server-wide limit.
     fn default() -> Self {
-        let limit = |requests, minutes: u64, streams| Limit {
-            requests: Some(Quota { requests, window: Duration::from_secs(60 * minutes) }),
-            streams: Some(streams),
+        let quota = |requests, minutes: u64| {
+            Some(Quota { requests, window: Duration::from_secs(60 * minutes) })
         };
         Self {
-            user: limit(1_000, 60, 10),
-            address: limit(100, 5, 5),
+            user: Limit { requests: quota(1_000, 60), streams: Some(10) },
+            address: quota(100, 5),
             all: Limit { requests: None, streams: None },
         }
     }
@@ -71,9 +69,8 @@ impl Default for Limits {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     User(Tenant, Arc<str>),
+    /// The requests from this address that have no valid credential.
     Address(IpAddr),
-    /// Requests from this address that fail authentication.
-    Unauthenticated(IpAddr),
     All,
 }
 
@@ -88,30 +85,12 @@ impl Subject {
         })
     }
 
-    /// Converts an `Address` into the `Unauthenticated` subject for the same address. Other
-    /// subjects are unchanged.
-    pub fn into_unauthenticated(self) -> Self {
-        match self {
-            Self::Address(address) => Self::Unauthenticated(address),
-            other => other,
-        }
-    }
-
     /// Returns the name of the request rate limit policy, as used in responses.
     pub fn policy(&self) -> &'static str {
         match self {
             Self::User(..) => "user",
-            Self::Address(_) | Self::Unauthenticated(_) => "address",
+            Self::Address(_) => "address",
             Self::All => "all",
-        }
-    }
-
-    /// Returns the name of the stream limit policy, as used in responses.
-    pub fn stream_policy(&self) -> &'static str {
-        match self {
-            Self::User(..) => "user-streams",
-            Self::Address(_) | Self::Unauthenticated(_) => "address-streams",
-            Self::All => "all-streams",
         }
     }
 }
@@ -141,7 +120,7 @@ pub struct RateLimiter {
     /// Time at which the request quota of each user, IP address or the whole server is completely
     /// refilled.
     full_at: BTreeMap<Subject, Duration>,
-    /// Number of open streams of each user, each IP address and the whole server.
+    /// Number of open streams of each user and of the whole server.
     streams: BTreeMap<Subject, u32>,
 }
 
@@ -180,6 +159,15 @@ impl RateLimiter {
         Ok(states.collect())
     }
 
+    /// Returns the request that [`try_acquire`](Self::try_acquire) charged to the same `quotas`.
+    pub fn refund(&mut self, quotas: &[(Subject, Quota)]) {
+        for (subject, quota) in quotas {
+            if let Some(full_at) = self.full_at.get_mut(subject) {
+                *full_at = full_at.saturating_sub(quota.window / quota.requests.max(1));
+            }
+        }
+    }
+
     /// Refills all request quotas. Call this when the limits change, which invalidates the recorded
     /// usage.
     pub fn reset(&mut self) {
@@ -210,7 +198,9 @@ impl RateLimiter {
     pub fn acquire_stream(&mut self, limits: &[(Subject, u32)]) -> Result<(), Vec<&'static str>> {
         let open = |subject: &Subject| self.streams.get(subject).copied().unwrap_or(0);
         let full = limits.iter().filter(|(subject, max)| open(subject) >= *max);
-        let full: Vec<&'static str> = full.map(|(subject, _)| subject.stream_policy()).collect();
+        let policy =
+            |subject| if subject == &Subject::All { "all-streams" } else { "user-streams" };
+        let full: Vec<&'static str> = full.map(|(subject, _)| policy(subject)).collect();
         if !full.is_empty() {
             return Err(full);
         }

@@ -151,8 +151,15 @@ struct RawIntrospection {
 #[serde(deny_unknown_fields, default)]
 struct RawLimits {
     user: RawLimit,
-    address: RawLimit,
+    address: RawAddressLimit,
     all: RawLimit,
+}
+
+/// The limit per IP address. It has no `streams`, because a stream requires authentication.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct RawAddressLimit {
+    requests: Option<RawScalar>,
 }
 
 /// The limits on request rate and concurrent streams as written in `access.yaml`, before
@@ -289,7 +296,12 @@ impl RawLimits {
         let defaults = Limits::default();
         Ok(Limits {
             user: self.user.parse("limits.user", defaults.user)?,
-            address: self.address.parse("limits.address", defaults.address)?,
+            address: parse_field(
+                self.address.requests,
+                "limits.address.requests",
+                parse_request_limit,
+            )?
+            .unwrap_or(defaults.address),
             all: self.all.parse("limits.all", defaults.all)?,
         })
     }
@@ -297,23 +309,41 @@ impl RawLimits {
 
 impl RawLimit {
     fn parse(self, path: &str, defaults: Limit) -> Result<Limit, AccessFileError> {
-        let requests = match &self.requests {
-            None => defaults.requests,
-            Some(RawScalar(text)) if text == "off" => None,
-            Some(RawScalar(text)) => Some(parse_quota(text).ok_or_else(|| {
-                let expected = "`off` or a number of requests per time window, such as 1000/1h";
-                invalid_value(&format!("{path}.requests"), expected, text)
-            })?),
-        };
-        let streams = match &self.streams {
-            None => defaults.streams,
-            Some(RawScalar(text)) if text == "off" => None,
-            Some(RawScalar(text)) => Some(text.parse().map_err(|_| {
-                invalid_value(&format!("{path}.streams"), "`off` or a non-negative integer", text)
-            })?),
-        };
-        Ok(Limit { requests, streams })
+        let requests =
+            parse_field(self.requests, &format!("{path}.requests"), parse_request_limit)?;
+        let streams = parse_field(self.streams, &format!("{path}.streams"), parse_stream_limit)?;
+        Ok(Limit {
+            requests: requests.unwrap_or(defaults.requests),
+            streams: streams.unwrap_or(defaults.streams),
+        })
     }
+}
+
+/// Parses the field at `path`, if it is present.
+fn parse_field<T>(
+    field: Option<RawScalar>,
+    path: &str,
+    parse: fn(&str) -> Result<T, &'static str>,
+) -> Result<Option<T>, AccessFileError> {
+    let parse = |RawScalar(text)| parse(&text).map_err(|it| invalid_value(path, it, &text));
+    field.map(parse).transpose()
+}
+
+/// Parses a request quota such as `1000/1h`, or `off` for none.
+///
+/// # Errors
+/// Returns a description of the expected form.
+pub fn parse_request_limit(text: &str) -> Result<Option<Quota>, &'static str> {
+    const EXPECTED: &str = "`off` or a number of requests per time window, such as 1000/1h";
+    (text != "off").then(|| parse_quota(text).ok_or(EXPECTED)).transpose()
+}
+
+/// Parses a number of concurrent streams, or `off` for no limit.
+///
+/// # Errors
+/// Returns a description of the expected form.
+pub fn parse_stream_limit(text: &str) -> Result<Option<u32>, &'static str> {
+    (text != "off").then(|| text.parse().or(Err("`off` or a non-negative integer"))).transpose()
 }
 
 /// Replaces every API key with the prefix `weir_` in `message` by `weir_…`.
@@ -453,7 +483,7 @@ mod tests {
             "keys:
   - {{name: meter-7, tenant: grid, permissions: [change], hash: {HASH}, limits: {{requests: 5/1m}}}}
 limits:
-  address: {{requests: off, streams: 50}}
+  address: {{requests: off}}
 "
         );
         let settings = AccessSettings::from_yaml(&text).unwrap();
@@ -464,7 +494,7 @@ limits:
         );
         let minute = Quota { requests: 5, window: Duration::from_secs(60) };
         assert_eq!(*limit, Limit { requests: Some(minute), streams: Some(10) });
-        assert_eq!(settings.limits.address, Limit { requests: None, streams: Some(50) });
+        assert_eq!(settings.limits.address, None);
         assert_eq!(settings.limits.user, Limits::default().user);
     }
 
@@ -483,6 +513,7 @@ limits:
             (key(", limits: {requests: 10/0s}"), "such as 1000/1h, found `10/0s`"),
             (key(", limits: {streams: -1}"), "non-negative integer, found `-1`"),
             (key(", roles: []"), "roles"),
+            ("limits: {address: {streams: 5}}".to_owned(), "streams"),
             ("keys: [{name: a, permissions: [raed], hash: 00}]".to_owned(), "keys[0].hash"),
             (
                 key("").replace("read", "raed"),

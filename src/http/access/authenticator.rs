@@ -386,9 +386,9 @@ impl Authenticator {
     /// Authenticates a request and charges it to the applicable quotas. Returns the identity and
     /// the state of those quotas.
     ///
-    /// If `is_rate_limited` is false, a valid API key, link or cached token is not charged. A
-    /// missing or invalid credential, or an uncached token, is always charged to the client
-    /// address, and the token is verified only if that address has quota left.
+    /// A valid credential is charged to its user, if `is_rate_limited`. A missing or invalid one is
+    /// always charged to the client address. An uncached token is verified only if that address has
+    /// quota left, which protects the issuer.
     ///
     /// # Errors
     /// 401 if the credential is missing or invalid, 429 if a quota is exhausted, 503 if the issuer
@@ -404,66 +404,67 @@ impl Authenticator {
             Some(credential) => self.identify_locally(&config, credential).await,
             None => None,
         };
-        let identity = found.as_ref().and_then(|found| found.as_ref().ok());
-        if let Some(identity) = identity.filter(|_| !is_rate_limited) {
-            return (Ok(identity.clone()), vec![]);
-        }
-        let limits = config.settings.limits;
-        let mut quota_states = match self.charge_quotas(limits, identity, address) {
-            Ok(quota_states) => quota_states,
-            Err(problem) => return (Err(problem), vec![]),
-        };
-        let Some(credential) = credential else {
-            let detail = "the request has no API key or token";
-            let problem = Problem::new(ProblemKind::AuthenticationRequired, detail);
-            return (Err(problem.with_hint("send `Authorization: Bearer KEY`")), quota_states);
-        };
-        if let Some(found) = found {
-            return (found.map_err(auth_problem), quota_states);
-        }
-        let found = self.verify_token(&config, credential).await.map_err(auth_problem);
-        let result =
-            found.and_then(|identity| match self.charge_quotas(limits, Some(&identity), address) {
-                Ok(caller_states) => {
-                    quota_states = caller_states;
-                    Ok(identity)
+        let identity = match found {
+            Some(Ok(identity)) => identity,
+            unverified => {
+                let quotas = Vec::from_iter(address.cloned().zip(config.settings.limits.address));
+                let quota_states = match self.charge(&quotas) {
+                    Ok(quota_states) => quota_states,
+                    Err(problem) => return (Err(problem), vec![]),
+                };
+                let found = match (credential, unverified) {
+                    (None, _) => return (Err(missing_credential()), quota_states),
+                    (Some(_), Some(rejected)) => rejected,
+                    (Some(token), None) => self.verify_token(&config, token).await,
+                };
+                match found {
+                    Ok(identity) => {
+                        self.rate_limiter().refund(&quotas);
+                        identity
+                    }
+                    Err(error) => return (Err(auth_problem(error)), quota_states),
                 }
-                Err(problem) => Err(problem),
-            });
-        (result, quota_states)
+            }
+        };
+        let charged = match is_rate_limited {
+            true => self.charge_caller(config.settings.limits, &identity),
+            false => Ok(vec![]),
+        };
+        match charged {
+            Ok(quota_states) => (Ok(identity), quota_states),
+            Err(problem) => (Err(problem), vec![]),
+        }
     }
 
-    /// Charges one request to each applicable quota, and returns the states of these quotas.
+    /// Charges one request to each of `quotas`, and returns their states.
     ///
     /// # Errors
     /// 429 if one of them is exhausted.
-    fn charge_quotas(
-        &self,
-        limits: Limits,
-        identity: Option<&Identity>,
-        address: Option<&Subject>,
-    ) -> Result<Vec<QuotaState>, Problem> {
-        let subjects = applicable_limits(limits, identity, address).into_iter();
-        let quotas = subjects.filter_map(|(subject, limit)| Some((subject, limit.requests?)));
-        let quotas: Vec<(Subject, Quota)> = quotas.collect();
+    fn charge(&self, quotas: &[(Subject, Quota)]) -> Result<Vec<QuotaState>, Problem> {
         let now = self.clock.now().since(Moment::default());
-        self.rate_limiter().try_acquire(&quotas, now).map_err(
+        self.rate_limiter().try_acquire(quotas, now).map_err(
             |QuotaExceeded { policies, retry_after }| {
                 quota_problem("request rate limit exceeded", policies, retry_after)
             },
         )
     }
 
+    fn charge_caller(
+        &self,
+        limits: Limits,
+        identity: &Identity,
+    ) -> Result<Vec<QuotaState>, Problem> {
+        let subjects = applicable_limits(limits, identity).into_iter();
+        let quotas = subjects.filter_map(|(subject, limit)| Some((subject, limit.requests?)));
+        self.charge(&Vec::from_iter(quotas))
+    }
+
     /// Charges one request to the quotas of an authenticated caller.
     ///
     /// # Errors
     /// 429 if a quota is exhausted.
-    pub fn check_rate_limit(
-        &self,
-        identity: &Identity,
-        address: Option<&Subject>,
-    ) -> Result<(), Problem> {
-        self.charge_quotas(self.config().settings.limits, Some(identity), address).map(drop)
+    pub fn check_rate_limit(&self, identity: &Identity) -> Result<(), Problem> {
+        self.charge_caller(self.config().settings.limits, identity).map(drop)
     }
 
     /// Acquires a permit for one open stream. Dropping the permit releases it.
@@ -473,10 +474,8 @@ impl Authenticator {
     pub fn acquire_stream_permit(
         self: &Arc<Self>,
         identity: &Identity,
-        address: Option<&Subject>,
     ) -> Result<StreamPermit, Problem> {
-        let subjects =
-            applicable_limits(self.config().settings.limits, Some(identity), address).into_iter();
+        let subjects = applicable_limits(self.config().settings.limits, identity).into_iter();
         let stream_limits = subjects.filter_map(|(subject, limit)| Some((subject, limit.streams?)));
         let stream_limits: Vec<(Subject, u32)> = stream_limits.collect();
         self.rate_limiter().acquire_stream(&stream_limits).map_err(|policies| {
@@ -494,32 +493,18 @@ impl Authenticator {
     }
 }
 
-/// Returns the rate and stream limits that apply to a request, each with whom it counts against:
-/// the user, the client address or all callers together. Administrators are exempt.
-fn applicable_limits(
-    limits: Limits,
-    identity: Option<&Identity>,
-    address: Option<&Subject>,
-) -> Vec<(Subject, Limit)> {
-    if identity.is_some_and(|identity| identity.caller.has_permission(Permission::Admin)) {
+/// Returns the rate and stream limits of an authenticated caller: those of its user, and those of
+/// all callers together. Administrators are exempt.
+fn applicable_limits(limits: Limits, identity: &Identity) -> Vec<(Subject, Limit)> {
+    if identity.caller.has_permission(Permission::Admin) {
         return vec![];
     }
-    let Some(identity) = identity else {
-        // A separate quota, so that failed attempts do not throttle authenticated callers at the
-        // same address.
-        let anonymous = address.cloned().map(Subject::into_unauthenticated);
-        return anonymous.map(|anonymous| (anonymous, limits.address)).into_iter().collect();
-    };
-    let user = {
-        let Caller { tenant, name, .. } = &*identity.caller;
-        (Subject::User(tenant.clone(), Arc::clone(name)), identity.limit)
-    };
-    let address = address.map(|address| (address.clone(), limits.address));
-    [user].into_iter().chain(address).chain([(Subject::All, limits.all)]).collect()
+    let Caller { tenant, name, .. } = &*identity.caller;
+    let user = Subject::User(tenant.clone(), Arc::clone(name));
+    vec![(user, identity.limit), (Subject::All, limits.all)]
 }
 
-/// Counts one open stream against the per-caller, per-address and global limits until it is
-/// dropped.
+/// Counts one open stream against the per-user and global limits until it is dropped.
 pub struct StreamPermit {
     authenticator: Arc<Authenticator>,
     stream_limits: Vec<(Subject, u32)>,
@@ -545,6 +530,11 @@ fn quota_problem(reason: &str, policies: Vec<&'static str>, retry_after: Duratio
     let extensions =
         ProblemExtensions { violated_policies: policies, ..ProblemExtensions::default() };
     Problem { extensions: Some(Box::new(extensions)), ..problem }
+}
+
+fn missing_credential() -> Problem {
+    Problem::new(ProblemKind::AuthenticationRequired, "the request has no API key or token")
+        .with_hint("send `Authorization: Bearer KEY`")
 }
 
 fn auth_problem(error: AuthError) -> Problem {

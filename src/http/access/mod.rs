@@ -238,7 +238,7 @@ impl Access {
     /// 429 if a quota is exhausted.
     pub fn check_rate_limit(&self) -> Result<(), Problem> {
         let Some(auth) = &self.auth else { return Ok(()) };
-        auth.authenticator.check_rate_limit(&auth.identity, auth.address.as_ref())
+        auth.authenticator.check_rate_limit(&auth.identity)
     }
 
     /// Acquires a permit for one open stream. Returns `None` if authentication is disabled.
@@ -247,7 +247,7 @@ impl Access {
     /// 429 if a limit on concurrent streams is reached.
     pub fn acquire_stream_permit(&self) -> Result<Option<StreamPermit>, Problem> {
         let Some(auth) = &self.auth else { return Ok(None) };
-        auth.authenticator.acquire_stream_permit(&auth.identity, auth.address.as_ref()).map(Some)
+        auth.authenticator.acquire_stream_permit(&auth.identity).map(Some)
     }
 
     /// Resolves when the caller loses access: its token or link has expired or was revoked, its API

@@ -494,10 +494,10 @@ impl ProblemKind {
                 429,
                 "Rate limit exceeded",
                 "`violated-policies` lists the exceeded limits on requests or concurrent \
-                 `streams`: per `user`, per IP `address`, or for `all` callers together. Retry \
-                 after the `Retry-After` interval, or close a stream. The `RateLimit-Policy` and \
-                 `RateLimit` headers report the remaining quota. The operator sets the limits in \
-                 `access.yaml`.",
+                 `streams`: per `user`, for `all` callers together, or per IP `address` for \
+                 requests without a valid credential. Retry after the `Retry-After` interval, or \
+                 close a stream. The `RateLimit-Policy` and `RateLimit` headers report the \
+                 remaining quota. The operator sets the limits in `access.yaml`.",
             ),
             Self::IssuerUnavailable => (
                 "issuer-unavailable",

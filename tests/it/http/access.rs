@@ -21,10 +21,8 @@ use crate::http::client::{Response, request};
 use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 
-/// Access settings that disable the rate limits and the per-address stream limit. All test requests
-/// come from one address, and would exceed the defaults.
-pub const UNLIMITED: &str =
-    "limits: {user: {requests: off}, address: {requests: off, streams: off}}";
+/// Access settings that disable the request rate limits, which many tests would exceed.
+pub const UNLIMITED: &str = "limits: {user: {requests: off}, address: {requests: off}}";
 
 /// A test server with an `access.yaml`.
 pub struct AuthServer {

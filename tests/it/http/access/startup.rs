@@ -60,3 +60,29 @@ fn sessions_keep_their_tenant_after_restart() {
     assert_eq!(listed(&owner)[0]["tenant"], "grid");
     assert_eq!(send(&server, &format!("GET {path}"), &owner, "").status, 200);
 }
+
+#[test]
+fn key_command_sets_limits_above_those_of_the_address() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("access.yaml");
+    let file = file.to_str().unwrap();
+    let create_key = |limits: [&str; 4]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        command.args(["key", "--name", "batch", "--permissions", "solve", "--add", file]);
+        command.args(limits).output().unwrap()
+    };
+    assert_eq!(create_key(["--requests", "150", "--streams", "0"]).status.code(), Some(2));
+    let key = create_key(["--requests", "150/24h", "--streams", "0"]).stdout;
+    let bearer = format!("Bearer {}", String::from_utf8(key).unwrap().trim());
+    let server = Process::start(&["--access", file, "--store", "none"]);
+    let send = |request_line, body: &str| {
+        let headers = [("authorization", &*bearer), ("content-type", "application/json")];
+        request(server.address, request_line, &headers, body.as_bytes())
+    };
+    let streamed = send("POST /api/v1/solve-stream", &poisson(4, "cg", json!({})));
+    assert_eq!(streamed.json()["violated-policies"], json!(["user-streams"]));
+    for _ in 1..150 {
+        assert_eq!(send("GET /api/v1/status", "").status, 200);
+    }
+    assert_eq!(send("GET /api/v1/status", "").json()["violated-policies"], json!(["user"]));
+}

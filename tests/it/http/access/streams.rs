@@ -147,8 +147,7 @@ fn update_stream_ends_on_key_revocation_and_reports_accepted_count() {
 #[test]
 fn stream_quota_is_enforced_and_slots_are_released() {
     let key = ApiKey::new("operator", "grid", "solve");
-    let extra_config = "limits: {user: {requests: off}, address: {requests: off, streams: 50}}";
-    let server = AuthServer::start(&[&key], extra_config);
+    let server = AuthServer::start(&[&key], "limits: {user: {requests: off}}");
     let send = |request_line: &str| server.request(request_line, Some(&key.header()), "");
     for round in 0..100 {
         let session = server.open(&key);
@@ -183,20 +182,19 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
     for remaining in (0..5).rev() {
         let response = status(&meter);
         assert_eq!(response.status, 200);
-        assert_eq!(
-            response.header("ratelimit-policy"),
-            Some("\"user\";q=5;w=3600, \"address\";q=8;w=3600")
-        );
+        assert_eq!(response.header("ratelimit-policy"), Some("\"user\";q=5;w=3600"));
         let rate_limit = response.header("ratelimit").unwrap();
         assert!(rate_limit.starts_with(&format!("\"user\";r={remaining};t=")), "{rate_limit}");
     }
     let rejected = status(&meter);
     assert_eq!((rejected.status, rejected.header("retry-after")), (429, Some("720")));
     assert_eq!(rejected.json()["violated-policies"], json!(["user"]));
-    // Unauthenticated requests use a separate quota, not that of authenticated users at the same
-    // address.
-    for expected in [[401; 8].as_slice(), &[429]].concat() {
-        assert_eq!(server.request("GET /api/v1/status", None, "").status, expected);
+    // The quota of the address counts only unauthenticated requests, and limits no others.
+    let credentials = [None, Some("Bearer weir_wrong"), Some("Basic YTpi")].into_iter().cycle();
+    for (expected, credential) in
+        [[401; 8].as_slice(), &[429; 2]].concat().into_iter().zip(credentials)
+    {
+        assert_eq!(server.request("GET /api/v1/status", credential, "").status, expected);
     }
     assert_eq!(status(&other).status, 200);
     // Updates and solution reads are exempt from the rate limit, unless they fail authentication.
@@ -229,11 +227,10 @@ fn rate_limit_behind_proxy_ignores_spoofed_forwarded_for() {
     let nginx = Nginx::start(server.inner.address);
     let requests = (0..1_000).map(|index| {
         format!(
-            "url = http://{}/api/v1/status\nheader = \"authorization: {}\"\n\
+            "url = http://{}/api/v1/status\n\
              header = \"x-forwarded-for: 10.{}.{}.7\"\noutput = /dev/null\nsilent\n\
              interface = 127.0.0.2\nwrite-out = \"%{{http_code}}\\n\"\n",
             nginx.address,
-            dashboard.header(),
             index / 250,
             index % 250
         )
@@ -248,10 +245,10 @@ fn rate_limit_behind_proxy_ignores_spoofed_forwarded_for() {
     curl.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
     let responses = String::from_utf8(curl.wait_with_output().unwrap().stdout).unwrap();
     let count = |status: &str| responses.lines().filter(|line| *line == status).count();
-    assert_eq!((count("200"), count("429")), (100, 900), "{responses}");
+    assert_eq!((count("401"), count("429")), (100, 900), "{responses}");
     // Other addresses are unaffected.
     let status = "GET /api/v1/status";
-    assert_eq!(server.request(status, Some(&dashboard.header()), "").status, 200);
+    assert_eq!(server.request(status, None, "").status, 401);
 }
 
 #[test]

@@ -112,3 +112,18 @@ fn token_expiry_ends_stream_and_revoked_token_is_rejected() {
     provider.revoke(&revoked);
     assert_eq!(status(&server, &revoked), 401);
 }
+
+#[test]
+fn only_invalid_tokens_use_the_quota_of_the_address() {
+    let provider = OpenIdProvider::start();
+    let config = format!(
+        "issuers: [{{issuer: \"{}\", audience: weir, permissions: [read]}}]
+limits: {{address: {{requests: 2/1h}}}}",
+        provider.issuer
+    );
+    let server = AuthServer::start(&[], &config);
+    for _ in 0..5 {
+        assert_eq!(status(&server, &signed_token(&provider, Algorithm::EdDsa)), 200);
+    }
+    assert_eq!(["a", "b", "c"].map(|token| status(&server, token)), [401, 401, 429]);
+}
