@@ -164,14 +164,17 @@ pub struct NodeStatus {
     pub totals: Option<NodeTotals>,
 }
 
-/// The response to a health check: whether the server is healthy, degraded or shutting down, with
-/// its software version and load.
+/// The response to a health check: the server's condition and, for an authorized caller, its
+/// software version and load.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct Health {
     pub status: HealthStatus,
-    /// The server's software version.
-    pub version: &'static str,
-    pub node: NodeStatus,
+    /// The server's software version. Present if the caller has the `metrics` permission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<&'static str>,
+    /// The server's load. Present if the caller has the `metrics` permission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeStatus>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -180,19 +183,23 @@ pub enum HealthStatus {
     Ok,
     /// The server accepts sessions, but the store is failing or holds unreadable sessions.
     Degraded,
+    /// The server's lease has expired, so it serves none of its persisted sessions.
+    LeaseExpired,
     /// The server is shutting down.
     Draining,
 }
 
-impl From<NodeStatus> for Health {
-    fn from(node: NodeStatus) -> Self {
+impl Health {
+    /// Creates the detailed response. `outdated_ms` is the time since the node's lease expired.
+    pub fn new(node: NodeStatus, outdated_ms: Option<u32>) -> Self {
         let is_degraded = |store: &StoreStatus| store.failing || store.unreadable_sessions > 0;
         let status = match &node.store {
             _ if node.draining => HealthStatus::Draining,
+            _ if outdated_ms.is_some() => HealthStatus::LeaseExpired,
             Some(store) if is_degraded(store) => HealthStatus::Degraded,
             Some(_) | None => HealthStatus::Ok,
         };
-        Self { status, version: env!("CARGO_PKG_VERSION"), node }
+        Self { status, version: Some(env!("CARGO_PKG_VERSION")), node: Some(node) }
     }
 }
 

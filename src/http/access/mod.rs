@@ -38,6 +38,7 @@ use crate::policy::access::Tenant;
 use crate::policy::quota::{QuotaState, Subject};
 use crate::protocol::frame::{End, EndReason};
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::status::Health;
 use crate::runtime::moment::Moment;
 
 /// Interval at which the credential of an open stream or a long request is revalidated.
@@ -69,11 +70,13 @@ impl AccessControl {
         self.authenticator.is_none()
     }
 
-    /// Returns whether the node is ready: its lease has not expired and it is not draining. Needs
-    /// no credential.
-    pub async fn is_ready(&self) -> bool {
-        self.node.outdated_ms().is_none()
-            && self.node.health().await.is_ok_and(|status| !status.draining)
+    /// Returns the node's health without its details. Needs no credential.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`].
+    pub async fn public_health(&self) -> Result<Health, NodeError> {
+        let health = Health::new(self.node.health().await?, self.node.outdated_ms());
+        Ok(Health { status: health.status, version: None, node: None })
     }
 }
 
@@ -131,6 +134,22 @@ impl Access {
     #[must_use]
     pub fn at_least(self, version: Option<SystemVersion>) -> Self {
         Self { node: self.node.at_least(version), ..self }
+    }
+
+    /// Authenticates a request to an endpoint that allows anonymous callers. Returns `None`, and
+    /// charges no quota, if authentication is enabled and the request has no credential.
+    ///
+    /// # Errors
+    /// Fails like the extractor if a credential is present.
+    pub async fn optional(
+        request: &HttpRequest,
+        control: &AccessControl,
+    ) -> Result<Option<Self>, Problem> {
+        let header = request.headers().get(AUTHORIZATION);
+        match Credential::from_request_parts(header, request.query_string()) {
+            Ok(None) if !control.is_disabled() => Ok(None),
+            Ok(_) | Err(_) => Self::authenticate(request).await.map(Some),
+        }
     }
 
     async fn authenticate(request: &HttpRequest) -> Result<Self, Problem> {

@@ -10,18 +10,28 @@ use crate::policy::access::Permission;
 #[derive(Debug, Clone, Copy)]
 pub struct AccessRule {
     pub is_authenticated: bool,
+    /// Whether a request without any credential gets a reduced response instead of 401.
+    pub allows_anonymous: bool,
     pub permission: Option<Permission>,
     pub is_rate_limited: bool,
 }
 
 impl AccessRule {
     /// No credential is needed. The handler takes no [`Access`](super::Access).
-    pub const PUBLIC: Self =
-        Self { is_authenticated: false, permission: None, is_rate_limited: false };
+    pub const PUBLIC: Self = Self {
+        is_authenticated: false,
+        allows_anonymous: false,
+        permission: None,
+        is_rate_limited: false,
+    };
     /// The rule for a rate-limited endpoint that accepts any valid credential and requires no
     /// particular permission.
-    pub const AUTHENTICATED: Self =
-        Self { is_authenticated: true, permission: None, is_rate_limited: true };
+    pub const AUTHENTICATED: Self = Self {
+        is_authenticated: true,
+        allows_anonymous: false,
+        permission: None,
+        is_rate_limited: true,
+    };
 
     pub const fn requires(permission: Permission) -> Self {
         Self { permission: Some(permission), ..Self::AUTHENTICATED }
@@ -31,6 +41,12 @@ impl AccessRule {
     /// session throttles by backpressure.
     pub const fn without_rate_limit(self) -> Self {
         Self { is_rate_limited: false, ..self }
+    }
+
+    /// Makes the credential optional. The handler calls
+    /// [`Access::optional`](super::Access::optional).
+    pub const fn or_anonymous(self) -> Self {
+        Self { allows_anonymous: true, ..self }
     }
 
     /// Returns the authentication, permission and rate limit requirements of the endpoint that a

@@ -1,15 +1,15 @@
-//! The liveness, readiness and health endpoints.
+//! The liveness and health endpoints.
 
-use actix_web::HttpResponse;
 use actix_web::http::Method;
 use actix_web::web::Data;
+use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::{Access, AccessControl, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
+use crate::http::openapi::{Operation, Tag};
 use crate::policy::access::Permission;
-use crate::protocol::status::Health;
+use crate::protocol::status::{Health, HealthStatus};
 
 pub const GET_LIVENESS: Endpoint = Endpoint {
     method: Method::GET,
@@ -25,72 +25,75 @@ pub const GET_LIVENESS: Endpoint = Endpoint {
 };
 
 async fn livez() -> HttpResponse {
-    probe_response(true)
+    HttpResponse::Ok()
+        .content_type("text/plain")
+        .insert_header(("cache-control", "no-store"))
+        .body("yes\n")
 }
 
-pub const GET_READINESS: Endpoint = Endpoint {
-    method: Method::GET,
-    path: "/readyz",
-    access: AccessRule::PUBLIC,
-    handler: |route| route.to(readyz),
-    operation: |operation| {
-        operation
-            .named("isReady", Tag::Server, "Check readiness")
-            .description("A readiness probe. No authentication is required.")
-            .text(200, "text/plain", "The server accepts sessions")
-            .text(503, "text/plain", "The server is shutting down, or its lease has expired")
-    },
-};
-
-async fn readyz(control: Data<AccessControl>) -> HttpResponse {
-    probe_response(control.is_ready().await)
-}
-
-fn probe_response(is_ok: bool) -> HttpResponse {
-    let (mut response, text) = match is_ok {
-        true => (HttpResponse::Ok(), "yes\n"),
-        false => (HttpResponse::ServiceUnavailable(), "no\n"),
-    };
-    response.content_type("text/plain").insert_header(("cache-control", "no-store")).body(text)
-}
+const READY: &str = "The server accepts sessions";
+const NOT_READY: &str = "The server is shutting down, or its lease has expired";
 
 pub const GET_HEALTH: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/health",
-    access: AccessRule::requires(Permission::Metrics),
+    access: AccessRule::requires(Permission::Metrics).or_anonymous(),
     handler: |route| route.to(health),
-    operation: |operation| {
-        operation
-            .named("getHealth", Tag::Server, "Get server health")
-            .description(
-                "Reports `degraded` if the server cannot persist all sessions. Returns 503 during \
-                 shutdown.",
-            )
-            .json::<Health>(200, "The server accepts sessions")
-            .json::<Health>(503, "The server is shutting down")
-    },
+    operation: |operation| describe_get(operation, "getHealth"),
 };
 
 pub const HEAD_HEALTH: Endpoint = Endpoint {
     method: Method::HEAD,
-    path: "/api/v1/health",
-    access: AccessRule::requires(Permission::Metrics),
-    handler: |route| route.to(health),
-    operation: |operation| {
-        operation
-            .named("headHealth", Tag::Server, "Check server health")
-            .description("Like `GET /api/v1/health`, but without a response body.")
-            .response(200, "The server accepts sessions")
-            .response(503, "The server is shutting down")
-    },
+    operation: |operation| describe_head(operation, "headHealth"),
+    ..GET_HEALTH
 };
 
-async fn health(access: Access) -> Result<HttpResponse, HttpProblem> {
-    access.authorize()?;
-    let status = access.node.health().await?;
-    let mut response = match status.draining {
-        false => HttpResponse::Ok(),
-        true => HttpResponse::ServiceUnavailable(),
+/// The path at which load balancers conventionally look for a health check.
+pub const GET_ROOT_HEALTH: Endpoint = Endpoint {
+    path: "/health",
+    operation: |operation| describe_get(operation, "getRootHealth"),
+    ..GET_HEALTH
+};
+
+pub const HEAD_ROOT_HEALTH: Endpoint = Endpoint {
+    path: "/health",
+    operation: |operation| describe_head(operation, "headRootHealth"),
+    ..HEAD_HEALTH
+};
+
+fn describe_get<'c>(operation: Operation<'c>, id: &str) -> Operation<'c> {
+    operation
+        .named(id, Tag::Server, "Get server health")
+        .description(
+            "A readiness probe for load balancers. Without a credential, the response has only \
+             `status`, and no rate limit applies.",
+        )
+        .json::<Health>(200, READY)
+        .json::<Health>(503, NOT_READY)
+}
+
+fn describe_head<'c>(operation: Operation<'c>, id: &str) -> Operation<'c> {
+    operation
+        .named(id, Tag::Server, "Check server health")
+        .description("Like `GET`, but without a response body.")
+        .response(200, READY)
+        .response(503, NOT_READY)
+}
+
+async fn health(
+    request: HttpRequest,
+    control: Data<AccessControl>,
+) -> Result<HttpResponse, HttpProblem> {
+    let health = match Access::optional(&request, &control).await? {
+        Some(access) => {
+            access.authorize()?;
+            Health::new(access.node.health().await?, access.node.outdated_ms())
+        }
+        None => control.public_health().await?,
     };
-    Ok(response.insert_header(("cache-control", "no-store")).json(Health::from(status)))
+    let mut response = match health.status {
+        HealthStatus::Ok | HealthStatus::Degraded => HttpResponse::Ok(),
+        HealthStatus::LeaseExpired | HealthStatus::Draining => HttpResponse::ServiceUnavailable(),
+    };
+    Ok(response.insert_header(("cache-control", "no-store")).json(health))
 }

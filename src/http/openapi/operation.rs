@@ -77,9 +77,11 @@ impl<'c> Operation<'c> {
             let key = json!({ "key": access.permission.as_slice() });
             // A signed link can replace the API key for reading its session.
             let takes_link = method == Method::GET && path.contains("{id}");
-            let security = if takes_link { json!([key, { "link": [] }]) } else { json!([key]) };
+            let mut security = vec![key];
+            security.extend(takes_link.then(|| json!({ "link": [] })));
+            security.extend(access.allows_anonymous.then(|| json!({})));
             operation = operation
-                .extension("security", security)
+                .extension("security", security.into())
                 .problems(&[AuthenticationRequired, InvalidCredentials, InsufficientPermissions])
                 .problems(&[QuotaExceeded, IssuerUnavailable]);
         }

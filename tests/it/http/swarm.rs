@@ -63,7 +63,7 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
     assert!(waited < Duration::from_secs(10), "{waited:?}");
     let problem = get(node.address, &format!("{session}/solution")).json();
     assert_eq!(problem["type"], "/problems/lease-expired", "{problem}");
-    assert_eq!([&node, &other].map(|it| get(it.address, "/readyz").status), [503; 2]);
+    assert_eq!([&node, &other].map(|it| get(it.address, "/health").status), [503; 2]);
     // An unpersisted session is still served, because no other node can take it over.
     let unpersisted = node.open(&IDENTITY.replace("true", "false"));
     assert_eq!(get(node.address, &format!("{unpersisted}/solution")).status, 200);
@@ -74,7 +74,7 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
         (&response["status"], &response["durability"]),
         (&"duplicate".into(), &"durable".into())
     );
-    assert_eq!([&node, &other].map(|it| it.get("/readyz").status), [200; 2]);
+    assert_eq!([&node, &other].map(|it| it.get("/health").status), [200; 2]);
 }
 
 /// Runs a server with `flags` until it exits, and returns its exit code and stderr.

@@ -45,6 +45,9 @@ fn endpoints() -> String {
             let permission = match operation["security"][0]["key"].as_array().map(Vec::as_slice) {
                 None => "None".to_owned(),
                 Some([]) => "Any credential".to_owned(),
+                Some(permissions) if operation["security"][1] == serde_json::json!({}) => {
+                    format!("None; {} for details", code_list(permissions))
+                }
                 Some(permissions) => code_list(permissions),
             };
             [format!("`{method} {path}`"), text(&operation["summary"]), permission]

@@ -9,7 +9,8 @@
 //! | belongs to another tenant | 404 `unknown-session` if the request names a session, otherwise success |
 //! | has the required permission | success |
 //!
-//! Operations that require no authentication succeed with any credential.
+//! Operations that require no authentication succeed with any credential. Health checks also
+//! succeed with none.
 
 use serde_json::{Value, json};
 use weir::http::router::OPENAPI_DOCUMENT;
@@ -211,7 +212,8 @@ fn every_operation_enforces_the_credential_table() {
             continue;
         };
         for (name, authorization, code) in &rejected {
-            check(name, authorization.as_deref(), (401, code));
+            let is_public = authorization.is_none() && operation.path.ends_with("/health");
+            check(name, authorization.as_deref(), if is_public { (200, "") } else { (401, code) });
         }
         let (permission, insufficient) = sufficient_and_insufficient(required);
         let header_for = |keys: &[ApiKey; 4], permission: &str| {
@@ -233,6 +235,19 @@ fn every_operation_enforces_the_credential_table() {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn health_check_needs_no_key_or_quota_and_has_details_only_with_a_key() {
+    let key = ApiKey::new("monitor", "grid", "metrics");
+    let server = AuthServer::start(&[&key], "limits: {address: {requests: 1/1h}}");
+    assert_eq!([(); 2].map(|()| server.request("GET /api/v1/status", None, "").status), [401, 429]);
+    for request_line in ["GET /health", "GET /api/v1/health"] {
+        let anonymous = server.request(request_line, None, "");
+        assert_eq!((anonymous.status, anonymous.json()), (200, json!({ "status": "ok" })));
+        let detailed = server.request(request_line, Some(&key.header()), "").json();
+        assert_eq!(detailed["node"]["running_sessions"], 0, "{detailed}");
+    }
 }
 
 #[test]

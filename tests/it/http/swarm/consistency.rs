@@ -143,7 +143,8 @@ fn owner_cut_off_from_redis_stops_serving_and_marks_its_streams() {
     await_owner(&other, &session);
     other.retry_on_503(|| other.add(&session, idempotency_key(1)));
 
-    assert_eq!(get(owner.address, "/readyz").status, 503);
+    let health = get(owner.address, "/health");
+    assert_eq!((health.status, health.json()["status"].as_str()), (503, Some("lease_expired")));
     assert!(local.any(|frame| frame["outdated_ms"].is_u64()));
     assert!(relayed.any(|frame| frame["type"] == "restored"));
     assert!(get(owner.address, &session).json()["outdated_ms"].is_u64());
@@ -156,7 +157,7 @@ fn owner_cut_off_from_redis_stops_serving_and_marks_its_streams() {
 
     proxy.break_connections();
     proxy.heal();
-    assert_eq!(owner.get("/readyz").status, 200);
+    assert_eq!(owner.get("/health").status, 200);
     assert_eq!(owner.additions(&session), 1);
     assert!(local.any(|frame| frame["type"] == "restored"));
 }
