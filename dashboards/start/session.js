@@ -8,11 +8,10 @@ const LINGER_MS = 120_000;
 const MAX_X_PARTIAL_ENTRIES = 10_000;
 
 /** Opens a live session from files or a JSON request and returns its ID. It ends after `LINGER_MS` without subscribers. */
-async function openSession({ matrix, vector, json }, options = {}) {
+async function openSession({ json, ...parts }, options = {}) {
   const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, max_x_partial_entries: MAX_X_PARTIAL_ENTRIES });
   const form = new FormData();
-  if (matrix) form.append('matrix', matrix);
-  if (vector) form.append('vector', vector);
+  for (const [name, values] of Object.entries(parts)) [values ?? []].flat().forEach(value => form.append(name, value));
   const request = json ? { body: json, headers: { 'content-type': 'application/json' } } : { body: form };
   const controller = new AbortController();
   const response = await apiFetch(`/api/v1/solve-stream?${query}`, { ...request, method: 'POST', signal: controller.signal });

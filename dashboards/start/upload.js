@@ -1,21 +1,45 @@
 'use strict';
 // The form for uploading a system.
 
+const isEdgeTable = file => /\.csv$/i.test(file?.name);
+
+/** Returns the comma-separated items of a text input. */
+const listItems = input => input.value.split(',').map(item => item.trim()).filter(Boolean);
+
+/** Returns the system that the form describes, as the first argument of `openSession`. */
+function chosenSystem() {
+  const [matrix] = $('matrix').files, json = $('json').value.trim();
+  if (isEdgeTable(matrix)) {
+    const [ground, inject] = [$('ground'), $('inject')].map(listItems);
+    if (inject.length) return { edges: matrix, ground, inject };
+    $('ground').focus();
+    throw new Error('This is a resistor network. Enter the nodes to ground and the currents to inject, then select Solve.');
+  }
+  if (matrix) return matrix.name.endsWith('.json') ? { json: matrix } : { matrix, vector: $('vector').files[0] };
+  if (json) return { json };
+  throw new Error('No system was given. Choose a matrix file or enter a JSON request.');
+}
+
+/** Shows the fields that apply to the chosen file. */
+function showUploadFields() {
+  const isNetwork = isEdgeTable($('matrix').files[0]);
+  $('network').hidden = !isNetwork;
+  $('vector-field').hidden = isNetwork;
+}
+
 /** Calls `solve(files, options)` when the form is submitted or files are dropped on the page. */
 function initUpload(solve) {
   const submit = async event => {
     event?.preventDefault();
-    const files = { matrix: $('matrix').files[0], vector: $('vector').files[0], json: $('json').value.trim() };
-    if (files.matrix) files.json = files.matrix.name.endsWith('.json') ? files.matrix : undefined;
     $('upload-message').textContent = '';
     try {
-      if (!files.matrix && !files.json) throw new Error('No system was given. Choose a matrix file or enter a JSON request.');
-      await solve(files, { method: $('method').value, tolerance: $('tolerance').value, update_every: 1 });
+      await solve(chosenSystem(), { method: $('method').value, tolerance: $('tolerance').value, update_every: 1 });
     } catch (error) {
       $('upload-message').textContent = error.message;
       $('upload-message').scrollIntoView({ block: 'nearest' });
     }
   };
+  $('matrix').addEventListener('change', showUploadFields);
   $('upload-form').addEventListener('submit', submit);
   addEventListener('dragover', event => event.preventDefault());
   addEventListener('drop', event => {
@@ -28,6 +52,7 @@ function initUpload(solve) {
       if (files[i]) transfer.items.add(files[i]);
       input.files = transfer.files;
     });
+    showUploadFields();
     submit();
   });
 }

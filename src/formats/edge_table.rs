@@ -30,11 +30,11 @@ pub enum EdgeTableError {
     MissingColumns { found: String },
     #[error("line {line}: expected {expected}, found `{found}`")]
     InvalidValue { line: u64, expected: &'static str, found: String },
-    #[error("unknown node `{name}` in --ground or --inject: expected a name from the `from` or `to` column{}", format_suggestion(.suggestion.as_deref()))]
+    #[error("cannot ground or inject into the unknown node `{name}`: expected a name from the `from` or `to` column{}", format_suggestion(.suggestion.as_deref()))]
     UnknownNode { name: String, suggestion: Option<String> },
     #[error(
-        "cannot inject current into node `{name}` because it is grounded; remove it from \
-         --ground, or choose another node for --inject"
+        "cannot inject current into node `{name}` because it is grounded; ground another node, or \
+         inject into another node"
     )]
     InjectionAtGround { name: String },
     #[error(
@@ -79,6 +79,26 @@ pub struct EdgeTable {
 
 /// A node name and the current injected into that node, in amperes.
 pub type Injection = (String, f64);
+
+/// Parses an injection of the form `NODE=AMPERES`.
+///
+/// # Errors
+/// Returns a description of the expected form.
+pub fn parse_injection(text: &str) -> Result<Injection, &'static str> {
+    let parsed = text.split_once('=').and_then(|(node, current)| {
+        let current = current.trim().parse().ok().filter(|current: &f64| current.is_finite())?;
+        Some((node.trim().to_owned(), current))
+    });
+    parsed.ok_or("a single NODE=AMPERES pair, such as battery=1")
+}
+
+/// The arrays of a [`NodalSystem`], before they are validated and assembled.
+#[derive(Debug)]
+pub struct NodalArrays {
+    pub matrix: MatrixArrays,
+    pub rhs: Vec<f64>,
+    pub unknowns: Vec<Option<u32>>,
+}
 
 /// The nodal system of a network. Its unknowns are the potentials of the ungrounded nodes.
 #[derive(Debug)]
@@ -152,6 +172,22 @@ impl EdgeTable {
         grounds: &[String],
         injections: &[Injection],
     ) -> Result<NodalSystem, EdgeTableError> {
+        let NodalArrays { matrix, rhs, unknowns } = self.to_arrays(grounds, injections)?;
+        let system = LinearSystem::assemble(rhs.len(), rhs.len(), matrix, rhs)
+            .map_err(EdgeTableError::InvalidSystem)?;
+        Ok(NodalSystem { system, unknowns })
+    }
+
+    /// Like [`to_system`](Self::to_system), but leaves the assembly to the caller.
+    ///
+    /// # Errors
+    /// Fails if a node name is unknown, current is injected into a grounded node, or every node is
+    /// grounded.
+    pub fn to_arrays(
+        &self,
+        grounds: &[String],
+        injections: &[Injection],
+    ) -> Result<NodalArrays, EdgeTableError> {
         let mut is_grounded = vec![false; self.nodes.len()];
         for name in grounds {
             is_grounded[self.node_index(name)?] = true;
@@ -189,10 +225,8 @@ impl EdgeTable {
             add(from, to, -conductance);
             add(to, from, -conductance);
         }
-        let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
-        let system = LinearSystem::assemble(order as usize, order as usize, arrays, rhs)
-            .map_err(EdgeTableError::InvalidSystem)?;
-        Ok(NodalSystem { system, unknowns })
+        let matrix = MatrixArrays::Coordinates { row_indices, col_indices, values };
+        Ok(NodalArrays { matrix, rhs, unknowns })
     }
 
     /// Returns the current imbalance at each ungrounded node for the potentials `x`: injected

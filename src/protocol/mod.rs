@@ -16,6 +16,7 @@ pub mod json;
 pub mod keys;
 pub mod matrix;
 pub mod ndjson;
+pub mod network;
 pub mod options;
 pub mod picture;
 pub mod problem;

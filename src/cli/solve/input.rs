@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
-use weir_formats::edge_table::{EdgeTable, Injection};
+use weir_formats::edge_table::{self, EdgeTable, Injection};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Options, Undetermined, solve};
 
@@ -23,17 +23,8 @@ pub struct NetworkArguments {
 }
 
 fn parse_injection(text: &str) -> Result<Injection, String> {
-    if text.matches('=').count() > 1 {
-        return Err(
-            "expected a single NODE=AMPERES pair; repeat --inject for more nodes".to_owned()
-        );
-    }
-    let parsed = text.split_once('=').and_then(|(node, current)| {
-        let current: f64 =
-            current.trim().parse().ok().filter(|current: &f64| current.is_finite())?;
-        Some((node.trim().to_owned(), current))
-    });
-    parsed.ok_or_else(|| "expected NODE=AMPERES, such as battery=1".to_owned())
+    edge_table::parse_injection(text)
+        .map_err(|expected| format!("expected {expected}; repeat --inject for more nodes"))
 }
 
 /// The system to solve and where it came from.

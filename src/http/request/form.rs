@@ -1,5 +1,6 @@
 //! Parsing of `multipart/form-data` uploads with the parts `matrix`, `vector` and `options`, as
-//! sent by `curl -F matrix=@A.mtx -F vector=@b.mtx`.
+//! sent by `curl -F matrix=@A.mtx -F vector=@b.mtx`. A resistor network has the parts `edges`,
+//! `ground` and `inject` instead of `matrix` and `vector`.
 
 use actix_multipart::{Field, Multipart};
 use actix_web::HttpRequest;
@@ -9,21 +10,23 @@ use weir_formats::numpy::inflated_bytes;
 
 use crate::http::request::body::{self, BodyLimits, BodyMeter};
 use crate::http::request::raw::RawRequest;
+use crate::protocol::network::NetworkParts;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
 use crate::runtime::system_files::GZIP_MAGIC;
 
-/// Maximum number of form parts to read. One more than the number of valid part names, so that an
-/// error can name the extra part.
-const MAX_PARTS: usize = 4;
+/// Maximum number of form parts. Only `ground` and `inject` can be repeated.
+const MAX_PARTS: usize = 256;
 
-/// The raw bytes of the `matrix`, `vector` and `options` parts of a multipart upload, possibly
-/// still gzip-compressed.
+/// The raw bytes of the parts of a multipart upload, possibly still gzip-compressed.
 #[derive(Debug, Default)]
 pub struct Form {
     matrix: Option<Vec<u8>>,
     vector: Option<Vec<u8>>,
     options: Option<Vec<u8>>,
+    edges: Option<Vec<u8>>,
+    ground: Vec<Vec<u8>>,
+    inject: Vec<Vec<u8>>,
 }
 
 /// The `matrix`, `vector` and `options` parts of a multipart upload, after any gzip files have been
@@ -36,7 +39,7 @@ pub struct InflatedForm {
 }
 
 impl Form {
-    /// Reads the `matrix`, `vector` and `options` parts of a multipart request body into memory.
+    /// Reads the parts of a multipart request body into memory.
     ///
     /// # Errors
     /// Those of [`BodyMeter::next_chunk`], and 422 for an unknown or duplicate part.
@@ -48,7 +51,7 @@ impl Form {
     ) -> Result<Self, Problem> {
         let mut parts = Multipart::new(request.headers(), payload);
         let mut form = Self::default();
-        for _ in 0..MAX_PARTS {
+        for _ in 0..=MAX_PARTS {
             let Some(part) = body::with_idle_timeout(limits, parts.next()).await? else {
                 return Ok(form);
             };
@@ -65,24 +68,26 @@ impl Form {
         }
         Err(Problem::new(
             ProblemKind::InvalidRequest,
-            "the form has too many parts; send only `matrix`, `vector` and `options`",
+            format!(
+                "the form has more than {MAX_PARTS} parts; send a network with more grounds or injections as a matrix"
+            ),
         ))
     }
 
     async fn read_part(&mut self, mut part: Field, meter: &mut BodyMeter) -> Result<(), Problem> {
         let name: String = part.name().unwrap_or_default().chars().take(40).collect();
-        let slot = match name.as_str() {
-            "matrix" => &mut self.matrix,
-            "vector" => &mut self.vector,
-            "options" => &mut self.options,
+        let content = match name.as_str() {
+            "matrix" => unique_part(&mut self.matrix, &name)?,
+            "vector" => unique_part(&mut self.vector, &name)?,
+            "options" => unique_part(&mut self.options, &name)?,
+            "edges" => unique_part(&mut self.edges, &name)?,
+            "ground" => repeated_part(&mut self.ground),
+            "inject" => repeated_part(&mut self.inject),
             _ => {
-                return Err(invalid_part(&name, "`matrix`, `vector` or `options`", "another part"));
+                let expected = "`matrix`, `vector`, `options`, `edges`, `ground` or `inject`";
+                return Err(invalid_part(&name, expected, "another part"));
             }
         };
-        if slot.is_some() {
-            return Err(invalid_part(&name, "each part at most once", "a duplicate"));
-        }
-        let content = slot.insert(Vec::new());
         while let Some(chunk) = meter.next_chunk(&mut part).await? {
             content.extend_from_slice(&chunk);
         }
@@ -94,18 +99,26 @@ impl Form {
     /// parts.
     ///
     /// # Errors
-    /// Fails if `matrix` is missing, a file cannot be decompressed, or `options` is invalid.
+    /// Fails if parts are missing or conflict, a file cannot be decompressed, or `options` is invalid.
     pub fn into_raw_request(
-        self,
+        mut self,
         query_options: RequestOptions,
         max_bytes: usize,
     ) -> Result<RawRequest, Problem> {
-        let InflatedForm { matrix, vector, options } = self.inflate(max_bytes)?;
-        let options = match options {
+        let options = match self.options.take() {
             Some(options) => query_options.with_json(&options, "options")?,
             None => query_options,
         };
-        Ok(RawRequest::Files { matrix, vector, options })
+        let Some(edges) = self.edges else {
+            let InflatedForm { matrix, vector, .. } = self.inflate(max_bytes)?;
+            return Ok(RawRequest::Files { matrix, vector, options });
+        };
+        if self.matrix.is_some() || self.vector.is_some() {
+            return Err(invalid_part("edges", "either `edges`, or `matrix` and `vector`", "both"));
+        }
+        let edges = inflate_if_gzip(edges, max_bytes)?;
+        let parts = NetworkParts { edges, ground: self.ground, inject: self.inject };
+        Ok(RawRequest::Network(parts, options))
     }
 
     /// Decompresses the `matrix` and `vector` parts if they are gzip files, each to at most
@@ -117,6 +130,10 @@ impl Form {
         let matrix = self.matrix.ok_or_else(|| {
             invalid_part("matrix", "a Matrix Market, Harwell-Boeing or NumPy file", "nothing")
         })?;
+        if self.edges.is_some() || !self.ground.is_empty() || !self.inject.is_empty() {
+            let found = "a matrix with `edges`, `ground` or `inject`";
+            return Err(invalid_part("matrix", "either a matrix or a resistor network", found));
+        }
         let inflate = |name: &str, part: Vec<u8>| {
             inflate_if_gzip(part, max_bytes).map_err(|mut problem| {
                 problem.detail = format!("part `{name}`: {}", problem.detail);
@@ -152,6 +169,18 @@ pub fn check_inflated_size(file: &[u8], max_bytes: usize) -> Result<(), Problem>
         true => Err(body::too_large(max_bytes)),
         false => Ok(()),
     }
+}
+
+fn unique_part<'f>(slot: &'f mut Option<Vec<u8>>, name: &str) -> Result<&'f mut Vec<u8>, Problem> {
+    match slot.is_some() {
+        true => Err(invalid_part(name, "this part at most once", "a duplicate")),
+        false => Ok(slot.insert(vec![])),
+    }
+}
+
+fn repeated_part(parts: &mut Vec<Vec<u8>>) -> &mut Vec<u8> {
+    parts.push(vec![]);
+    parts.last_mut().expect("a part was just added")
 }
 
 fn invalid_part(name: &str, expected: &str, found: &str) -> Problem {

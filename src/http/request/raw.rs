@@ -3,6 +3,7 @@
 use weir_formats::matrix_file::declared_entries;
 use weir_formats::numpy;
 
+use crate::protocol::network::NetworkParts;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::Problem;
 use crate::protocol::solve::SolveRequest;
@@ -19,6 +20,9 @@ const BYTES_PER_ITEM: u64 = 16;
 const BYTES_PER_MATRIX_LINE: u64 = 56;
 /// Bytes of decoded memory to reserve per line of an uploaded right-hand side file: one `f64`.
 const BYTES_PER_VECTOR_LINE: u64 = 8;
+/// Memory per line of an edge table, apart from the text of its node names. A line adds an edge,
+/// four COO and four CSR entries, and up to two nodes, each stored in a list and in an index.
+const BYTES_PER_EDGE: u64 = 512;
 
 /// The unparsed contents of a solve request.
 #[derive(Debug)]
@@ -30,6 +34,7 @@ pub enum RawRequest {
         vector: Option<Vec<u8>>,
         options: RequestOptions,
     },
+    Network(NetworkParts, RequestOptions),
 }
 
 impl RawRequest {
@@ -40,6 +45,11 @@ impl RawRequest {
         match self {
             Self::Json(text, _) => estimate_json_bytes(text),
             Self::Files { matrix, vector, .. } => estimate_file_bytes(matrix, vector.as_deref()),
+            Self::Network(NetworkParts { edges, .. }, _) => {
+                // A CSV record can also end with a carriage return alone.
+                let lines = 1 + count(edges, b'\n') + count(edges, b'\r');
+                BYTES_PER_EDGE * lines + 2 * edges.len() as u64
+            }
         }
     }
 
@@ -53,6 +63,7 @@ impl RawRequest {
             Self::Files { matrix, vector, options } => {
                 SolveRequest::from_files(&matrix, vector.as_deref(), options)
             }
+            Self::Network(parts, options) => SolveRequest::from_network(&parts, options),
         }
     }
 }

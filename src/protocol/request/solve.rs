@@ -33,15 +33,27 @@ impl SolveRequest {
     }
 }
 
-/// A linear system as uploaded files.
+/// A linear system as uploaded files: `matrix` and `vector`, or the resistor network that `edges`,
+/// `ground` and `inject` describe.
 #[derive(JsonSchema)]
+#[schemars(extend("anyOf" = [{ "required": ["matrix"] }, { "required": ["edges", "inject"] }]))]
 pub struct SystemUpload {
     /// A Matrix Market or Harwell-Boeing file, optionally compressed with gzip.
-    #[schemars(extend("contentMediaType" = "text/x-matrix-market"))]
-    pub matrix: String,
+    #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
+    pub matrix: Option<String>,
     /// The right-hand side: Matrix Market, or one number per line.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
     pub vector: Option<String>,
+    /// A CSV table of resistors with the columns `from`, `to` and `ohm`. The unknowns are the
+    /// potentials of the ungrounded nodes, in order of first appearance.
+    #[schemars(transform = non_null, extend("contentMediaType" = "text/csv"))]
+    pub edges: Option<String>,
+    /// The nodes of `edges` that are at potential 0, one per part.
+    #[schemars(transform = non_null)]
+    pub ground: Option<Vec<String>>,
+    /// The currents to inject into nodes of `edges`, one `NODE=AMPERES` per part.
+    #[schemars(transform = non_null)]
+    pub inject: Option<Vec<String>>,
     #[schemars(transform = non_null)]
     pub options: Option<Options>,
 }

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::http::client::post_json;
+use crate::http::file_formats::{README_POTENTIALS, readme_edges};
 use crate::http::process::Process;
 use crate::http::server::TestServer;
 
@@ -177,4 +178,16 @@ fn start_page_interactions_update_the_system_and_its_picture() {
     let touched = &observed["touch"];
     assert!(number(&touched["moved"]) > 0.05, "{touched}");
     assert_eq!(touched["scrolled"], 0, "dragging a node by touch does not scroll the page");
+}
+
+#[test]
+fn start_page_solves_a_dropped_edge_table() {
+    let server = TestServer::start();
+    let observed = run_script("start_page_network.mjs", &[&server.url("/"), readme_edges()]);
+    assert_eq!((&observed["errors"], &observed["focused"]), (&json!([]), &json!("ground")));
+    assert!(observed["misspelled"].as_str().unwrap().contains("`battery`"), "{observed}");
+    assert!(observed["nodes"].as_str().unwrap().contains("battery, lamp, motor"), "{observed}");
+    for (index, expected) in README_POTENTIALS.into_iter().enumerate() {
+        assert!((number(&observed["x"][index]) - expected).abs() < 1e-7, "{observed}");
+    }
 }

@@ -114,3 +114,46 @@ fn archive_cannot_inflate_beyond_the_body_limit() {
     let understated = with_declared_size(fs::read(case_path("numpy").join("csr.npz")).unwrap(), 10);
     assert_eq!(post_form(&server, SOLVE, &[("matrix", &understated)]).status, 400);
 }
+
+/// Returns the edge table of the README's example.
+pub fn readme_edges() -> &'static str {
+    let (_, rest) = include_str!("../../../README.md").split_once("edges.csv <<END\n").unwrap();
+    rest.split_once("END").unwrap().0
+}
+
+/// The potentials of battery, lamp and motor when 1 A divides between paths of 6 Ω and 4 Ω.
+pub const README_POTENTIALS: [f64; 3] = [2.4, 1.6, 1.8];
+
+#[test]
+fn edge_table_is_solved_as_a_resistor_network() {
+    let server = TestServer::start();
+    let edges = readme_edges().as_bytes();
+    let parts = [("edges", edges), ("ground", b"0"), ("inject", b"battery=1")];
+    check_solved(post_form(&server, SOLVE, &parts), &README_POTENTIALS);
+    // With the lamp grounded too, the paths have 2 Ω and 4 Ω.
+    let parts = [&parts[..], &[("ground", b"lamp")]].concat();
+    check_solved(post_form(&server, SOLVE, &parts), &[4.0 / 3.0, 1.0]);
+}
+
+#[test]
+fn invalid_network_is_rejected_by_part() {
+    let server = TestServer::start();
+    let (edges, inject) = (("edges", readme_edges()), ("inject", "battery=1"));
+    let long = "n".repeat(257);
+    for (parts, status, pointer) in [
+        (vec![edges], 422, "inject"),
+        (vec![edges, ("inject", "battery")], 422, "inject"),
+        (vec![edges, ("inject", "batery=1")], 422, "inject"),
+        (vec![edges, inject, ("ground", "battery")], 422, "inject"),
+        (vec![edges, inject, ("ground", "earth")], 422, "ground"),
+        (vec![edges, inject, ("ground", &long)], 422, "ground"),
+        (vec![edges, inject, ("vector", "1")], 422, "edges"),
+        (vec![("edges", "from,to,ohm\na,b,0"), inject], 400, "edges"),
+        (vec![("matrix", "1"), inject], 422, "matrix"),
+    ] {
+        let bytes = Vec::from_iter(parts.iter().map(|(name, text)| (*name, text.as_bytes())));
+        let problem = post_form(&server, SOLVE, &bytes).json();
+        assert_eq!(problem["status"], status, "{parts:?}: {problem}");
+        assert_eq!(problem["errors"][0]["pointer"], pointer, "{parts:?}: {problem}");
+    }
+}

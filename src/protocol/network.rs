@@ -1,0 +1,112 @@
+//! Parsing of a resistor network that is uploaded as an edge table, with the nodes to ground and
+//! the currents to inject.
+
+use weir_formats::edge_table::{EdgeTable, EdgeTableError, NodalArrays, parse_injection};
+
+use crate::protocol::matrix::MatrixPointers;
+use crate::protocol::options::RequestOptions;
+use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
+use crate::protocol::solve::SolveRequest;
+use crate::protocol::warning::Warning;
+
+/// Maximum length of a `ground` or `inject` part, which bounds the search for a similar node name.
+const MAX_PART_BYTES: usize = 256;
+/// Maximum length of an error message, which may quote the table.
+const MAX_DETAIL_CHARS: usize = 400;
+/// Number of unknowns whose nodes are named in the first frame.
+const MAX_LISTED_NODES: usize = 10;
+
+/// The unparsed parts of a network upload.
+#[derive(Debug)]
+pub struct NetworkParts {
+    /// A CSV table of edges.
+    pub edges: Vec<u8>,
+    /// The names of the nodes at potential 0.
+    pub ground: Vec<Vec<u8>>,
+    /// The injected currents, each as `NODE=AMPERES`.
+    pub inject: Vec<Vec<u8>>,
+}
+
+impl SolveRequest {
+    /// Builds the nodal system of a network. Its unknowns are the potentials of the ungrounded
+    /// nodes, in order of first appearance in the table.
+    ///
+    /// # Errors
+    /// Returns a problem that names the invalid part.
+    pub fn from_network(parts: &NetworkParts, options: RequestOptions) -> Result<Self, Problem> {
+        let grounds = parse_parts("ground", &parts.ground, |node| Ok(node.trim().to_owned()))?;
+        let injections = parse_parts("inject", &parts.inject, parse_injection)?;
+        if injections.is_empty() {
+            let detail = "no current is injected into the network; specify a node and a current, \
+                 such as battery=1";
+            return Err(part_problem(ProblemKind::InvalidRequest, "inject", detail));
+        }
+        let table = EdgeTable::read(&parts.edges[..]).map_err(|error| {
+            part_problem(ProblemKind::MalformedBody, "edges", &error.to_string())
+        })?;
+        let NodalArrays { matrix, rhs, unknowns } =
+            table.to_arrays(&grounds, &injections).map_err(|error| {
+                let part = match &error {
+                    EdgeTableError::UnknownNode { name, .. } if grounds.contains(name) => "ground",
+                    EdgeTableError::AllGrounded => "ground",
+                    _ => "inject",
+                };
+                part_problem(ProblemKind::InvalidSystem, part, &error.to_string())
+            })?;
+        let RequestOptions { solve, stream, mut warnings } = options;
+        warnings.extend(table_warnings(&table, &unknowns));
+        Ok(Self {
+            rows: rhs.len(),
+            cols: rhs.len(),
+            arrays: matrix,
+            vector: rhs,
+            initial_guess: None,
+            options: solve,
+            stream,
+            warnings,
+            pointers: MatrixPointers::for_files(),
+        })
+    }
+}
+
+/// Parses every part called `name`. `parse` fails with a description of the expected form.
+fn parse_parts<T>(
+    name: &str,
+    parts: &[Vec<u8>],
+    parse: fn(&str) -> Result<T, &'static str>,
+) -> Result<Vec<T>, Problem> {
+    let invalid = |detail: String| part_problem(ProblemKind::InvalidRequest, name, &detail);
+    let parse_part = |part: &Vec<u8>| {
+        let text = std::str::from_utf8(part).ok().filter(|text| text.len() <= MAX_PART_BYTES);
+        let text = text
+            .ok_or_else(|| invalid(format!("expected at most {MAX_PART_BYTES} bytes of UTF-8")))?;
+        parse(text).map_err(|expected| invalid(format!("expected {expected}, found `{text}`")))
+    };
+    parts.iter().map(parse_part).collect()
+}
+
+/// Returns warnings that say which nodes `x` refers to, and whether its accuracy is limited.
+fn table_warnings(table: &EdgeTable, unknowns: &[Option<u32>]) -> impl Iterator<Item = Warning> {
+    let mut nodes = table.nodes.iter().zip(unknowns).filter(|(_, unknown)| unknown.is_some());
+    let listed = nodes.by_ref().take(MAX_LISTED_NODES);
+    let listed = Vec::from_iter(listed.map(|(node, _)| format!("{node:.40}"))).join(", ");
+    let rest = if nodes.next().is_some() { ", …" } else { "" };
+    let order = format!(
+        "the unknowns are the potentials of the ungrounded nodes, in order of first appearance: \
+         {listed}{rest}"
+    );
+    let scaling = table.is_badly_scaled().then(|| {
+        "the resistances differ by a factor of more than 100,000, so the matrix loses digits; \
+         `weir solve` corrects for this"
+            .to_owned()
+    });
+    [order].into_iter().chain(scaling).map(|detail| Warning { pointer: "edges".to_owned(), detail })
+}
+
+fn part_problem(kind: ProblemKind, part: &str, detail: &str) -> Problem {
+    let detail: String = detail.chars().take(MAX_DETAIL_CHARS).collect();
+    let problem = Problem::new(kind, format!("{part}: {detail}"));
+    let pointer = part.to_owned();
+    let entry = ProblemEntry { pointer, detail, expected: None, found: None, current: None };
+    Problem { errors: vec![entry], ..problem }
+}
