@@ -178,7 +178,11 @@ impl Access {
         let (result, quota_states) =
             authenticator.authenticate(presented, address.as_ref(), rule.is_rate_limited).await;
         request.extensions_mut().insert(quota_states);
-        let (credential, identity) = (credential?, result?);
+        let (credential, identity) = match result {
+            // A malformed header counts as a failed attempt, so the rate limit takes precedence.
+            Err(problem) if problem.kind == ProblemKind::QuotaExceeded => return Err(problem),
+            result => (credential?, result?),
+        };
         let authenticator = Arc::clone(authenticator);
         let node = control.node.for_caller(Arc::clone(&identity.caller));
         let authenticated_at = state.clock.now();
