@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Session ID: a version 4 UUID in hyphenated form.
+/// The internal ID of a session: a version 8 UUID that the server assigns and never reuses.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
@@ -20,9 +20,10 @@ use uuid::Uuid;
 pub struct SessionId(Uuid);
 
 impl SessionId {
-    /// Creates a version 4 UUID from 128 random bits.
+    /// Creates a version 8 UUID from 128 random bits. The version distinguishes it from the UUIDs
+    /// that clients generate as names.
     pub fn from_random_bits(bits: u128) -> Self {
-        Self(uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid())
+        Self(uuid::Builder::from_custom_bytes(bits.to_be_bytes()).into_uuid())
     }
 
     /// Returns the UUID as an integer. Inverse of [`from_bits`](Self::from_bits).
@@ -52,6 +53,73 @@ impl FromStr for SessionId {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Uuid::parse_str(text).map(Self)
+    }
+}
+
+/// The name by which clients address a session: the `session_id` that its creator chose, or its
+/// internal ID.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(try_from = "String", into = "String")]
+#[schemars(extend("pattern" = "^[A-Za-z0-9][A-Za-z0-9_.-]*$", "maxLength" = SessionName::MAX_LEN))]
+pub struct SessionName([u8; Self::MAX_LEN]);
+
+impl SessionName {
+    pub const MAX_LEN: usize = 64;
+    /// The form of a valid name, for error messages.
+    pub const EXPECTED: &str = "a UUID, or a name of 1 to 64 ASCII letters, digits, `_`, `-` or `.` \
+                                that starts with a letter or digit";
+
+    /// Returns `None` unless `name` has the form that [`EXPECTED`](Self::EXPECTED) describes.
+    pub fn new(name: &str) -> Option<Self> {
+        let is_valid = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
+        let mut padded = [0; Self::MAX_LEN];
+        padded.get_mut(..name.len())?.copy_from_slice(name.as_bytes());
+        (is_valid && padded[0].is_ascii_alphanumeric()).then_some(Self(padded))
+    }
+
+    pub fn as_str(&self) -> &str {
+        let len = self.0.partition_point(|byte| *byte != 0);
+        std::str::from_utf8(&self.0[..len]).expect("a name is ASCII")
+    }
+
+    /// Returns the internal ID that this name spells, or `None` if it is an alias.
+    pub fn as_internal_id(&self) -> Option<SessionId> {
+        let uuid = self.as_str().parse::<uuid::fmt::Hyphenated>().ok()?.into_uuid();
+        (uuid.get_version_num() == 8).then_some(SessionId(uuid))
+    }
+}
+
+impl From<SessionId> for SessionName {
+    fn from(session: SessionId) -> Self {
+        let mut padded = [0; Self::MAX_LEN];
+        session.0.hyphenated().encode_lower(&mut padded);
+        Self(padded)
+    }
+}
+
+impl TryFrom<String> for SessionName {
+    type Error = &'static str;
+
+    fn try_from(name: String) -> Result<Self, Self::Error> {
+        Self::new(&name).ok_or("invalid session name")
+    }
+}
+
+impl From<SessionName> for String {
+    fn from(name: SessionName) -> Self {
+        name.as_str().to_owned()
+    }
+}
+
+impl fmt::Display for SessionName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl fmt::Debug for SessionName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.as_str().fmt(f)
     }
 }
 

@@ -24,7 +24,7 @@ pub fn run() {
 
     let lines: Vec<String> = (0..50_000).map(update_lines(&system)).collect();
     let lines = || lines.iter().map(|line| line.trim_end().as_bytes());
-    let session = Some(SessionId::from_random_bits(1));
+    let session = Some(SessionId::from_random_bits(1).into());
     let contenders = vec![
         Contender::cpu("weir", || assert!(lines().all(|line| read_line(line, session).is_ok()))),
         Contender::cpu("serde_json::Value", || lines().all(|line| generic(line).is_object())),

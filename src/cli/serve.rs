@@ -119,6 +119,9 @@ struct LimitArguments {
     /// Maximum number of concurrently running sessions
     #[arg(long, value_name = "COUNT", default_value_t = 1_000, env = "WEIR_MAX_SESSIONS")]
     max_sessions: usize,
+    /// Maximum number of persistent sessions per tenant, in the whole cluster
+    #[arg(long, value_name = "COUNT", default_value_t = 100, env = "WEIR_MAX_PERSISTENT_SESSIONS")]
+    max_persistent_sessions: usize,
     /// Maximum number of concurrent streams, over all transports
     #[arg(long, value_name = "COUNT", default_value_t = 1_000, env = "WEIR_MAX_STREAMS")]
     max_streams: usize,
@@ -142,10 +145,10 @@ struct LimitArguments {
     /// Idle timeout for HTTP connections, and for WebSockets whose client sends nothing
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_interval, env = "WEIR_KEEP_ALIVE")]
     keep_alive: Duration,
-    /// Maximum lifetime of a session
+    /// Maximum lifetime of a session that is not persistent
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_limit, env = "WEIR_MAX_SESSION_DURATION")]
     max_session_duration: Duration,
-    /// Idle timeout for live sessions
+    /// Idle timeout for live sessions. A persistent session is evicted to the store instead
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_limit, env = "WEIR_MAX_IDLE")]
     max_idle: Duration,
     /// Idle time after which a session may be evicted to the store
@@ -181,6 +184,7 @@ impl ServeArguments {
             heavy_workers: workers.unwrap_or(defaults.heavy_workers),
             max_running_sessions: limits.max_sessions,
             max_streams: limits.max_streams,
+            max_persistent_sessions: limits.max_persistent_sessions,
             session_idle_timeout: limits.max_idle,
             evictable_after: limits.evictable_after,
             max_memory_bytes: limits.max_memory,

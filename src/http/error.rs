@@ -13,6 +13,7 @@ use weir_solver::advanced::ByteSize;
 use crate::node::NodeError;
 use crate::policy::admission::Overload;
 use crate::policy::epochs::VersionError;
+use crate::policy::names::NameError;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::FeedError;
 use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
@@ -190,6 +191,13 @@ impl From<SessionError> for Problem {
                 "retry shortly; if this persists, check that `at_least` is the `system_version` of \
                  an acknowledged update of this session",
             ),
+            SessionError::Name(NameError::Unknown(_)) => Self::new(ProblemKind::UnknownSession, detail),
+            SessionError::Name(NameError::Taken(name)) => Self::new(ProblemKind::SessionExists, detail)
+                .with_hint(format!("choose another name, delete the session, or replace its system with `PUT /api/v1/sessions/{name}/system`")),
+            SessionError::Name(NameError::TooManyPersistent { .. }) => Self::new(ProblemKind::TooManyPersistentSessions, detail)
+                .with_hint("delete one, or start the server with a larger `--max-persistent-sessions`"),
+            SessionError::Name(NameError::NoStore) => Self::new(ProblemKind::InvalidRequest, detail)
+                .with_hint("omit `persistent`, or start the server with `--store`"),
             SessionError::LeaseExpired => Self::new(ProblemKind::LeaseExpired, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))
                 .with_hint("retry on another node, or when Redis is reachable again"),

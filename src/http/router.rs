@@ -34,6 +34,7 @@ static ENDPOINTS: &[Endpoint] = &[
     picture::GET_PICTURE,
     sessions::CREATE_LINK,
     sessions::DELETE_SESSION,
+    sessions::LIST_SESSIONS,
     sessions::GET_OVERVIEW,
     swarm::GET_SWARM,
     costs::UPDATE_SWARM_COSTS,

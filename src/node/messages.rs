@@ -10,9 +10,10 @@ use actix::{Message, Recipient};
 use tokio::sync::oneshot;
 use weir_solver::Solver;
 
-use crate::ids::{SessionId, WorkerId};
+use crate::ids::{SessionId, SessionName, WorkerId};
 use crate::policy::access::Tenant;
 use crate::policy::admission::{FreeCapacity, Overload};
+use crate::policy::names::{Binding, NameChange, NameKey};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::policy::scheduling::Lane;
 use crate::protocol::record::Checkpoint;
@@ -180,8 +181,8 @@ pub struct RegisterEvicted {
 #[rtype(result = "Option<Box<SessionStatus>>")]
 pub struct GetEvictedStatus(pub SessionId);
 
-/// Node → SessionDirectory: requests the handles of all resident sessions, oldest first, and the
-/// last statuses of evicted sessions.
+/// Node → SessionDirectory: requests the handles of all resident sessions, and the last
+/// statuses of evicted sessions.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "(Vec<Arc<SessionHandle>>, Vec<SessionStatus>)")]
 pub struct ListSessions;
@@ -252,6 +253,26 @@ pub struct SyncRoster {
     pub tenant: Tenant,
     pub change: Option<RosterChange>,
 }
+
+/// Node → SessionStore: applies `change`, if any, to a name in the shared store, and returns its
+/// binding.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<Option<Binding>, StorageError>")]
+pub struct SyncName {
+    pub key: NameKey,
+    pub change: Option<NameChange>,
+}
+
+/// Node → SessionStore: asks whether a name that is absent from the shared store is really free,
+/// which it may not be for one lease after the store has lost data.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "bool")]
+pub struct CanReportMissing;
+
+/// Node → SessionStore: lists a tenant's persistent sessions in the shared store.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<Vec<(SessionName, Binding)>, StorageError>")]
+pub struct ListPersistent(pub Tenant);
 
 /// Node → SessionStore: lists the IDs of the stored sessions.
 #[derive(Debug, Clone, Copy, Message)]

@@ -8,10 +8,12 @@
 
 mod agents;
 mod consistency;
+mod creation;
 mod drift_detector;
 mod failover_supervisor;
 mod feeds;
 pub mod messages;
+mod names;
 mod queries;
 pub mod recorder;
 mod relay;
@@ -33,6 +35,8 @@ use weir_solver::advanced::SolverExt;
 use crate::ids::{NodeId, SessionId, SystemVersion, WorkerId};
 pub use crate::node::agents::AgentError;
 use crate::node::agents::Agents;
+pub use crate::node::creation::Creation;
+use crate::node::creation::CreationLocks;
 use crate::node::drift_detector::DriftDetector;
 use crate::node::failover_supervisor::FailoverSupervisor;
 pub use crate::node::feeds::FeedReceipt;
@@ -43,6 +47,7 @@ use crate::node::messages::{
     GetEvictedStatus, GetNodeStatus, ListStored, OpenSession, RegisterEvicted, ReleaseSession,
     RestoreError, RestoreFailed, SessionLookup,
 };
+use crate::node::names::Names;
 use crate::node::recorder::{Totals, recorder};
 use crate::node::relay::Relay;
 pub use crate::node::relay::SessionList;
@@ -169,6 +174,9 @@ pub struct Node {
 struct NodeInner {
     directory: Addr<SessionDirectory>,
     index: SessionIndex,
+    names: Arc<Names>,
+    creation_locks: CreationLocks,
+    max_persistent_sessions: usize,
     feeds: Arc<FeedHub>,
     verifier: Addr<Verifier>,
     store: Option<StoreHandle>,
@@ -274,7 +282,8 @@ impl Node {
         let (config, session_verifier) = (config.clone(), verifier.clone());
         let (node_environment, max_session_duration) =
             (environment.clone(), config.max_session_duration);
-        let max_streams = config.max_streams;
+        let (max_streams, max_persistent_sessions) =
+            (config.max_streams, config.max_persistent_sessions);
         let index = SessionIndex::default();
         let directory_index = index.clone();
         let feeds = Arc::new(FeedHub::new(
@@ -283,7 +292,7 @@ impl Node {
             max_session_duration,
         ));
         let (mut store, lease) = (None, storage.as_ref().and_then(|storage| storage.lease()));
-        let mut relay = None;
+        let (mut relay, mut names) = (None, None);
         let directory = SessionDirectory::create(|ctx| {
             let directory = actix::AsyncContext::address(ctx);
             store = storage.map(|storage| {
@@ -321,6 +330,8 @@ impl Node {
             let session_store = store.clone();
             let shared = store.as_ref().filter(|store| store.is_shared);
             let release_all = shared.map(|store| store.address.clone().recipient());
+            let shared = shared.map(|store| store.address.clone());
+            let names = Arc::clone(names.insert(Arc::new(Names::new(shared))));
             let delete_stored = store.as_ref().map(|store| store.address.clone().recipient());
             let dependencies = SessionDependencies {
                 threads,
@@ -340,6 +351,7 @@ impl Node {
                 delete_stored,
                 release_all,
                 directory_index,
+                names,
             )
         });
 
@@ -347,6 +359,9 @@ impl Node {
             relay,
             directory,
             index,
+            names: names.expect("the directory has been created"),
+            creation_locks: CreationLocks::default(),
+            max_persistent_sessions,
             feeds,
             verifier,
             store,
@@ -366,6 +381,7 @@ impl Node {
         };
         node.supervise_failover(lease);
         node.watch_lease(lease);
+        node.watch_names(lease);
         node
     }
 
@@ -439,16 +455,11 @@ impl Node {
         }
     }
 
-    /// Opens a session, on another node if this one is full. Returns its frame stream too if the
-    /// request has a subscriber.
-    ///
-    /// # Errors
-    /// [`NodeError::Rejected`] if this node is draining or no node has capacity;
-    /// [`NodeError::Feed`].
-    pub async fn open(&self, request: NewSession) -> Result<OpenedSession, NodeError> {
-        let include_solution = request.stream.include_solution;
+    /// Opens a session without binding its name.
+    async fn open_new(&self, request: NewSession) -> Result<OpenedSession, NodeError> {
+        let follow = request.stream.follow();
         let OpenedSession { session, frames } = self.admit(request).await?;
-        let subscription = Subscription { session, include_solution, from: None };
+        let subscription = Subscription { session, follow, from: None };
         Ok(OpenedSession {
             session,
             frames: frames.map(|frames| self.with_resumption(frames, subscription)),
@@ -478,7 +489,7 @@ impl Node {
         let tenant = self.caller.tenant.clone();
         let open =
             OpenSession { tenant, solver, stream, warnings, subscriber, restored, checkpoint };
-        let is_durable = open.checkpoint.is_some();
+        let (is_durable, is_persistent) = (open.checkpoint.is_some(), open.stream.persistent);
         let session = match self.inner.directory.send(open).await? {
             Ok(session) => session,
             Err(error) => {
@@ -488,7 +499,11 @@ impl Node {
                 });
             }
         };
-        if let Some(store) = self.inner.store.as_ref().filter(|store| is_durable && store.is_sync())
+        if let Some(store) = self
+            .inner
+            .store
+            .as_ref()
+            .filter(|store| is_durable && (store.is_sync() || is_persistent))
         {
             // Once the session replies, it has sent its first checkpoint to the store. Write
             // failures are reported elsewhere.
@@ -517,17 +532,23 @@ impl Node {
                     summary.expired += 1;
                 }
                 Err(
-                    RestoreError::Rejected(_)
+                    error @ (RestoreError::Rejected(_)
                     | RestoreError::NoCapacity(_)
-                    | RestoreError::Store(_),
+                    | RestoreError::Store(_)),
                 ) => {
                     // An upper bound. The session's actual age is checked when it is restored.
-                    let expires_after = self.inner.max_session_duration;
+                    let is_unread = matches!(error, RestoreError::Store(_));
+                    let expires_after = match is_unread || self.inner.names.is_persistent(session) {
+                        true => Duration::MAX,
+                        false => self.inner.max_session_duration,
+                    };
                     self.inner.directory.send(RegisterEvicted { session, expires_after }).await?;
                     summary.evicted += 1;
                 }
                 // The session was deleted, or another node took it over first.
-                Err(RestoreError::Missing | RestoreError::OwnedElsewhere(_)) => {}
+                Err(RestoreError::Missing | RestoreError::OwnedElsewhere(_)) => {
+                    self.inner.names.disown(session)
+                }
                 Err(RestoreError::Unreadable(error)) => {
                     self.record_unreadable(store, session, &error);
                     summary.failed.push((session, error));
@@ -577,12 +598,18 @@ impl Node {
             .await
             .map_err(|error| unreadable(format!("panic while restoring the session: {error}")))?
             .map_err(unreadable)?;
-        if ready.restored.age >= self.inner.max_session_duration {
+        if !ready.prepared.stream.persistent
+            && ready.restored.age >= self.inner.max_session_duration
+        {
             return Err(RestoreError::Expired);
         }
         let RestoredSession { prepared, restored, checkpoint } = ready;
         let PreparedSession { solver, stream, warnings } = prepared;
         let (tenant, needed_bytes) = (restored.tenant.clone(), solver.memory_bytes());
+        if let Some((key, binding)) = self.inner.names.adopt(session, &tenant, &stream) {
+            // If the store is unavailable, the name is bound again when it reconnects.
+            let _ = self.inner.names.rebind(&key, binding).await;
+        }
         let open = OpenSession {
             tenant: tenant.clone(),
             solver,
@@ -827,9 +854,9 @@ fn session_factory(
     let SessionDependencies { threads, feeds, queue, directory, verifier, store, coordinators } =
         dependencies;
     let opened = std::cell::Cell::new(0usize);
-    move |mut seed| {
+    move |seed| {
         let order = seed.solver.order();
-        seed.stream.max_x_partial_entries = seed.stream.max_x_partial_entries.for_order(order);
+        let name = seed.stream.name.unwrap_or_else(|| seed.session.into());
         let (tenant, epochs) = (seed.tenant.clone(), seed.epochs());
         let SessionThread { executor, inline, detector } = &threads[opened.get() % threads.len()];
         opened.set(opened.get().wrapping_add(1));
@@ -844,6 +871,7 @@ fn session_factory(
             ended: directory.clone().recipient(),
             memory_changed: directory.clone().recipient(),
             idle_changed: directory.clone().recipient(),
+            eviction_requested: directory.clone().recipient(),
             verify: verifier.clone().recipient(),
             observe: detector.clone().recipient(),
             store: store.as_ref().map(|store| StoreLink {
@@ -872,6 +900,7 @@ fn session_factory(
         });
         SessionHandle {
             session,
+            name,
             tenant,
             is_persisted,
             epochs,

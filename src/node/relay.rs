@@ -21,14 +21,16 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use tokio::sync::watch;
 
 use crate::ids::SessionId;
 use crate::node::messages::{RefreshPeers, RevokeLease};
 use crate::node::{Node, Placement, StoreHandle};
 use crate::policy::access::Permission;
-use crate::protocol::status::{RejectedLinks, SessionStatus};
+use crate::protocol::status::{
+    ListPosition, ListedSession, RejectedLinks, SessionPage, SessionStatus,
+};
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
@@ -235,19 +237,58 @@ impl Node {
         self.inner.relay.as_ref().map(|relay| relay.link_context.rejected())
     }
 
-    /// Lists up to `limit` sessions of the cluster: first this node's, oldest first and evicted
-    /// ones last, then those of its peers.
+    /// Lists the first `limit` sessions that the nodes of the cluster hold, ordered by name.
     ///
     /// # Errors
     /// [`NodeError::Forbidden`].
     pub async fn list(&self, limit: usize) -> Result<SessionList, NodeError> {
-        let mut listing =
-            SessionList { sessions: self.list_local(limit).await?, unreachable_nodes: vec![] };
+        self.list_after(None, limit).await
+    }
+
+    /// Returns the `limit` sessions that follow the position `after`, including the persistent ones
+    /// that no node holds at the moment.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`].
+    pub async fn list_page(
+        &self,
+        after: Option<ListPosition>,
+        limit: usize,
+    ) -> Result<SessionPage, NodeError> {
+        self.require(Permission::Read)?;
+        // One more than the limit shows whether there is another page.
+        let (bound, loaded) = join(self.list_bound(), self.list_after(after, limit + 1)).await;
+        let SessionList { sessions, unreachable_nodes } = loaded?;
+        let store_unavailable = bound.is_err();
+        let stored = bound.unwrap_or_default().into_iter().map(ListedSession::Stored);
+        let loaded = sessions.into_iter().map(|status| ListedSession::Loaded(Box::new(status)));
+        let by_position: BTreeMap<_, _> =
+            stored.chain(loaded).map(|it| (it.position(), it)).collect();
+        let mut rest = by_position.into_values().filter(|it| Some(it.position()) > after);
+        let sessions: Vec<_> = rest.by_ref().take(limit).collect();
+        let next = rest.next().and(sessions.last()).map(ListedSession::position);
+        Ok(SessionPage {
+            sessions,
+            next: next.map(|(name, id)| format!("{name}:{id}")),
+            unreachable_nodes: unreachable_nodes.iter().map(ToString::to_string).collect(),
+            store_unavailable,
+        })
+    }
+
+    async fn list_after(
+        &self,
+        after: Option<ListPosition>,
+        limit: usize,
+    ) -> Result<SessionList, NodeError> {
+        let mut listing = SessionList {
+            sessions: self.list_local(after, limit).await?,
+            unreachable_nodes: vec![],
+        };
         let Some(relay) = &self.inner.relay else { return Ok(listing) };
         relay.refresh_peers().await;
         let other_nodes = relay.other_nodes();
         let requests = other_nodes.iter().map(async |peer| {
-            self.request_peer(relay, peer.contact()?, Operation::List(limit)).await.ok()
+            self.request_peer(relay, peer.contact()?, Operation::List { after, limit }).await.ok()
         });
         for (peer, response) in other_nodes.iter().zip(join_all(requests).await) {
             match response {
@@ -255,6 +296,7 @@ impl Node {
                 _ => listing.unreachable_nodes.push(peer.address),
             }
         }
+        listing.sessions.sort_by_key(SessionStatus::position);
         listing.sessions.truncate(limit);
         Ok(listing)
     }

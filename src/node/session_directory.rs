@@ -25,6 +25,7 @@ use crate::node::messages::{
     DeleteOutcome, DeleteSession, Drain, FindSession, GetCapacity, GetNodeStatus, ListSessions,
     ReleaseAll, SessionLookup,
 };
+use crate::node::names::Names;
 use crate::policy::admission::{self, Capacity, FreeCapacity, GrowthDecision, Load};
 use crate::protocol::frame::EndReason;
 use crate::protocol::status::NodeStatus;
@@ -61,6 +62,7 @@ pub struct SessionDirectory {
     /// The handles of this node's in-memory sessions that are neither deleted nor being evicted, by
     /// session ID. Other threads can look them up without messaging the session directory.
     index: SessionIndex,
+    names: Arc<Names>,
     evicted: BTreeMap<SessionId, EvictedEntry>,
     /// Sessions in a shared store that this node has failed to restore and will not try again.
     unreadable: BTreeSet<SessionId>,
@@ -126,6 +128,7 @@ impl SessionDirectory {
         delete_stored: Option<Recipient<DeleteStored>>,
         release_all: Option<Recipient<ReleaseAll>>,
         index: SessionIndex,
+        names: Arc<Names>,
     ) -> Self {
         Self {
             capacity: Capacity {
@@ -141,6 +144,7 @@ impl SessionDirectory {
             session_ids: environment.entropy.stream("session_id"),
             sessions: BTreeMap::new(),
             index,
+            names,
             evicted: BTreeMap::new(),
             unreadable: BTreeSet::new(),
             admission_queue: AdmissionQueue::default(),
@@ -226,6 +230,7 @@ impl SessionDirectory {
 
     fn remove(&mut self, session: SessionId, cause: RemovalReason) {
         if self.remove_entry(session) {
+            self.names.release(session);
             self.environment.recorder.record(Event::SessionRemoved { session, cause });
         }
     }
@@ -303,10 +308,8 @@ impl Handler<ListSessions> for SessionDirectory {
     type Result = MessageResult<ListSessions>;
 
     fn handle(&mut self, _: ListSessions, _: &mut Self::Context) -> Self::Result {
-        let mut entries: Vec<&Entry> =
-            self.sessions.values().filter(|entry| !entry.is_deleted).collect();
-        entries.sort_by_key(|entry| entry.open_order);
-        let handles = entries.into_iter().map(|entry| Arc::clone(&entry.handle)).collect();
+        let entries = self.sessions.values().filter(|entry| !entry.is_deleted);
+        let handles = entries.map(|entry| Arc::clone(&entry.handle)).collect();
         MessageResult((handles, self.evicted_statuses()))
     }
 }

@@ -6,18 +6,20 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecipient};
 
-use crate::ids::{PublicKey, SessionId};
+use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::node::messages::{
-    AcquireSession, CloseStore, FlushStore, ListOrphans, ListStored, RefreshPeers, ReleaseAll,
-    ReleaseSession, RevokeLease, SessionTakenOver, SyncRoster,
+    AcquireSession, CanReportMissing, CloseStore, FlushStore, ListOrphans, ListPersistent,
+    ListStored, RefreshPeers, ReleaseAll, ReleaseSession, RevokeLease, SessionTakenOver, SyncName,
+    SyncRoster,
 };
 use crate::policy::durability::{self, Durability, StoreActivity};
+use crate::policy::names::Binding;
 use crate::policy::ownership::LeaseState;
 use crate::policy::roster::Roster;
 use crate::protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
@@ -43,6 +45,7 @@ const MAX_REVOKED: usize = 1_000;
 #[derive(Debug, Default)]
 pub struct StoreHealth {
     is_failing: AtomicBool,
+    resets: AtomicU64,
     membership: Mutex<Option<Membership>>,
 }
 
@@ -59,6 +62,11 @@ pub struct Membership {
 impl StoreHealth {
     pub fn is_failing(&self) -> bool {
         self.is_failing.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of lease renewals that found that the store may have lost data.
+    pub fn resets(&self) -> u64 {
+        self.resets.load(Ordering::Relaxed)
     }
 
     /// Returns the cluster membership, or `None` if the storage is not shared.
@@ -405,6 +413,7 @@ impl SessionStore {
         self.last_renewal_attempt =
             Moment::default().after(if renewal.is_ok() { sent } else { self.now() });
         if let Ok(LeaseRenewal { local, peers, store_was_reset }) = renewal {
+            self.health.resets.fetch_add(store_was_reset.into(), Ordering::Relaxed);
             let has_peers = !peers.is_empty();
             let initial = || LeaseState::new(lease, sent, has_peers);
             let mut lease_state = self.lease_state.unwrap_or_else(initial);
@@ -462,7 +471,13 @@ impl Handler<Persist> for SessionStore {
             StoreWrite::Checkpoint(record) => {
                 self.failed.remove(&session);
                 let epoch = durability::epoch_of(record.checkpoint.version.0);
-                StorageWrite::Checkpoint { session, epoch, record: record.to_bytes() }
+                let is_persistent = record.stream.persistent;
+                StorageWrite::Checkpoint {
+                    session,
+                    epoch,
+                    is_persistent,
+                    record: record.to_bytes(),
+                }
             }
             StoreWrite::Updates(..) | StoreWrite::Close(_)
                 if self.failed.contains_key(&session) =>
@@ -585,6 +600,37 @@ impl Handler<SyncRoster> for SessionStore {
         let roster = self.storage.roster(&message.tenant, message.change);
         self.store_activity.end();
         roster
+    }
+}
+
+impl Handler<SyncName> for SessionStore {
+    type Result = Result<Option<Binding>, StorageError>;
+
+    fn handle(
+        &mut self,
+        SyncName { key, change }: SyncName,
+        _: &mut Self::Context,
+    ) -> Self::Result {
+        self.store_activity.begin(self.now());
+        let binding = self.storage.name(&key, change);
+        self.store_activity.end();
+        binding
+    }
+}
+
+impl Handler<CanReportMissing> for SessionStore {
+    type Result = bool;
+
+    fn handle(&mut self, _: CanReportMissing, ctx: &mut Self::Context) -> bool {
+        self.lease_permits(LeaseState::can_report_missing, ctx)
+    }
+}
+
+impl Handler<ListPersistent> for SessionStore {
+    type Result = Result<Vec<(SessionName, Binding)>, StorageError>;
+
+    fn handle(&mut self, message: ListPersistent, _: &mut Self::Context) -> Self::Result {
+        self.storage.persistent_names(&message.0)
     }
 }
 

@@ -9,6 +9,7 @@ pub mod durability;
 pub mod epochs;
 pub mod idempotency;
 pub mod invariants;
+pub mod names;
 pub mod ownership;
 pub mod publish_interval;
 pub mod quorum;

@@ -23,7 +23,7 @@ pub use response::{
 pub(super) use update::read_name;
 pub use update::{CostUpdate, Propagation, Target};
 
-use crate::ids::SessionId;
+use crate::ids::SessionName;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::problem::{Problem, ProblemKind};
 
@@ -74,7 +74,7 @@ pub enum CostBody {
 /// # Errors
 /// Fails if the body is malformed, if a single update is invalid, or if an array exceeds its
 /// limits. Invalid updates within an array are returned as items.
-pub fn read_body(body: &[u8], session: Option<SessionId>) -> Result<CostBody, Problem> {
+pub fn read_body(body: &[u8], session: Option<SessionName>) -> Result<CostBody, Problem> {
     let mut reader = JsonReader::new(decode_utf8(body)?, "");
     if reader.peek()? != ValueKind::Array {
         let parsed = CostUpdate::read(&mut reader, session)?;
@@ -108,7 +108,7 @@ impl BatchReader {
     fn read(
         &mut self,
         reader: &mut JsonReader<'_>,
-        session: Option<SessionId>,
+        session: Option<SessionName>,
     ) -> Result<(), SyntaxError> {
         if self.is_full() {
             self.excess += 1;
@@ -156,7 +156,7 @@ impl BatchReader {
 ///
 /// # Errors
 /// Returns the update's receipt and a problem that lists the errors found.
-pub fn read_line(line: &[u8], session: Option<SessionId>) -> ParsedUpdate {
+pub fn read_line(line: &[u8], session: Option<SessionName>) -> ParsedUpdate {
     let invalid = |problem| InvalidUpdate::boxed(Receipt::default(), problem);
     let mut reader = JsonReader::new(decode_utf8(line).map_err(invalid)?, "");
     let parsed = CostUpdate::read(&mut reader, session).map_err(|error| invalid(error.into()))?;
@@ -179,7 +179,9 @@ mod tests {
     use super::*;
 
     fn updates(body: &str) -> Vec<ParsedUpdate> {
-        match read_body(body.as_bytes(), Some(SessionId::from_random_bits(1))).unwrap() {
+        match read_body(body.as_bytes(), Some(crate::ids::SessionId::from_random_bits(1).into()))
+            .unwrap()
+        {
             CostBody::Array(updates) => updates,
             CostBody::One(update) => panic!("{update:?}"),
         }

@@ -19,7 +19,7 @@ use weir_solver::advanced::entries::{
     Deadline, EntryOptions, EntryOutcome, EntryResult, EntrySetup, EntrySolveError, EntrySolver,
 };
 
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::warning::Warning;
 
 /// The results of a request for individual entries of the solution `x`, with the work spent and the
@@ -45,7 +45,7 @@ pub enum EntriesSource {
     System { setup: EntrySetup, setup_elapsed: Duration },
     /// The entries of `x` came from a live session at `system_version`. `converged` is whether its
     /// `x` meets the tolerance.
-    Session { session: SessionId, system_version: SystemVersion, converged: bool },
+    Session { session: SessionName, system_version: SystemVersion, converged: bool },
 }
 
 impl ComputedEntries {

@@ -6,7 +6,6 @@
 //! flat object (`ndjson.rs`), while links nest the body, because serde buffers a flattened enum,
 //! which takes four times the memory of a solution.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -15,7 +14,7 @@ use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Correction, Strategy};
 use weir_solver::{ErrorBound, MethodName, PreconditionerName};
 
-use crate::ids::{FrameSequence, SessionId, SystemVersion};
+use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use crate::policy::correction::Cause;
 use crate::protocol::accuracy::{AccuracyFields, ErrorBoundDef};
 use crate::protocol::certification::SwarmConsensus;
@@ -30,8 +29,13 @@ use crate::protocol::warning::Warning;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-variant-suffix" = "Frame"))]
 pub struct Frame {
-    /// The session that published the frame.
+    /// The session that published the frame: its name, or its internal ID if it has none.
+    #[schemars(with = "SessionName")]
     pub session_id: SessionId,
+    /// The session's name, which clients receive as `session_id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub name: Option<SessionName>,
     /// Sequence number of the frame. It increases by one per frame that the session publishes, and
     /// jumps ahead when the session is restored. A slow subscriber misses the numbers of conflated
     /// frames, and frames sent to only one subscriber repeat the previous number.
@@ -45,6 +49,11 @@ pub struct Frame {
 }
 
 impl Frame {
+    /// Returns the `session_id` that clients receive.
+    pub fn session_name(&self) -> SessionName {
+        self.name.unwrap_or_else(|| self.session_id.into())
+    }
+
     /// Returns the number of entries of `x` in an iteration update, or 0 for other frames.
     pub fn update_entry_count(&self) -> usize {
         self.update().map_or(0, |update| update.x_partial.indices.len())
@@ -75,8 +84,8 @@ pub enum FrameBody {
     /// Reports a check of the current `x` in which rows of the residual `b − A x` were recomputed.
     VerificationResult(Box<VerificationResult>),
     Solution(Solution),
-    /// The current `x`, sent to a subscriber that joins late or has missed frames. Repeats the
-    /// `sequence` of the latest frame.
+    /// The current `x`, sent to a subscriber that joins late or has missed frames. It has the
+    /// `sequence` that precedes the latest `iteration_update`, which follows it.
     Snapshot(Solution),
     /// A reconnecting subscriber missed frames that are no longer buffered. Those that the session
     /// retains, such as setups, method changes and errors, are sent before this frame, which has
@@ -190,6 +199,9 @@ impl CostsAccepted {
 /// that choice.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionOpened {
+    /// The session's internal ID, which is never reused. Address the session by this ID to resume
+    /// its stream, because its name may since have been given to another session.
+    pub internal_id: SessionId,
     /// The solver method that the client asked for in the `method` option, which may be `auto`.
     pub method_requested: MethodName,
     /// The method with which the solve starts.
@@ -233,13 +245,14 @@ pub struct Prepared {
     pub memory_usage_mb: f64,
 }
 
-/// A progress frame of a running solve: the iteration count, the residual and the most changed
-/// entries of `x`. The residual is computed from the `x` that this frame describes.
+/// A progress frame of a running solve: the iteration count, the residual and the changed entries
+/// of `x`. The residual is computed from the `x` that this frame describes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IterationUpdate {
     /// Number of iterations completed since the session was opened or last restored.
     pub iteration: u64,
-    /// The entries of `x` that have changed most since they were last sent to the subscriber.
+    /// The followed entries of `x` that changed since the previous iteration update. If `truncated`
+    /// is true, only those that changed most.
     pub x_partial: XPartial,
     /// The true residual norm, `‖b − A x‖₂`.
     #[serde(serialize_with = "finite")]
@@ -254,12 +267,7 @@ pub struct IterationUpdate {
     /// Number of earlier iteration updates that were conflated into this one because the subscriber
     /// was slow.
     pub skipped: u64,
-    /// Number of changed entries of `x` from conflated iteration updates that have not been sent
-    /// because of `max_x_partial_entries`. They follow in later frames, largest change first; if
-    /// too many accumulate, the smallest are never sent but remain in this count. Present only if
-    /// the subscriber was slow.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub withheld: u64,
+
     /// Time per iteration, memory usage and operation count.
     pub performance: Performance,
     /// Convergence status, update strategy and error bound. Present only in live sessions, which
@@ -364,28 +372,64 @@ pub struct CostsAccepted {
 pub struct XPartial {
     pub indices: Vec<u32>,
     pub values: Vec<f64>,
-    /// The previously published values of these entries, used to prioritize them for a slow
-    /// subscriber. Empty in a lossless stream. Sent to other nodes, but not to clients.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(skip)]
-    pub previous: Vec<f64>,
+    /// Whether only the largest changes are included, so that a copy of `x` may be out of date.
+    pub truncated: bool,
+    /// The indices of the largest changes, for subscribers that follow only those. `None` if all
+    /// entries qualify.
+    #[serde(skip)]
+    pub largest: Option<Vec<u32>>,
 }
 
 impl XPartial {
-    /// Merges consecutive partial updates, keeping the latest value and the earliest `previous`
-    /// value of each entry. O(k log k) for k entries in total.
-    pub fn merged<'a>(parts: impl IntoIterator<Item = &'a Self>) -> Self {
-        let mut by_index: BTreeMap<u32, (f64, Option<f64>)> = BTreeMap::new();
-        for Self { indices, values, previous } in parts {
-            let previous = previous.iter().copied().map(Some).chain(std::iter::repeat(None));
-            for ((&index, &value), previous) in indices.iter().zip(values).zip(previous) {
-                by_index.entry(index).or_insert((value, previous)).0 = value;
+    /// Returns the entries at `indices`, which must be ascending. O(k log n) for k indices.
+    pub fn select(&self, indices: &[u32]) -> Self {
+        let find =
+            |index: &u32| Some((*index, self.values[self.indices.binary_search(index).ok()?]));
+        let (indices, values) = indices.iter().filter_map(find).unzip();
+        Self { indices, values, truncated: self.truncated, largest: None }
+    }
+
+    /// Combines these changes with the ones that follow them, in linear time. Truncated changes
+    /// replace the earlier ones instead, unless they are empty, so that their size stays limited.
+    pub fn followed_by(&self, newer: &Self) -> Self {
+        let mut union = Self { truncated: newer.truncated, ..Self::default() };
+        let keeps_older = !newer.truncated || newer.indices.is_empty();
+        let mut older = self.entries().filter(|_| keeps_older).peekable();
+        for (index, value) in newer.entries() {
+            while let Some(entry) = older.next_if(|entry| entry.0 <= index) {
+                union.extend(Some(entry).filter(|entry| entry.0 < index));
             }
+            union.extend([(index, value)]);
         }
-        let indices = by_index.keys().copied().collect();
-        let values = by_index.values().map(|entry| entry.0).collect();
-        let previous = by_index.values().filter_map(|entry| entry.1).collect();
-        Self { indices, values, previous }
+        union.extend(older);
+        union
+    }
+
+    /// Writes the entries into `x`.
+    ///
+    /// # Panics
+    /// Panics if an index is out of range.
+    pub fn apply_to(&self, x: &mut [f64]) {
+        self.entries().for_each(|(index, value)| x[index as usize] = value);
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (u32, f64)> {
+        self.indices.iter().copied().zip(self.values.iter().copied())
+    }
+
+    fn extend(&mut self, entries: impl IntoIterator<Item = (u32, f64)>) {
+        for (index, value) in entries {
+            self.indices.push(index);
+            self.values.push(value);
+        }
+    }
+}
+
+impl IterationUpdate {
+    /// Combines this update with a later one for a slow subscriber.
+    pub fn followed_by(&self, newer: &Self) -> Self {
+        let x_partial = self.x_partial.followed_by(&newer.x_partial);
+        Self { x_partial, skipped: self.skipped + 1 + newer.skipped, ..*newer }
     }
 }
 
@@ -511,7 +555,7 @@ pub struct ConvergenceState {
     pub swarm_consensus: Option<f64>,
 }
 
-/// The complete solution vector `x`.
+/// The solution vector `x`, or the entries of it that the subscriber follows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Solution {
     /// Number of iterations completed since the session was opened or last restored.
@@ -524,15 +568,18 @@ pub struct Solution {
     pub relative_residual: f64,
     /// Whether `x` meets the tolerance.
     pub converged: bool,
-    /// Length of `x`.
+    /// Number of unknowns of the system.
     pub unknowns: u32,
+    /// The indices of the entries in `x`, if the subscriber follows a list of entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub indices: Option<Box<[u32]>>,
     // Flattened for clients by `ndjson.rs`. With `#[serde(flatten)]`, MessagePack would buffer a
     // copy of `x`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(flatten)]
     pub accuracy: Option<AccuracyFields>,
     // Must be the last field: it is streamed in chunks after the others.
-    /// The solution vector, with one entry per unknown.
+    /// The solution vector, or its entries at `indices`.
     pub x: Arc<Vec<f64>>,
 }
 
@@ -635,12 +682,12 @@ impl EndReason {
         let text = match self {
             Self::TimeBudget => "the time budget is exhausted; increase `time_budget_ms`",
             Self::Expired => {
-                "the session reached its maximum duration; open a new session, or increase \
-                 `--max-session-duration`"
+                "the session reached its maximum duration; open a new session, with `persistent` \
+                 to exempt it from this limit"
             }
             Self::Idle => {
-                "the session reached its idle timeout; open a new session, or increase \
-                 `--max-idle`"
+                "the session reached its idle timeout; open a new session, with `persistent` to \
+                 exempt it from this limit"
             }
             Self::Evicted => "the session was evicted to the store; reconnect to restore it",
             Self::Moved => "another node took over the session; reconnect through any node",

@@ -10,6 +10,7 @@ pub mod costs;
 pub mod duration;
 pub mod entries;
 pub mod feeds;
+pub mod follow;
 pub mod frame;
 pub mod frame_encoder;
 pub mod json;

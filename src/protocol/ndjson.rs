@@ -56,7 +56,8 @@ pub fn write_solution_head(out: &mut Vec<u8>, frame: &Frame, solution: &Solution
 
 /// Writes all fields of a solution except `x`.
 fn write_solution_fields(object: &mut JsonObject<'_>, solution: &Solution) {
-    object.fields(&Solution { accuracy: None, x: Arc::default(), ..*solution });
+    let indices = solution.indices.clone();
+    object.fields(&Solution { indices, accuracy: None, x: Arc::default(), ..*solution });
     object.remove_last(r#","x":[]"#);
     if let Some(accuracy) = &solution.accuracy {
         object.fields(accuracy);
@@ -78,19 +79,22 @@ pub const INDICES_VALUES_SEPARATOR: &[u8] = b"],\"values\":[";
 
 /// Appends the rest of an iteration update, after its last value.
 pub fn write_update_tail(out: &mut Vec<u8>, update: &IterationUpdate) {
-    out.extend_from_slice(b"]}");
+    out.push(b']');
+    let mut x_partial = JsonObject::resume(out);
+    x_partial.boolean("truncated", update.x_partial.truncated);
+    x_partial.close();
     let mut object = JsonObject::resume(out);
     write_update_state(&mut object, update);
     object.close();
 }
 
 fn open_envelope<'a>(out: &'a mut Vec<u8>, frame: &Frame) -> JsonObject<'a> {
-    let Frame { session_id, sequence, timestamp, system_version, body } = frame;
+    let Frame { session_id: _, name: _, sequence, timestamp, system_version, body } = frame;
     let mut object = JsonObject::open(out);
-    let mut id = [0; 36];
+
     object
         .plain_text("type", body.type_name().as_bytes())
-        .plain_text("session_id", session_id.hyphenated(&mut id))
+        .plain_text("session_id", frame.session_name().as_str().as_bytes())
         .integer("sequence", sequence.0)
         .plain_text("timestamp", &timestamp.to_rfc3339())
         .integer("system_version", system_version.0);
@@ -101,13 +105,12 @@ fn write_update<'o, 'a>(
     object: &'o mut JsonObject<'a>,
     update: &IterationUpdate,
 ) -> &'o mut JsonObject<'a> {
-    let XPartial { indices, values, previous: _ } = &update.x_partial;
+    let XPartial { indices, values, truncated, largest: _ } = &update.x_partial;
     object.integer("iteration", update.iteration).object("x_partial", |object| {
-        object.array("indices", indices, |out, &index| write_u64(out, u64::from(index))).array(
-            "values",
-            values,
-            |out, &value| write_f64(out, value),
-        );
+        object
+            .array("indices", indices, |out, &index| write_u64(out, u64::from(index)))
+            .array("values", values, |out, &value| write_f64(out, value))
+            .boolean("truncated", *truncated);
     });
     write_update_state(object, update);
     object
@@ -122,7 +125,6 @@ fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
         relative_residual,
         convergence_rate,
         skipped,
-        withheld,
         performance,
         live,
         verification,
@@ -134,9 +136,7 @@ fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
         .number("relative_residual", *relative_residual)
         .optional_number("convergence_rate", *convergence_rate)
         .integer("skipped", *skipped);
-    if *withheld > 0 {
-        object.integer("withheld", *withheld);
-    }
+
     object.object("performance", |object| {
         object
             .number("iteration_time_ms", *iteration_time_ms)

@@ -8,8 +8,10 @@ use std::time::Duration;
 use weir_solver::advanced::{OptionError, PartialXLimit};
 use weir_solver::{Options, ParseNameError};
 
+use crate::ids::SessionName;
 use crate::policy::publish_interval::UpdateEvery;
 use crate::protocol::feeds::read_feeds;
+use crate::protocol::follow::Follow;
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError, ValueKind, write_string};
 use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -17,7 +19,10 @@ use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, Strea
 use crate::protocol::warning::Warning;
 
 /// The names of all solver and stream options that a solve request accepts.
-pub(super) const OPTIONS: [&str; 23] = [
+pub(super) const OPTIONS: [&str; 26] = [
+    "session_id",
+    "persistent",
+    "follow",
     "method",
     "tolerance",
     "update_tolerance",
@@ -79,6 +84,12 @@ impl RequestOptions {
         }
         let Self { solve, stream, warnings } = self;
         match name {
+            "session_id" => stream.name = read_new_name(reader)?,
+            "persistent" => {
+                set_if_some(&mut stream.persistent, reader.boolean()?);
+                stream.live |= stream.persistent;
+            }
+            "follow" => stream.follow = Follow::read(reader)?,
             "method" => set_if_some(&mut solve.method, read_enum(reader)?),
             "preconditioner" => solve.preconditioner = read_enum(reader)?,
             "sweep" => set_if_some(&mut solve.sweep, read_enum(reader)?),
@@ -105,7 +116,10 @@ impl RequestOptions {
             "auto_correction" => set_if_some(&mut solve.auto_correction, reader.boolean()?),
             "include_solution" => set_if_some(&mut stream.include_solution, reader.boolean()?),
             "max_x_partial_entries" => {
-                set_if_some(&mut stream.max_x_partial_entries, read_max_x_partial_entries(reader)?)
+                set_if_some(&mut stream.max_x_partial_entries, read_max_x_partial_entries(reader)?);
+                if stream.max_x_partial_entries != PartialXLimit::All {
+                    stream.follow.get_or_insert(Follow::Largest { include_solution: true });
+                }
             }
             "update_every" => set_if_some(&mut stream.update_every, read_update_every(reader)?),
             "feeds" => {
@@ -148,9 +162,9 @@ impl RequestOptions {
             let mut reader = JsonReader::new(&text, &format!("?{name}"));
             // Query values are unquoted: numbers and booleans parse as JSON, and anything else is
             // quoted as a string. That includes `null`, since an unset parameter is simply omitted,
-            // and feed names, which may look like numbers.
-            let has_value =
-                name != "feeds" && reader.peek().is_ok_and(|kind| kind != ValueKind::Null);
+            // and names and index lists, which may look like numbers.
+            let has_value = !["feeds", "session_id", "follow"].contains(&name)
+                && reader.peek().is_ok_and(|kind| kind != ValueKind::Null);
             if !has_value || reader.skip().is_err() || reader.finish().is_err() {
                 let mut quoted = Vec::new();
                 write_string(&mut quoted, value);
@@ -176,8 +190,35 @@ impl RequestOptions {
         if errors.is_empty() {
             return Ok(options);
         }
-        Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors))
+        // An invalid name has the same status wherever it is given.
+        let is_about_name = errors.list().iter().all(|error| error.pointer == "?session_id");
+        let kind =
+            if is_about_name { ProblemKind::InvalidRequest } else { ProblemKind::InvalidQuery };
+        Err(Problem::from_field_errors(kind, &errors))
     }
+}
+
+/// Reads the name of a session. If it is invalid, records a field error and returns `None`.
+pub(super) fn read_session(
+    reader: &mut JsonReader<'_>,
+) -> Result<Option<SessionName>, SyntaxError> {
+    let found = reader.describe()?;
+    let Some(text) = reader.string(SessionName::EXPECTED)? else { return Ok(None) };
+    let name = SessionName::new(&text);
+    if name.is_none() {
+        reader.push_error(SessionName::EXPECTED, found);
+    }
+    Ok(name)
+}
+
+/// Reads the name of a new session, which must not be mistaken for an internal ID.
+fn read_new_name(reader: &mut JsonReader<'_>) -> Result<Option<SessionName>, SyntaxError> {
+    let name = read_session(reader)?;
+    if let Some(id) = name.and_then(|name| name.as_internal_id()) {
+        let expected = "a name, or a UUID of any version but 8, which is reserved for internal IDs";
+        reader.push_error(expected, id.to_string());
+    }
+    Ok(name)
 }
 
 /// Converts an option error into a field error whose pointer is `prefix` followed by the option's

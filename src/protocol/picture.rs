@@ -3,14 +3,14 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{SessionName, SystemVersion};
 use crate::layout::picture::{Picture, PictureEntries};
 
 /// A 2D layout of a session's unknowns, for visualizing `x`. Nodes are identified by their
 /// zero-based index in `positions`.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct PictureResponse {
-    pub session_id: SessionId,
+    pub session_id: SessionName,
     pub system_version: SystemVersion,
     pub unknowns: usize,
     pub kind: PictureKind,
@@ -50,7 +50,7 @@ pub enum PictureKind {
 
 impl PictureResponse {
     pub fn new(
-        session_id: SessionId,
+        session_id: SessionName,
         system_version: SystemVersion,
         unknowns: usize,
         picture: Option<Picture>,

@@ -23,7 +23,7 @@ pub struct PublishedFrames {
     /// Number of frames that may be conflated for a slow subscriber.
     conflatable: usize,
     entries: usize,
-    has_solution: bool,
+    solution_entries: usize,
     cache: RenderCache,
 }
 
@@ -39,10 +39,12 @@ impl PublishedFrames {
     pub fn new(frames: Vec<Arc<Frame>>) -> Self {
         let conflatable = frames.iter().filter(|frame| frame.body.is_conflatable()).count();
         let entries = frames.iter().map(|frame| frame.update_entry_count()).sum();
-        let has_solution = frames
-            .iter()
-            .any(|frame| matches!(frame.body, FrameBody::Solution(_) | FrameBody::Snapshot(_)));
-        Self { frames, conflatable, entries, has_solution, cache: RenderCache::default() }
+        let solution_entries = frames.iter().map(|frame| match &frame.body {
+            FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => solution.x.len(),
+            _ => 0,
+        });
+        let solution_entries = solution_entries.sum();
+        Self { frames, conflatable, entries, solution_entries, cache: RenderCache::default() }
     }
 
     /// Splits `frames` into batches that respect the limits on frames and entries.
@@ -70,10 +72,10 @@ impl PublishedFrames {
     pub fn memory_bytes(&self) -> usize {
         let body_bytes = |frame: &Arc<Frame>| match &frame.body {
             FrameBody::IterationUpdate(update) => {
-                let XPartial { indices, values, previous } = &update.x_partial;
+                let XPartial { indices, largest, .. } = &update.x_partial;
                 size_of::<IterationUpdate>()
-                    + 4 * indices.len()
-                    + 8 * (values.len() + previous.len())
+                    + 12 * indices.len()
+                    + 4 * largest.as_ref().map_or(0, Vec::len)
             }
             FrameBody::VerificationResult(result) => {
                 size_of::<VerificationResult>() + size_of_val(&*result.residual_components)
@@ -94,9 +96,9 @@ impl PublishedFrames {
         self.conflatable
     }
 
-    /// Returns `true` if the batch contains a `solution` or `snapshot` frame.
-    pub fn has_solution(&self) -> bool {
-        self.has_solution
+    /// Returns the total number of entries of `x` in the batch's solutions and snapshots.
+    pub fn solution_entries(&self) -> usize {
+        self.solution_entries
     }
 
     /// Returns the total number of entries of `x` in the batch's iteration updates.
@@ -112,18 +114,12 @@ impl PublishedFrames {
     }
 
     fn conflate(&self) -> Option<Frame> {
-        let [earlier @ .., latest] = self.frames.as_slice() else { return None };
-        let updates: Vec<_> = self.frames.iter().map_while(|frame| frame.update()).collect();
-        if earlier.is_empty() || updates.len() < self.frames.len() {
-            return None;
-        }
-        let replaced: u64 = updates.iter().map(|update| update.skipped).sum();
-        let body = FrameBody::IterationUpdate(Box::new(IterationUpdate {
-            x_partial: XPartial::merged(updates.iter().map(|update| &update.x_partial)),
-            skipped: replaced + earlier.len() as u64,
-            ..latest.update()?.clone()
-        }));
-        Some(Frame { body, ..Frame::clone(latest) })
+        let [first, .., latest] = self.frames.as_slice() else { return None };
+        let update =
+            self.frames[1..].iter().try_fold(first.update()?.clone(), |merged, next| {
+                Some(merged.followed_by(next.update()?))
+            })?;
+        Some(Frame { body: FrameBody::IterationUpdate(Box::new(update)), ..**latest })
     }
 
     /// Returns the text of the batch, or `None` if it must be rendered in chunks because it has a
@@ -134,7 +130,7 @@ impl PublishedFrames {
         format: StreamFormat,
         render: impl FnOnce(&[Arc<Frame>]) -> Bytes,
     ) -> Option<&Bytes> {
-        let is_short = self.entries <= MAX_SHARED_ENTRIES && !self.has_solution;
+        let is_short = self.entries <= MAX_SHARED_ENTRIES && self.solution_entries == 0;
         let text = || self.cache.texts[format as usize].get_or_init(|| render(&self.frames));
         is_short.then(text)
     }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{Change, CsrMatrix, Options, Solver, Update};
 
-use crate::ids::{FrameSequence, SessionId, SystemVersion, UpdateSource};
+use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::epochs::EpochHistory;
@@ -25,6 +25,7 @@ use crate::policy::publish_interval::UpdateEvery;
 use crate::policy::reports::{CostReport, Reports};
 use crate::policy::roster::Roster;
 use crate::protocol::feeds::FeedCursor;
+use crate::protocol::follow::Follow;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
 
@@ -35,6 +36,8 @@ pub struct SessionRecord {
     pub session: SessionId,
     pub tenant: Tenant,
     pub opened_at: Timestamp,
+    /// Time at which a client last used the session.
+    pub last_activity: Timestamp,
     /// Whether the session ends when its last subscriber disconnects.
     pub is_attached: bool,
     pub options: Options,
@@ -108,6 +111,7 @@ struct EncodedSession<'a> {
     session: u128,
     tenant: Cow<'a, str>,
     opened_at: i64,
+    last_activity: i64,
     is_attached: bool,
     options: EncodedOptions<'a>,
     stream: EncodedStreamOptions,
@@ -140,6 +144,10 @@ struct EncodedOptions<'a> {
 
 #[derive(Serialize, Deserialize)]
 struct EncodedStreamOptions {
+    name: Option<SessionName>,
+    persistent: bool,
+    request_digest: u128,
+    follow: Option<Follow>,
     time_budget: Option<Duration>,
     /// Maximum number of entries of `x` per iteration update; `None` means all.
     max_x_partial_entries: Option<u32>,
@@ -202,8 +210,17 @@ impl SessionRecord {
     /// Encodes the session's options and checkpoint as a checksummed binary record for the store.
     /// O(nnz).
     pub fn to_bytes(&self) -> Vec<u8> {
-        let Self { session, tenant, opened_at, is_attached, options, stream, epochs, checkpoint } =
-            self;
+        let Self {
+            session,
+            tenant,
+            opened_at,
+            last_activity,
+            is_attached,
+            options,
+            stream,
+            epochs,
+            checkpoint,
+        } = self;
         let Checkpoint { matrix, rhs, x, version, accepted, reports } = checkpoint;
         let pointers = matrix.indptr().into_raw_storage().into();
         let sequences =
@@ -216,6 +233,7 @@ impl SessionRecord {
             session: session.bits(),
             tenant: tenant.as_str().into(),
             opened_at: opened_at.unix_microseconds,
+            last_activity: last_activity.unix_microseconds,
             is_attached: *is_attached,
             options: EncodedOptions::encode(options),
             stream: EncodedStreamOptions::encode(stream),
@@ -272,6 +290,7 @@ impl SessionRecord {
             session,
             tenant: Tenant::new(&encoded.tenant),
             opened_at: Timestamp { unix_microseconds: encoded.opened_at },
+            last_activity: Timestamp { unix_microseconds: encoded.last_activity },
             is_attached: encoded.is_attached,
             options: encoded.options.decode()?,
             stream: encoded.stream.decode(),
@@ -279,6 +298,20 @@ impl SessionRecord {
             checkpoint,
         })
     }
+}
+
+/// Returns a digest of the system and options with which a session is created. Options that concern
+/// only the creator's own stream are left out, and so is the initial guess. O(nnz).
+pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
+    let (matrix, options) = (solver.matrix(), EncodedOptions::encode(solver.options()));
+    let system =
+        (matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data(), solver.rhs());
+    let (follow, include_solution, flush_interval) = Default::default();
+    let stream = StreamOptions { follow, include_solution, flush_interval, ..stream.clone() };
+    let request = (system, options, EncodedStreamOptions::encode(&stream));
+    let digest =
+        blake3::hash(&postcard::to_stdvec(&request).expect("writing to a Vec cannot fail"));
+    u128::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte]))
 }
 
 /// Encodes a marker that the session was closed cleanly after frame `last`, so that no frames of
@@ -437,6 +470,10 @@ impl EncodedOptions<'_> {
 impl EncodedStreamOptions {
     fn encode(stream: &StreamOptions) -> Self {
         let &StreamOptions {
+            name,
+            persistent,
+            request_digest,
+            ref follow,
             time_budget,
             max_x_partial_entries,
             update_every,
@@ -452,6 +489,10 @@ impl EncodedStreamOptions {
             verification_interval,
         } = stream;
         Self {
+            name,
+            persistent,
+            request_digest,
+            follow: follow.clone(),
             time_budget,
             max_x_partial_entries: match max_x_partial_entries {
                 PartialXLimit::All => None,
@@ -476,6 +517,10 @@ impl EncodedStreamOptions {
 
     fn decode(self) -> StreamOptions {
         StreamOptions {
+            name: self.name,
+            persistent: self.persistent,
+            request_digest: self.request_digest,
+            follow: self.follow,
             time_budget: self.time_budget,
             max_x_partial_entries: self
                 .max_x_partial_entries

@@ -12,11 +12,13 @@ pub use reply::{Reply, SocketResponse, append_envelope};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::ids::{FrameSequence, SessionId, SystemVersion};
+use crate::ids::{FrameSequence, SessionName, SystemVersion};
+use crate::protocol::follow::Follow;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::matrix::unknown_field_warning;
+use crate::protocol::options::read_session;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::{missing_field, read_session};
+use crate::protocol::solve::missing_field;
 use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
 
@@ -183,11 +185,11 @@ fn read_request_id(reader: &mut JsonReader<'_>) -> Result<Option<RequestId>, Syn
 /// `cancel` the session.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SessionRequest {
-    pub session: SessionId,
+    pub session: SessionName,
     /// For `subscribe`: the first frame to send.
     pub from_sequence: Option<FrameSequence>,
-    /// For `subscribe`: whether to send the complete `x` before the stream ends.
-    pub include_solution: bool,
+    /// For `subscribe`: the part of `x` to send.
+    pub follow: Follow,
     pub warnings: Vec<Warning>,
 }
 
@@ -205,6 +207,7 @@ impl SessionRequest {
                 "session_id",
                 "at_least",
                 "from_sequence",
+                "follow",
                 "include_solution",
             ],
             _ => &["type", "request_id", "session_id"],
@@ -221,14 +224,14 @@ impl SessionRequest {
         })?;
         reader.finish()?;
         if !fields.session_seen {
-            reader.errors.push(missing_field("", "session_id", "a session ID (a UUID)"));
+            reader.errors.push(missing_field("", "session_id", SessionName::EXPECTED));
         }
-        let Fields { session, from_sequence, include_solution, warnings, .. } = fields;
+        let Fields { session, from_sequence, follow, include_solution, warnings, .. } = fields;
         match session {
             Some(session) if reader.errors.is_empty() => Ok(Self {
                 session,
                 from_sequence,
-                include_solution: include_solution.unwrap_or(true),
+                follow: Follow::from_options(follow, include_solution.unwrap_or(true)),
                 warnings,
             }),
             _ => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors)),
@@ -238,9 +241,10 @@ impl SessionRequest {
 
 #[derive(Default)]
 struct Fields {
-    session: Option<SessionId>,
+    session: Option<SessionName>,
     session_seen: bool,
     from_sequence: Option<FrameSequence>,
+    follow: Option<Follow>,
     include_solution: Option<bool>,
     warnings: Vec<Warning>,
 }
@@ -256,7 +260,8 @@ impl Fields {
                 self.from_sequence = reader.integer(0..=u64::MAX)?.map(FrameSequence);
             }
             "include_solution" if !reader.null()? => self.include_solution = reader.boolean()?,
-            "from_sequence" | "include_solution" => {}
+            "follow" if !reader.null()? => self.follow = Follow::read(reader)?,
+            "from_sequence" | "follow" | "include_solution" => {}
             _ => reader.skip()?,
         }
         Ok(())
@@ -295,7 +300,7 @@ pub fn drop_envelope_warnings(mut warnings: Vec<Warning>) -> Vec<Warning> {
 
 /// Returns the problem for subscribing to a session twice, or for unsubscribing without a
 /// subscription.
-pub fn subscription_problem(expected: &str, session: SessionId) -> Problem {
+pub fn subscription_problem(expected: &str, session: SessionName) -> Problem {
     let mut errors = FieldErrors::default();
     errors.push(FieldError {
         pointer: "/session_id".to_owned(),
@@ -353,9 +358,12 @@ mod tests {
         };
         let subscribe = MessageKind::Subscribe;
         let plain = read(subscribe, "").unwrap();
-        assert_eq!((plain.from_sequence, plain.include_solution), (None, true));
+        assert_eq!((plain.from_sequence, plain.follow), (None, Follow::All));
         let full = read(subscribe, r#", "from_sequence": 5, "include_solution": false"#).unwrap();
-        assert_eq!((full.from_sequence, full.include_solution), (Some(FrameSequence(5)), false));
+        assert_eq!(
+            (full.from_sequence, full.follow),
+            (Some(FrameSequence(5)), Follow::Largest { include_solution: false })
+        );
         assert!(full.warnings.is_empty());
         let cancel = read(MessageKind::Cancel, r#", "from_sequence": 5"#).unwrap();
         assert_eq!(cancel.warnings[0].pointer, "/from_sequence");

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use weir_solver::{MethodName, PreconditionerName};
 
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::accuracy::AccuracyFields;
 use crate::protocol::frame::EndReason;
 use crate::protocol::json::finite;
@@ -17,7 +17,7 @@ use crate::protocol::warning::Warning;
 /// residual and accuracy, and whether it meets the tolerance.
 #[derive(Serialize, JsonSchema)]
 pub struct SolutionResponse<'a> {
-    pub session_id: SessionId,
+    pub session_id: SessionName,
     /// Whether `x` meets the tolerance for the requested system version or a later one. If no
     /// version was requested, the current one is meant.
     pub settled: bool,
@@ -63,7 +63,7 @@ pub struct Residual {
 /// residual and accuracy, and `x`.
 #[derive(Serialize, JsonSchema)]
 pub struct SolveResponse<'a> {
-    pub session_id: SessionId,
+    pub session_id: SessionName,
     pub converged: bool,
     pub end_reason: EndReason,
     /// Human-readable explanation of `end_reason`.

@@ -4,7 +4,6 @@
 use weir_solver::Options;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError};
 
-use crate::ids::SessionId;
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
 use crate::protocol::options::{RequestOptions, locate_option_error};
@@ -13,8 +12,17 @@ use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 
 /// The known fields of a solve request, including those that are accepted but ignored.
-pub(super) const FIELDS: [&str; 8] =
-    ["type", "session_id", "matrix", "vector", "method", "options", "initial_guess", "flow_nexus"];
+pub(super) const FIELDS: [&str; 9] = [
+    "type",
+    "session_id",
+    "persistent",
+    "matrix",
+    "vector",
+    "method",
+    "options",
+    "initial_guess",
+    "flow_nexus",
+];
 
 /// The fields of the compatibility object `flow_nexus`, and the values of the two that select
 /// nothing.
@@ -125,18 +133,6 @@ pub(super) fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
     })
 }
 
-/// Reads a session ID. If it is invalid, records a field error and returns `None`.
-pub(super) fn read_session(reader: &mut JsonReader<'_>) -> Result<Option<SessionId>, SyntaxError> {
-    const EXPECTED: &str = "a session ID (a UUID)";
-    let found = reader.describe()?;
-    let Some(text) = reader.string(EXPECTED)? else { return Ok(None) };
-    let session = text.parse().ok();
-    if session.is_none() {
-        reader.push_error(EXPECTED, found);
-    }
-    Ok(session)
-}
-
 /// Reads one of the strings `choices`. For any other value, records a field error and returns
 /// `None`.
 fn read_choice(
@@ -192,7 +188,9 @@ impl Fields {
             }
             "initial_guess" if reader.null()? => {}
             "initial_guess" => self.initial_guess = reader.numbers()?,
-            "method" | "feeds" | "cost_aggregation" => self.options.read(reader, name)?,
+            "session_id" | "persistent" | "method" | "feeds" | "cost_aggregation" => {
+                self.options.read(reader, name)?
+            }
             "options" => self.options.read_all(reader)?,
             "type" => {
                 let found = reader.describe()?;
@@ -200,15 +198,7 @@ impl Fields {
                     reader.push_error("the string \"solve_request\"", found);
                 }
             }
-            "session_id" => {
-                self.options.warnings.push(Warning {
-                    pointer: reader.pointer().to_owned(),
-                    detail:
-                        "ignored: the server assigns the session ID and includes it in every frame"
-                            .to_owned(),
-                });
-                reader.skip()?;
-            }
+
             "flow_nexus" if reader.null()? => {}
             "flow_nexus" => {
                 reader

@@ -4,19 +4,28 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::{MethodName, PreconditionerName};
 
-use crate::ids::{FrameSequence, SessionId, SystemVersion};
+use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use crate::policy::access::Tenant;
 use crate::policy::residuals::{ResidualHistory, Trend, TrendDirection};
 use crate::protocol::certification::{Contradiction, ValidatorStatus};
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
+use crate::protocol::json::is_default;
 use crate::protocol::timestamp::Timestamp;
 
 /// A snapshot of one solver session for status requests: its state, system version, method,
 /// residual and resource usage.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionStatus {
-    pub session_id: SessionId,
+    /// The name that the session's creator chose, or else its internal ID.
+    pub session_id: SessionName,
+    /// The ID that the server assigned, which is never reused. Certificates, signed links and
+    /// signed reports refer to it. It is accepted wherever a `session_id` is.
+    pub internal_id: SessionId,
+    /// Whether the session was created to accept updates.
+    pub live: bool,
+    /// Whether the session ends only when it is deleted.
+    pub persistent: bool,
     /// The tenant that owns the session. Absent for the default tenant.
     #[serde(default, skip_serializing_if = "Tenant::is_default")]
     #[schemars(with = "String")]
@@ -51,6 +60,9 @@ pub struct SessionStatus {
     pub durability: Option<SessionDurability>,
     pub sequence: FrameSequence,
     pub opened_at: Timestamp,
+    /// Time at which a client last updated, read or subscribed to the session. Status requests do
+    /// not count.
+    pub last_activity: Timestamp,
     pub elapsed_ms: f64,
     pub unknowns: usize,
     pub nonzeros: usize,
@@ -210,12 +222,64 @@ pub struct NodeOverview {
     /// The server's status. Present if the caller has the `metrics` permission.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeStatus>,
-    /// The sessions of this server, oldest first, followed by those of the other nodes in the
-    /// cluster.
+    /// The sessions of all nodes, ordered by `session_id`.
     pub sessions: Vec<SessionStatus>,
     /// Nodes that did not respond, and whose sessions are therefore not listed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreachable_nodes: Vec<String>,
+}
+
+/// One page of the list of sessions, which is ordered by `session_id`.
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
+pub struct SessionPage {
+    pub sessions: Vec<ListedSession>,
+    /// The value of `after` that requests the next page. Absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// Nodes that did not respond. Of their sessions, only the persistent ones are listed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreachable_nodes: Vec<String>,
+    /// Present if the cluster's store did not respond. Only the sessions that a node holds are then
+    /// listed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub store_unavailable: bool,
+}
+
+/// A session in a list: its status, or only its identity if no reachable node has loaded it.
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum ListedSession {
+    Loaded(Box<SessionStatus>),
+    Stored(StoredSessionStatus),
+}
+
+/// A session that no reachable node has loaded, for example just after a failover. It is restored
+/// on the next request.
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
+pub struct StoredSessionStatus {
+    pub session_id: SessionName,
+    pub internal_id: SessionId,
+    pub persistent: bool,
+    /// Always `evicted`.
+    pub state: SessionState,
+}
+
+/// A position in the list of sessions. The internal ID orders the equal names of different tenants.
+pub type ListPosition = (SessionName, SessionId);
+
+impl SessionStatus {
+    pub fn position(&self) -> ListPosition {
+        (self.session_id, self.internal_id)
+    }
+}
+
+impl ListedSession {
+    pub fn position(&self) -> ListPosition {
+        match self {
+            Self::Loaded(status) => status.position(),
+            Self::Stored(status) => (status.session_id, status.internal_id),
+        }
+    }
 }
 
 /// A shareable link to one session.

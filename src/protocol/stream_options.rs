@@ -6,15 +6,28 @@ use std::time::Duration;
 
 use weir_solver::advanced::PartialXLimit;
 
+use crate::ids::SessionName;
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::publish_interval::UpdateEvery;
 use crate::policy::verification;
 use crate::protocol::feeds::FeedCursor;
+use crate::protocol::follow::Follow;
+use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::problem::{Problem, ProblemKind};
 
 /// Options that control a session's lifetime and the frames that it publishes. Build with
 /// `..Default::default()`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StreamOptions {
+    /// The `session_id` that the client chose.
+    pub name: Option<SessionName>,
+    /// Whether the session ends only when it is deleted. Implies `live`.
+    pub persistent: bool,
+    /// Digest of the request that created a named session, by which a retry is recognized. The node
+    /// sets it.
+    pub request_digest: u128,
+    /// The part of `x` that the subscriber that opens the session receives, if the client chose.
+    pub follow: Option<Follow>,
     /// Time after opening at which the session, including a live one, ends with reason
     /// `time_budget`. The server's maximum session duration applies in any case.
     pub time_budget: Option<Duration>,
@@ -49,6 +62,10 @@ pub struct StreamOptions {
 impl Default for StreamOptions {
     fn default() -> Self {
         Self {
+            name: None,
+            persistent: false,
+            request_digest: 0,
+            follow: None,
             time_budget: None,
             max_x_partial_entries: PartialXLimit::AtMost(16),
             update_every: UpdateEvery::Auto,
@@ -62,6 +79,45 @@ impl Default for StreamOptions {
             swarm_agreement: None,
             verification_enabled: true,
             verification_interval: verification::DEFAULT_INTERVAL,
+        }
+    }
+}
+
+impl StreamOptions {
+    /// Returns the part of `x` that the subscriber that sent these options receives.
+    pub fn follow(&self) -> Follow {
+        Follow::from_options(self.follow.clone(), self.include_solution)
+    }
+
+    /// Returns whether a session that is opened by a streaming request ends when its last
+    /// subscriber leaves. A named live session is meant for other clients too, so it does not.
+    pub fn ends_with_subscriber(&self) -> bool {
+        self.linger.is_some() || !(self.persistent || self.live && self.name.is_some())
+    }
+
+    /// Checks the options against each other, and against the number of `unknowns`.
+    ///
+    /// # Errors
+    /// Returns a problem that lists the conflicting options.
+    pub fn check(&self, unknowns: usize) -> Result<(), Problem> {
+        let mut errors = FieldErrors::default();
+        let mut push = |option: &str, expected: String, found: String| {
+            errors.push(FieldError { pointer: format!("/options/{option}"), expected, found });
+        };
+        for (option, limit) in [("time_budget_ms", self.time_budget), ("linger_ms", self.linger)] {
+            if let Some(limit) = limit.filter(|_| self.persistent) {
+                let expected =
+                    "no value, because a persistent session ends only when it is deleted";
+                push(option, expected.to_owned(), limit.as_millis().to_string());
+            }
+        }
+        if let Some(index) = self.follow().last_index().filter(|index| *index >= unknowns) {
+            let expected = format!("indices below {unknowns}, the number of unknowns");
+            push("follow", expected, index.to_string());
+        }
+        match errors.is_empty() {
+            true => Ok(()),
+            false => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &errors)),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{ProbeId, SessionId, SystemVersion};
+use crate::ids::{ProbeId, SessionName, SystemVersion};
 use crate::policy::verification::{
     CONFIDENCE, Claim, DEFAULT_PROBES, MAX_PROBES, RowFaults, Verdict,
 };
@@ -16,8 +16,9 @@ use crate::protocol::certification::{
 };
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, finite};
 use crate::protocol::matrix::unknown_field_warning;
+use crate::protocol::options::read_session;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::{decode_utf8, missing_field, read_session};
+use crate::protocol::solve::{decode_utf8, missing_field};
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 
@@ -38,7 +39,7 @@ pub(super) const FIELDS: [&str; 8] = [
 /// A parsed request to check a session's solution against sampled, given or all rows of `A x = b`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifyRequest {
-    pub session: SessionId,
+    pub session: SessionName,
     pub selection: RowSelection,
     /// The client's request for a validator-signed certificate of the solution, in addition to the
     /// residual check, if any.
@@ -59,7 +60,7 @@ pub enum RowSelection {
 
 #[derive(Default)]
 struct Fields {
-    session: Option<SessionId>,
+    session: Option<SessionName>,
     probes: Option<u64>,
     rows: Option<Vec<u32>>,
     exhaustive: bool,
@@ -318,7 +319,7 @@ impl VerificationResult {
 pub struct VerifyResponse {
     #[schemars(extend("const" = Self::TYPE))]
     pub r#type: &'static str,
-    pub session_id: SessionId,
+    pub session_id: SessionName,
     pub timestamp: Timestamp,
     pub system_version: SystemVersion,
     #[serde(flatten)]

@@ -20,6 +20,8 @@ pub struct NodeConfig {
     pub session_threads: u16,
     /// Maximum number of concurrently running sessions.
     pub max_running_sessions: usize,
+    /// Maximum number of persistent sessions per tenant, in the whole cluster.
+    pub max_persistent_sessions: usize,
     /// Maximum number of subscriber streams of session output that may be open on a node at once,
     /// across all connections.
     pub max_streams: usize,
@@ -40,9 +42,10 @@ pub struct NodeConfig {
     pub max_history_bytes: usize,
     /// Time after which a subscriber that consumes no frames is disconnected.
     pub stall_timeout: Duration,
-    /// Maximum lifetime of a session.
+    /// Maximum lifetime of a session that is not persistent.
     pub max_session_duration: Duration,
-    /// Time without activity after which a live session (one that stays open for updates) is ended.
+    /// Time without activity after which a live session (one that stays open for updates) is ended,
+    /// or evicted if it is persistent.
     pub session_idle_timeout: Duration,
     /// Idle time after which a durable live session may be evicted to the store to free capacity.
     /// It is restored on the next request.
@@ -71,6 +74,7 @@ impl NodeConfig {
             heavy_workers: cores,
             session_threads: (cores / 4).max(2).min(cores),
             max_running_sessions: 1_000,
+            max_persistent_sessions: 100,
             max_streams: 1_000,
             max_ended_sessions: 1_000,
             max_memory_bytes: 8 << 30,

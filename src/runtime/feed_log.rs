@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{FeedName, FeedPosition};
 use crate::policy::access::Tenant;
 
-/// Maximum number of feeds per tenant. A feed expires if nothing is appended for longer than the
-/// maximum session duration.
+/// Maximum number of feeds per tenant. A feed expires if it is neither appended to nor followed
+/// for longer than the maximum session duration.
 pub const MAX_FEEDS: usize = 32;
 /// Maximum size of one feed (a stored log of updates that sessions follow). Its oldest updates are
 /// dropped beyond this size.

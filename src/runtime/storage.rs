@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{PublicKey, SessionId};
+use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
+use crate::policy::names::{Binding, NameChange, NameKey};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::{FeedError, FeedLog};
@@ -22,8 +23,9 @@ use crate::runtime::feed_log::{FeedError, FeedLog};
 /// or deleting it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StorageWrite {
-    /// Replaces all records of the session with a full snapshot, written in `epoch`.
-    Checkpoint { session: SessionId, epoch: u64, record: Vec<u8> },
+    /// Replaces all records of the session with a full snapshot, written in `epoch`. The
+    /// records of a persistent session never expire.
+    Checkpoint { session: SessionId, epoch: u64, is_persistent: bool, record: Vec<u8> },
     /// Appends an encoded group of updates to a session's stored data, after its checkpoint.
     /// `number` must increase from record to record.
     Updates { session: SessionId, number: u64, record: Vec<u8> },
@@ -188,6 +190,31 @@ pub trait Storage: Send {
         tenant: &Tenant,
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError>;
+
+    /// Applies `change`, if any, atomically, and returns the name's binding afterward.
+    ///
+    /// Only a shared store holds names. A standalone node rebuilds them from its sessions' records.
+    ///
+    /// # Errors
+    /// Fails if the store is unreachable or not shared.
+    fn name(
+        &mut self,
+        _key: &NameKey,
+        _change: Option<NameChange>,
+    ) -> Result<Option<Binding>, StorageError> {
+        Err(StorageError::new("only a shared store holds session names"))
+    }
+
+    /// Returns the names and bindings of a tenant's persistent sessions in a shared store.
+    ///
+    /// # Errors
+    /// Fails if the store is unreachable.
+    fn persistent_names(
+        &mut self,
+        _tenant: &Tenant,
+    ) -> Result<Vec<(SessionName, Binding)>, StorageError> {
+        Ok(vec![])
+    }
 
     /// Releases an acquired session that cannot run on this node, so that another node can acquire
     /// it.

@@ -18,16 +18,15 @@ use crate::policy::scheduling::Lane;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
-use crate::session::effect::{
-    Effect, Input, LateJoiner, QueryReply, ReadReply, ResidualSamples, Timer,
-};
+use crate::session::effect::{Effect, Input, QueryReply, ReadReply, ResidualSamples, Timer};
 use crate::session::inline_dispatcher::InlineDispatcher;
 use crate::session::messages::{
-    ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, FromCoordinator, GetSessionStatus,
-    Observe, Outdated, Persist, PersistDone, ProbeRows, QuantumDone, QueryEntries, QueryError,
-    QueryMatrix, ReadSolution, RequestCertificate, RunQuantum, RunSetup, SessionEnded,
-    SessionError, SessionIdleChanged, SessionMemoryChanged, SessionSeed, SetupDone, SolutionError,
-    StopSession, Subscribe, SubscriberGone, ToCoordinator, Verify,
+    ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, EvictionRequested,
+    FromCoordinator, GetSessionStatus, Observe, Outdated, Persist, PersistDone, ProbeRows,
+    QuantumDone, QueryEntries, QueryError, QueryMatrix, ReadSolution, RequestCertificate,
+    RunQuantum, RunSetup, SessionEnded, SessionError, SessionIdleChanged, SessionMemoryChanged,
+    SessionSeed, SetupDone, SolutionError, StopSession, Subscribe, SubscriberGone, ToCoordinator,
+    Verify,
 };
 use crate::session::query::{EntriesResult, MatrixSnapshot, ProbeResult, Query, QueryResult};
 use crate::session::seeded_bugs::SeededBugs;
@@ -35,7 +34,7 @@ use crate::session::state::{SessionContext, State};
 use crate::session::timer::run_later;
 use crate::session::update_log::MAX_PENDING_EDITS;
 use crate::session::watchdog::SubscriberWatchdog;
-use crate::stream::publisher::{CatchUp, Publisher};
+use crate::stream::publisher::Publisher;
 
 /// A session's connections to the other actors of its node.
 pub struct SessionLinks {
@@ -47,6 +46,7 @@ pub struct SessionLinks {
     pub ended: Recipient<SessionEnded>,
     pub memory_changed: Recipient<SessionMemoryChanged>,
     pub idle_changed: Recipient<SessionIdleChanged>,
+    pub eviction_requested: Recipient<EvictionRequested>,
     pub verify: Recipient<Verify>,
     pub observe: Recipient<Observe>,
     /// Where the session sends its checkpoints and updates to be persisted; `None` if it is not
@@ -89,7 +89,8 @@ impl Session {
         links: SessionLinks,
     ) -> Self {
         let id = seed.session;
-        let mut publisher = Publisher::new(id, environment.clone(), config.max_history_bytes);
+        let mut publisher =
+            Publisher::new(id, seed.stream.name, environment.clone(), config.max_history_bytes);
         if let Some(restored) = &seed.restored {
             let first = durability::epoch_start(restored.epoch);
             let final_sequence = restored.final_sequence;
@@ -153,29 +154,12 @@ impl Session {
             Effect::Publish { system_version, bodies } => {
                 self.publisher.publish(system_version, bodies);
             }
-            Effect::PublishTo { subscription, system_version, bodies } => {
-                self.publisher.publish_to(subscription, system_version, bodies);
-            }
-            Effect::Subscribe { subscription, subscribe, is_late } => {
-                let Subscribe { subscriber, include_solution, from } = subscribe;
+            Effect::Subscribe { subscription, subscribe } => {
+                let Subscribe { subscriber, follow, from } = subscribe;
                 let (monitor, gone) = (subscriber.monitor(), ctx.address().recipient());
                 let watchdog = SubscriberWatchdog { session, subscription, monitor, gone };
                 actix_rt::spawn(watchdog.run(self.environment.clone(), self.stall_timeout));
-                let gap = match self.publisher.subscribe(
-                    subscription,
-                    subscriber,
-                    include_solution,
-                    from,
-                ) {
-                    CatchUp::Fresh => None,
-                    CatchUp::Resumed => return None,
-                    CatchUp::Gap(gap) => Some(gap),
-                };
-                if is_late {
-                    self.publisher.begin_catch_up(subscription, gap);
-                }
-                let joiner = LateJoiner { subscription, include_solution, gap };
-                return is_late.then_some(Input::LateJoin(joiner));
+                self.publisher.subscribe(subscription, subscriber, follow, from);
             }
             Effect::Unsubscribe(subscription) => self.publisher.unsubscribe(subscription),
             Effect::RunQuantum(quantum) => {
@@ -237,6 +221,9 @@ impl Session {
             }
             Effect::IdleChanged { is_idle } => {
                 self.links.idle_changed.do_send(SessionIdleChanged { session, is_idle });
+            }
+            Effect::RequestEviction => {
+                self.links.eviction_requested.do_send(EvictionRequested(session))
             }
             Effect::MarkDeparted => self.links.has_departed.store(true, Ordering::Relaxed),
             Effect::Ended(ended) => self.links.ended.do_send(ended),

@@ -10,7 +10,7 @@ use weir_solver::advanced::{Outcome, SetupJob};
 use crate::ids::{SubscriptionId, SystemVersion};
 use crate::policy::correction::Drift;
 use crate::policy::residuals::Observation;
-use crate::protocol::frame::{EndReason, FrameBody, Gap};
+use crate::protocol::frame::{EndReason, FrameBody};
 use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::storage::StorageError;
 use crate::session::messages::{
@@ -70,9 +70,7 @@ pub enum Input {
     Certificate(RequestCertificate),
     Coordinator(FromCoordinator),
     Subscribe(Subscribe),
-    /// A subscriber that joined after the session opened has been added, and may need a snapshot or
-    /// a `gap` frame.
-    LateJoin(LateJoiner),
+
     SubscriberGone(SubscriptionId, LeaveReason),
     Stop {
         reason: EndReason,
@@ -96,18 +94,10 @@ pub enum Effect {
         system_version: SystemVersion,
         bodies: Vec<FrameBody>,
     },
-    /// Sends catch-up frames to one subscriber.
-    PublishTo {
-        subscription: SubscriptionId,
-        system_version: SystemVersion,
-        bodies: Vec<FrameBody>,
-    },
-    /// Adds a subscriber. [`Input::LateJoin`] follows if it joins after the session opened
-    /// (`is_late`) and replaying retained frames cannot bring it up to date.
+    /// Adds a subscriber and brings it up to date.
     Subscribe {
         subscription: SubscriptionId,
         subscribe: Subscribe,
-        is_late: bool,
     },
     Unsubscribe(SubscriptionId),
     /// Sends the session's solver to a worker for one time slice. It comes back in
@@ -142,6 +132,9 @@ pub enum Effect {
     IdleChanged {
         is_idle: bool,
     },
+    /// Asks the directory to evict the session, which is persistent and has reached its idle
+    /// timeout.
+    RequestEviction,
     /// Marks the session as leaving this node because it is evicting itself or was taken over, so
     /// that lookups go to the directory. Precedes every effect that would reveal the departure.
     MarkDeparted,
@@ -180,15 +173,6 @@ pub enum Timer {
     Linger,
     /// The backoff after a store failure has elapsed.
     StoreRetry,
-}
-
-/// A subscriber that joined after the session opened and has yet to catch up.
-#[derive(Debug)]
-pub struct LateJoiner {
-    pub subscription: SubscriptionId,
-    pub include_solution: bool,
-    /// The frames that the subscriber missed and that cannot be replayed.
-    pub gap: Option<Gap>,
 }
 
 /// Residual norms of published states, for drift detection.

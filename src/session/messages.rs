@@ -13,17 +13,21 @@ use tokio::sync::{oneshot, watch};
 use weir_solver::advanced::{Replica, SetupJob};
 use weir_solver::{Accuracy, CancelToken, Solver, Update};
 
-use crate::ids::{FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
+use crate::ids::{
+    FeedPosition, FrameSequence, ProbeId, SessionId, SessionName, SubscriptionId, SystemVersion,
+};
 use crate::policy::access::{Permission, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::correction::Drift;
 use crate::policy::durability::Persistence;
 use crate::policy::epochs::{EpochHistory, VersionError};
 use crate::policy::idempotency::IdempotencyTable;
+use crate::policy::names::NameError;
 use crate::policy::reports::Reports;
 use crate::policy::residuals::{Observation, ResidualHistory};
 use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::feeds::FeedCursor;
+use crate::protocol::follow::Follow;
 use crate::protocol::frame::{ConvergenceSignal, EndReason};
 use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
 use crate::protocol::status::SessionStatus;
@@ -59,6 +63,7 @@ pub struct RestoredState {
     /// resume without a gap.
     pub final_sequence: Option<FrameSequence>,
     pub opened_at: Timestamp,
+    pub last_activity: Timestamp,
     /// Wall-clock time since the session was first opened (`opened_at`), as of its restore.
     pub age: Duration,
     pub is_attached: bool,
@@ -77,6 +82,8 @@ pub enum OpenError {
 #[derive(Debug)]
 pub struct SessionHandle {
     pub session: SessionId,
+    /// The `session_id` that clients see.
+    pub name: SessionName,
     pub tenant: Tenant,
     /// Whether the session is written to a store, from which another node could take it over.
     pub is_persisted: bool,
@@ -132,7 +139,7 @@ impl SessionSeed {
 #[rtype(result = "()")]
 pub struct Subscribe {
     pub subscriber: FrameSender,
-    pub include_solution: bool,
+    pub follow: Follow,
     /// Sequence number from which a reconnecting subscriber resumes.
     pub from: Option<FrameSequence>,
 }
@@ -386,6 +393,8 @@ pub enum SessionError {
     LeaseExpired,
     #[error(transparent)]
     Version(#[from] VersionError),
+    #[error(transparent)]
+    Name(#[from] NameError),
     #[error(
         "too many edits are pending for this session ({pending}, limit {max_pending}); wait for \
          acknowledgements, then retry"
@@ -418,6 +427,11 @@ pub struct SessionIdleChanged {
     pub session: SessionId,
     pub is_idle: bool,
 }
+
+/// Session → SessionDirectory: an idle session asks to be sent [`Evict`].
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct EvictionRequested(pub SessionId);
 
 /// SessionDirectory → Session: evicts the session if it is still idle. The reply is
 /// [`SessionEnded`] or [`SessionIdleChanged`].

@@ -69,6 +69,7 @@ impl TryFrom<PreparedSolve> for PreparedSession {
 
     fn try_from(request: PreparedSolve) -> Result<Self, Problem> {
         let PreparedSolve { system, initial_guess, options, stream, warnings } = request;
+        stream.check(system.order())?;
         let analysis = Analysis::new(&system);
         let prepared = Self::new(system, analysis, initial_guess, options, stream);
         let prepared = prepared.map_err(|error| match error.diagnosis() {

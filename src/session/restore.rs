@@ -65,6 +65,7 @@ pub fn restore(
     let SessionRecord {
         tenant,
         opened_at,
+        last_activity,
         is_attached,
         options,
         stream,
@@ -81,6 +82,8 @@ pub fn restore(
         false => replay(system, updates.iter().map(|entry| &entry.delta))
             .map_err(|error| RecoveryError::System(error.to_string()))?,
     };
+    // Updates carry no time, so the restore stands in for the latest one.
+    let last_activity = if updates.is_empty() { last_activity } else { now };
     let durable_version = updates.last().map_or(version, |entry| entry.version);
     epochs.begin(stored.epoch, durable_version);
     for UpdateRecord { source, version, delta, report } in updates {
@@ -117,6 +120,7 @@ pub fn restore(
         reports,
         final_sequence,
         opened_at,
+        last_activity,
         age,
         is_attached,
     };

@@ -13,8 +13,8 @@ mod updates;
 use std::time::Duration;
 
 use weir_solver::advanced::{
-    ChangeTracker, Mode, Outcome, PartialXLimit, SetupJob, SolverExt, StepReport, StrategyError,
-    Work,
+    ChangeTracker, Mode, Outcome, PartialXLimit, SetupJob, SolverExt, StepReport, StopReason,
+    StrategyError, Work,
 };
 use weir_solver::{Accuracy, CancelToken, Error, Solver};
 
@@ -41,6 +41,8 @@ pub struct Solve {
     reports: Reports,
     /// Whether the final `x` is checked against every row of `A x = b` before it is published.
     verifies_result: bool,
+    /// Whether the solve stays live after any failure, unless its memory is corrupted.
+    is_persistent: bool,
     changes: ChangeTracker,
     update_every: UpdateEvery,
     since_publish: SincePublished,
@@ -82,8 +84,8 @@ enum StepOutcome {
 const MAX_REPORTS: usize = 128;
 
 impl Solve {
-    /// Wraps a new solver. Changes are tracked from the initial `x` that subscribers assume: zero
-    /// or the initial guess, even if the solver has replaced that guess.
+    /// Wraps a new solver. Changes are measured from zero or the client's initial
+    /// guess, even if the solver has replaced that guess.
     pub fn new(mut solver: Solver, x_partial: PartialXLimit, update_every: UpdateEvery) -> Self {
         let initial_x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
         Self {
@@ -91,6 +93,7 @@ impl Solve {
             accepted: IdempotencyTable::default(),
             reports: Reports::default(),
             verifies_result: false,
+            is_persistent: false,
             changes: ChangeTracker::new(initial_x, x_partial),
             update_every,
             since_publish: SincePublished::default(),
@@ -131,6 +134,11 @@ impl Solve {
     /// Enables verification of every row of the final state before it is published. O(nnz), once.
     pub fn with_verification(self) -> Self {
         Self { verifies_result: true, ..self }
+    }
+
+    /// Makes a failed solve wait for an update instead of ending, unless its memory is corrupted.
+    pub fn persistent(self) -> Self {
+        Self { is_persistent: true, ..self }
     }
 
     pub fn solver(&self) -> &Solver {
@@ -418,6 +426,11 @@ impl Solve {
         None
     }
 
+    fn waits_for_update(&self, reason: &StopReason) -> bool {
+        let is_corrupted = matches!(reason, StopReason::Corrupted { .. });
+        reason.is_fixable_by_update() || self.is_persistent && !is_corrupted
+    }
+
     /// Verifies (if enabled) and publishes the result of the initial solve, and returns its
     /// outcome. After a failure that an update could fix, a live session continues and this returns
     /// `None`.
@@ -432,7 +445,7 @@ impl Solve {
         let is_live_mode = self.solver.mode() != Mode::Once;
         match &outcome {
             Outcome::Converged { .. } if is_live_mode => self.go_live(),
-            Outcome::Stopped(reason) if is_live_mode && reason.is_fixable_by_update() => {
+            Outcome::Stopped(reason) if is_live_mode && self.waits_for_update(reason) => {
                 let stop = StrategyError::Method(reason.clone());
                 reports.push(Report::Stuck(self.solver.error_for(&stop)));
                 self.go_live();

@@ -42,7 +42,7 @@ use crate::protocol::warning::Warning;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
-use crate::session::effect::{Effect, Input, LateJoiner, Timer};
+use crate::session::effect::{Effect, Input, Timer};
 use crate::session::messages::{RestoredState, SessionSeed, Subscribe};
 use crate::session::solve::{
     Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, WorkerFailure,
@@ -80,6 +80,8 @@ pub struct State {
     now: Moment,
     opened: Moment,
     opened_at: Timestamp,
+    /// Time at which a client last used the session.
+    last_activity: Timestamp,
     /// The session's age when it was opened or restored on this node.
     age: Duration,
     ended_after: Option<Duration>,
@@ -106,7 +108,7 @@ pub struct State {
     corrections: Corrections,
     eviction: EvictionState,
     readers: Vec<PendingRead>,
-    late_joiners: Vec<LateJoiner>,
+
     x_cache: XCache,
     stop_waiters: Vec<oneshot::Sender<()>>,
     /// Whether the session was opened for a subscriber, in which case it ends when the last one
@@ -207,11 +209,13 @@ impl State {
         let cancel = CancelToken::new();
         solver.set_cancel_token(cancel.clone());
         let solve = Solve::new(solver, stream.max_x_partial_entries, stream.update_every);
+        let solve = if stream.persistent { solve.persistent() } else { solve };
         let mut solve = if stream.verification_enabled { solve.with_verification() } else { solve };
         let (age, is_attached, opened_at) = match &restored {
             Some(restored) => (restored.age, restored.is_attached, restored.opened_at),
-            None => (Duration::ZERO, subscriber.is_some(), wall),
+            None => (Duration::ZERO, subscriber.is_some() && stream.ends_with_subscriber(), wall),
         };
+        let last_activity = restored.as_ref().map_or(wall, |restored| restored.last_activity);
         let mut published = StreamState { published_at: now, ..StreamState::default() };
         let restored = restored.map(|mut restored| {
             let first = durability::epoch_start(restored.epoch);
@@ -227,7 +231,7 @@ impl State {
         });
         let subscriber = subscriber.map(|subscriber| Subscribe {
             subscriber,
-            include_solution: stream.include_solution,
+            follow: stream.follow(),
             from: None,
         });
         Self {
@@ -244,6 +248,7 @@ impl State {
             now,
             opened: now,
             opened_at,
+            last_activity,
             age,
             ended_after: None,
             effects: vec![],
@@ -265,7 +270,7 @@ impl State {
             corrections: Corrections::default(),
             eviction: EvictionState::new(now, config),
             readers: vec![],
-            late_joiners: vec![],
+
             x_cache: XCache::default(),
             stop_waiters: vec![],
             is_attached,
@@ -296,8 +301,7 @@ impl State {
             Input::PersistDone { ticket, result } => self.on_persist_done(ticket, result),
             Input::Verified(verification) => self.on_verified(verification),
             Input::DriftDetected(drift) => self.on_drift(drift),
-            Input::Subscribe(subscribe) => self.on_subscribe(subscribe, true),
-            Input::LateJoin(joiner) => self.on_late_join(joiner),
+            Input::Subscribe(subscribe) => self.on_subscribe(subscribe),
             Input::SubscriberGone(subscription, cause) => {
                 self.on_subscriber_gone(subscription, cause)
             }
@@ -337,11 +341,12 @@ impl State {
             self.publish_restored(&restored);
         }
         if let Some(first) = subscriber {
-            // The first subscriber sees the stream from the start and needs no snapshot.
-            self.on_subscribe(first, false);
+            self.on_subscribe(first);
         }
-        let remaining = self.duration_limit().0.saturating_sub(self.age);
-        self.effects.push(Effect::SetTimer(Timer::Deadline, remaining));
+        if !self.stream.persistent {
+            let remaining = self.duration_limit().0.saturating_sub(self.age);
+            self.effects.push(Effect::SetTimer(Timer::Deadline, remaining));
+        }
         self.effects.push(Effect::SetTimer(Timer::Heartbeat, self.limits.heartbeat_interval));
         self.schedule_idle_check();
         self.request_quantum();
@@ -380,7 +385,6 @@ impl State {
         end_reason: Option<EndReason>,
         elapsed: Duration,
     ) {
-        self.serve_late_joiners();
         self.verify_if_due(elapsed);
         match (outcome, end_reason) {
             (None | Some(Outcome::Converged { .. }), None) if self.must_evict => self.evict_now(),
@@ -513,6 +517,12 @@ impl State {
     /// It stops advancing when the session ends.
     fn uptime(&self) -> Duration {
         self.ended_after.unwrap_or_else(|| self.age + self.now.since(self.opened))
+    }
+
+    /// Returns the current wall-clock time, or the time at which the session ended.
+    fn wall_time(&self) -> Timestamp {
+        let uptime = i64::try_from(self.uptime().as_micros()).unwrap_or(i64::MAX);
+        Timestamp { unix_microseconds: self.opened_at.unix_microseconds.saturating_add(uptime) }
     }
 
     /// Returns the session's maximum duration and the end reason that applies when it is reached.

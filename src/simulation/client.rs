@@ -13,6 +13,7 @@ use weir_solver::advanced::LinearSystem;
 use crate::ids::{FrameSequence, SessionId};
 use crate::node::{NewSession, NodeError, OpenedSession};
 use crate::policy::invariants::Invariant;
+use crate::protocol::follow::Follow;
 use crate::protocol::frame::{EndReason, FrameBody};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
@@ -322,7 +323,7 @@ impl Client {
             let process = self.machines.process().await;
             self.socket = ClientSocket::default();
             let from = Some(FrameSequence(from));
-            let request = process.node.subscribe(session, true, from, &self.socket);
+            let request = process.node.subscribe(session, Follow::All, from, &self.socket);
             match self.machines.call(&process, request).await {
                 Some(Ok(frames)) => {
                     self.log(format!("reconnected{}", self.machines.location_suffix(&process)));

@@ -40,7 +40,7 @@ async fn delete_all_and_find_leak(machine: &Machine) -> Option<String> {
         let listing = process.node.list(usize::MAX).await;
         for status in listing.map_or(vec![], |listing| listing.sessions) {
             // The session may have been removed in the meantime.
-            let _ = process.node.delete(status.session_id).await;
+            let _ = process.node.delete(status.internal_id).await;
         }
         process.node.health().await
     };

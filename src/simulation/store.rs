@@ -13,8 +13,9 @@ use std::time::Duration;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
-use crate::ids::{NodeId, PublicKey, SessionId};
+use crate::ids::{NodeId, PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
+use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
@@ -36,6 +37,7 @@ struct Contents {
     sessions: BTreeMap<SessionId, SessionEntry>,
     leases: BTreeMap<NodeId, Lease>,
     rosters: BTreeMap<Tenant, Roster>,
+    names: NameTable,
     /// The current process number of each node. Earlier processes are dead and may not write.
     processes: BTreeMap<NodeId, u64>,
     /// Commits that are in flight or recent enough to be lost, oldest first.
@@ -188,6 +190,7 @@ impl Store {
             sessions: BTreeMap::new(),
             leases: BTreeMap::new(),
             rosters: BTreeMap::new(),
+            names: NameTable::default(),
             processes: BTreeMap::new(),
             commits: vec![],
             latency,
@@ -277,7 +280,7 @@ impl Store {
         contents.loss_count += 1;
     }
 
-    /// Erases all sessions, leases and rosters from the simulated store, like a restart of Redis
+    /// Erases all sessions, leases, rosters and names from the simulated store, like a restart of Redis
     /// without persistence.
     pub fn lose_all(&self) {
         let mut contents = self.contents();
@@ -286,6 +289,7 @@ impl Store {
         contents.sessions.clear();
         contents.leases.clear();
         contents.rosters.clear();
+        contents.names.0.clear();
         contents.commits.clear();
         contents.loss_count += 1;
     }
@@ -626,6 +630,25 @@ impl Storage for MountedStore {
             roster.apply(change);
         }
         Ok(roster.clone())
+    }
+
+    fn name(
+        &mut self,
+        key: &NameKey,
+        change: Option<NameChange>,
+    ) -> Result<Option<Binding>, StorageError> {
+        let mut contents = self.store.contents();
+        contents.check_access(self.writer)?;
+        Ok(contents.names.apply(key, change))
+    }
+
+    fn persistent_names(
+        &mut self,
+        tenant: &Tenant,
+    ) -> Result<Vec<(SessionName, Binding)>, StorageError> {
+        let mut contents = self.store.contents();
+        contents.check_access(self.writer)?;
+        Ok(contents.names.persistent(tenant))
     }
 
     fn release(&mut self, session: SessionId) -> Result<(), StorageError> {

@@ -11,7 +11,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit};
-use weir_solver::advanced::PartialXLimit;
 
 use crate::ids::NodeId;
 use crate::protocol::frame::{EndReason, Frame};
@@ -50,6 +49,11 @@ impl ClientSocket {
     /// Records write progress. Call this for every chunk that the socket accepts.
     pub fn record_write(&self) {
         self.0.writes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn abort(&self) {
+        self.0.is_aborted.store(true, Ordering::Relaxed);
+        self.0.abort.notify_one();
     }
 
     /// Resolves when a session aborts the client for stalling. The caller must then close the
@@ -119,9 +123,7 @@ struct State {
     /// Whether the subscriber lost its connection to this node and may reconnect.
     is_interrupted: bool,
     conflated: u64,
-    is_lossless: bool,
-    /// Whether the subscriber is still waiting for its snapshot of `x` or its `gap` frame.
-    is_catching_up: bool,
+
     /// Whether the `end` frame is final, so that the stream does not resume even if the session
     /// moved or was evicted.
     is_final: bool,
@@ -133,7 +135,7 @@ struct State {
 /// `socket`.
 pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
     let state = State {
-        queue: OutboundQueue::new(PartialXLimit::All),
+        queue: OutboundQueue::default(),
         receiver_waker: None,
         is_writing: false,
         is_closed: false,
@@ -141,8 +143,7 @@ pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
         has_received_end: false,
         is_interrupted: false,
         conflated: 0,
-        is_lossless: false,
-        is_catching_up: false,
+
         is_final: false,
         sender_waker: None,
     };
@@ -176,29 +177,6 @@ impl Channel {
 }
 
 impl FrameSender {
-    /// Limits the number of entries of `x` in a conflated iteration update. Call this before
-    /// sending any frame.
-    pub fn set_max_entries(&self, x_partial: PartialXLimit) {
-        let mut state = self.channel.state();
-        (state.queue, state.is_lossless) =
-            (OutboundQueue::new(x_partial), x_partial == PartialXLimit::All);
-    }
-
-    /// Returns whether iteration updates carry every changed entry of `x`.
-    pub fn is_lossless(&self) -> bool {
-        self.channel.state().is_lossless
-    }
-
-    /// Holds back the initial batch until [`finish_catch_up`](Self::finish_catch_up), because the
-    /// catch-up frames are only useful together.
-    pub fn begin_catch_up(&self) {
-        self.channel.state().is_catching_up = true;
-    }
-
-    pub fn finish_catch_up(&self, node: NodeId) {
-        self.modify(node, |state| state.is_catching_up = false);
-    }
-
     /// Sends an `end` frame and prevents the stream from resuming, whatever the end reason.
     pub fn end_with(self, end: Frame, node: NodeId) {
         self.channel.state().is_final = true;
@@ -222,11 +200,17 @@ impl FrameSender {
     }
 
     /// Queues frames for the subscriber without blocking, conflating them if the queue is full. For
-    /// the cost, see `OutboundQueue::push`.
+    /// the cost, see `OutboundQueue::push`. If the queue overflows, the subscriber is disconnected
+    /// and has to resume.
     pub fn send(&self, published: &Arc<PublishedFrames>, node: NodeId) {
         self.modify(node, |state| {
-            if !state.is_receiver_dropped {
-                state.conflated += state.queue.push(published);
+            if state.is_receiver_dropped || state.is_closed {
+                return;
+            }
+            state.conflated += state.queue.push(published);
+            if state.queue.is_overflowing() {
+                (state.queue, state.is_closed) = (OutboundQueue::default(), true);
+                self.socket.abort();
             }
         });
     }
@@ -294,8 +278,7 @@ impl SubscriberMonitor {
 
     /// Signals the socket's task to disconnect a stalled client.
     pub fn abort(&self) {
-        self.socket.0.is_aborted.store(true, Ordering::Relaxed);
-        self.socket.0.abort.notify_one();
+        self.socket.abort();
     }
 }
 
@@ -320,7 +303,7 @@ impl FrameReceiver {
         self
     }
 
-    /// Waits for the catch-up to finish, then returns all queued frames as one batch, including any
+    /// Waits for the first frames, then returns all queued frames as one batch, including any
     /// snapshot and `gap` frame.
     ///
     /// They must be delivered together: a stream that was resumed partway through them would
@@ -328,7 +311,7 @@ impl FrameReceiver {
     pub async fn initial_batch(&mut self) -> Option<FrameBatch> {
         poll_fn(|context| {
             let mut state = self.channel.state();
-            if !state.is_closed && (state.is_catching_up || state.queue.is_empty()) {
+            if !state.is_closed && state.queue.is_empty() {
                 state.receiver_waker = Some(context.waker().clone());
                 return Poll::Pending;
             }
@@ -418,7 +401,7 @@ impl Drop for FrameReceiver {
         let mut state = self.channel.state();
         state.is_receiver_dropped = true;
         // Freeing the unsent frames can be slow, so do it outside the lock.
-        let unsent = std::mem::replace(&mut state.queue, OutboundQueue::new(PartialXLimit::All));
+        let unsent = std::mem::take(&mut state.queue);
         drop(state);
         drop(unsent);
         self.channel.receiver_dropped.notify_waiters();

@@ -3,8 +3,9 @@
 
 pub mod frame_channel;
 pub mod frame_history;
+mod latest_state;
 pub(crate) mod outbound_queue;
-pub(crate) mod pending_entries;
+
 pub mod position;
 pub(crate) mod publisher;
 pub(crate) mod wake_batch;

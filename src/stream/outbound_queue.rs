@@ -1,22 +1,17 @@
 //! The queue of frames for one subscriber, with conflation.
 //!
-//! Once the queue is full, a new iteration update or convergence signal replaces the previous one,
-//! and `costs_accepted` frames are summed. Other frames are never dropped. A slow subscriber
-//! therefore uses bounded memory and still receives the latest state.
+//! Once the queue is full, a new iteration update, convergence signal or `costs_accepted` frame
+//! absorbs the previous one of its kind. Other frames are never dropped. A slow subscriber therefore
+//! uses bounded memory and still receives the latest state.
 //!
-//! The entries of `x` in a replaced iteration update stay pending; `pending_entries` selects those
-//! that the next one carries.
+//! A conflated iteration update carries the entries of those that it replaces. Entries never move
+//! past a frame that relies on them, so the subscriber's copy of `x` stays exact.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use weir_solver::advanced::PartialXLimit;
-
-use crate::protocol::frame::{
-    ConvergenceSignal, CostsAccepted, EndReason, Frame, FrameBody, IterationUpdate, XPartial,
-};
+use crate::protocol::frame::{ConvergenceSignal, EndReason, Frame, FrameBody};
 use crate::protocol::published_frames::PublishedFrames;
-use crate::stream::pending_entries::PendingEntries;
 
 /// Number of progress frames queued for a slow subscriber at which newer ones start to be merged
 /// (conflated) instead of queued.
@@ -24,6 +19,12 @@ const MAX_CONFLATABLE: usize = 256;
 /// Number of queued entries of `x` at which conflation starts (about 5 MB). A single iteration
 /// update may exceed it.
 const MAX_ENTRIES: usize = 1 << 18;
+/// Number of queued frames at which a subscriber is disconnected. Only frames that cannot be
+/// conflated can reach it.
+const MAX_FRAMES: usize = 1 << 14;
+/// A subscriber is also disconnected once its queue holds this many times the entries of `x` at
+/// which conflation starts, or of the largest group of frames if that is more.
+const OVERFLOW_FACTOR: usize = 16;
 /// Number of frames at which a batch for one socket write is complete. Frames that were published
 /// together are not split, so a batch may overshoot.
 const MAX_BATCH_FRAMES: usize = 128;
@@ -64,46 +65,34 @@ impl FrameBatch {
 ///
 /// A published group that needs no conflation is queued intact, so its rendered text is shared with
 /// other subscribers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct OutboundQueue {
-    /// Frames replayed from the session's history. They are sent first and never conflated.
+    /// The frames of a catch-up. They are sent first and never conflated.
     missed: VecDeque<Arc<PublishedFrames>>,
     queue: VecDeque<Arc<PublishedFrames>>,
-    /// Frames to send after those in `queue`, held individually because they are not part of a
-    /// group shared with other subscribers.
-    private: Vec<Arc<Frame>>,
-    /// The newest iteration update, which a later one may still replace. Its entries of `x` are
-    /// selected from `pending` when it is dequeued or another frame follows it.
-    tail: Option<Frame>,
-    /// `accepted` is the summed `costs_accepted` frame, and `signal` the newest convergence signal.
-    /// Both are sent after all queued frames.
-    accepted: Option<Frame>,
-    signal: Option<Frame>,
-    pending: PendingEntries,
-    /// Number of conflatable frames in `queue` and `private`, and of the entries of `x` that they
-    /// carry.
+    /// The frames that arrived while `queue` was full, in order. They have at most one
+    /// `costs_accepted` frame, one convergence signal, and one iteration update on each side of it.
+    held: Vec<Arc<Frame>>,
+    /// Numbers of frames, conflatable frames, entries in iteration updates and entries in
+    /// solutions in `queue`.
+    frames: usize,
     conflatable: usize,
     entries: usize,
+    solution_entries: usize,
+    /// Most entries of `x` in any group of frames so far.
+    largest_group: usize,
 }
 
 impl OutboundQueue {
-    pub fn new(x_partial: PartialXLimit) -> Self {
-        Self {
-            missed: VecDeque::new(),
-            queue: VecDeque::new(),
-            private: Vec::new(),
-            tail: None,
-            accepted: None,
-            signal: None,
-            pending: PendingEntries::new(x_partial),
-            conflatable: 0,
-            entries: 0,
-        }
+    pub fn is_empty(&self) -> bool {
+        self.missed.is_empty() && self.queue.is_empty() && self.held.is_empty()
     }
 
-    pub fn is_empty(&self) -> bool {
-        let is_caught_up = self.missed.is_empty() && self.queue.is_empty();
-        is_caught_up && self.private.is_empty() && !self.has_conflated()
+    /// Returns whether frames that cannot be conflated have exceeded the queue's memory limit.
+    pub fn is_overflowing(&self) -> bool {
+        let max_entries = OVERFLOW_FACTOR * MAX_ENTRIES.max(self.largest_group);
+        self.frames + self.held.len() > MAX_FRAMES
+            || self.entries + self.solution_entries > max_entries
     }
 
     /// Sets the frames to replay ahead of all others. Call this before pushing any frame.
@@ -113,86 +102,58 @@ impl OutboundQueue {
 
     /// Appends frames and returns the number of frames replaced by conflation.
     ///
-    /// O(1) while the queue has capacity and no entries are pending; otherwise one
-    /// [`PendingEntries::merge`] per frame.
+    /// O(1) while the queue has capacity; otherwise linear in the entries of `x` that are merged.
     pub fn push(&mut self, published: &Arc<PublishedFrames>) -> u64 {
-        if !self.is_full() {
-            self.flush_conflated();
-            if self.pending.is_in_sync() {
-                self.flush_private();
-                self.conflatable += published.conflatable();
-                self.entries += published.entries();
-                self.queue.push_back(Arc::clone(published));
-                return 0;
-            }
+        if self.conflatable < MAX_CONFLATABLE && self.entries < MAX_ENTRIES {
+            self.flush_held();
+            self.enqueue(Arc::clone(published));
+            return 0;
         }
-        if self.is_full()
-            && let Some(latest) = published.conflated_update()
-            && let FrameBody::IterationUpdate(update) = &latest.body
-        {
-            return self.replace_tail(latest, update) + published.frames().len() as u64 - 1;
-        }
-        published.frames().iter().map(|frame| u64::from(self.push_one(frame))).sum()
-    }
-
-    /// Queues one frame for the subscriber, and returns whether it was conflated with an earlier
-    /// one because the queue is full.
-    fn push_one(&mut self, frame: &Arc<Frame>) -> bool {
-        match &frame.body {
-            FrameBody::IterationUpdate(update) => self.push_update(frame, update),
-            FrameBody::CostsAccepted(accepted) if self.is_full() => {
-                self.merge_accepted(frame, *accepted)
+        match published.conflated_update() {
+            Some(update) => {
+                self.hold(Arc::new(update.clone())) + published.frames().len() as u64 - 1
             }
-            FrameBody::ConvergenceSignal(signal) if self.is_full() => {
-                self.replace_signal(frame, *signal)
-            }
-            _ => {
-                self.flush_conflated();
-                self.push_private(Arc::clone(frame));
-                false
-            }
+            None => published.frames().iter().map(|frame| self.hold(Arc::clone(frame))).sum(),
         }
     }
 
-    fn push_update(&mut self, frame: &Arc<Frame>, update: &IterationUpdate) -> bool {
-        if !self.is_full() {
-            self.flush_conflated();
-            match self.pending.is_in_sync() {
-                true => self.push_private(Arc::clone(frame)),
-                false => self.set_tail(frame, update, 0),
-            }
+    /// Appends a frame to `held`, and returns the number of frames replaced by conflation.
+    fn hold(&mut self, frame: Arc<Frame>) -> u64 {
+        if matches!(frame.body, FrameBody::Solution(_)) {
+            // Earlier changes of `x` must not be applied after this frame.
+            self.held.push(frame);
+            self.flush_held();
+            return 0;
+        }
+        let is_signal = matches!(frame.body, FrameBody::ConvergenceSignal(_));
+        self.held.push(frame);
+        let last = self.held.len() - 1;
+        if !self.absorb_previous(last) {
+            return 0;
+        }
+        // Without the earlier signal, nothing separates the iteration updates on its two sides.
+        let update = self.held.iter().rposition(|it| is_signal && it.update().is_some());
+        1 + u64::from(update.is_some_and(|position| self.absorb_previous(position)))
+    }
+
+    /// Merges the previous held frame of the same kind into the one at `position`, and returns
+    /// whether there was one. Changes of `x` do not move past a convergence signal.
+    fn absorb_previous(&mut self, position: usize) -> bool {
+        let newer = &self.held[position];
+        if !newer.body.is_conflatable() {
             return false;
         }
-        self.replace_tail(frame, update) > 0
-    }
-
-    /// Makes `update` the tail (the newest, still replaceable iteration update) and returns the
-    /// number of frames that it replaced (0 or 1).
-    fn replace_tail(&mut self, frame: &Frame, update: &IterationUpdate) -> u64 {
-        let replaced = self.tail.take().and_then(|tail| skipped(&tail)).map(|skipped| skipped + 1);
-        self.set_tail(frame, update, replaced.unwrap_or(0));
-        u64::from(replaced.is_some())
-    }
-
-    fn merge_accepted(&mut self, frame: &Frame, latest: CostsAccepted) -> bool {
-        let before = match self.accepted.take().map(|frame| frame.body) {
-            Some(FrameBody::CostsAccepted(before)) => Some(before.into_skipped()),
-            _ => None,
+        let is_barrier = |older: &Frame| {
+            newer.update().is_some() && matches!(older.body, FrameBody::ConvergenceSignal(_))
         };
-        let sum = before.unwrap_or_default().merge(latest);
-        self.accepted = Some(Frame { body: FrameBody::CostsAccepted(sum), ..*frame });
-        before.is_some()
-    }
-
-    fn replace_signal(&mut self, frame: &Frame, latest: ConvergenceSignal) -> bool {
-        let replaced = match self.signal.take().map(|frame| frame.body) {
-            Some(FrameBody::ConvergenceSignal(before)) => Some(before.skipped + 1),
-            _ => None,
-        };
-        let skipped = latest.skipped + replaced.unwrap_or(0);
-        let body = FrameBody::ConvergenceSignal(ConvergenceSignal { skipped, ..latest });
-        self.signal = Some(Frame { body, ..*frame });
-        replaced.is_some()
+        let earlier = self.held[..position].iter().enumerate().rev();
+        let found = earlier
+            .take_while(|(_, older)| !is_barrier(older))
+            .find_map(|(index, older)| Some((index, merge(&older.body, &newer.body)?)));
+        let Some((index, body)) = found else { return false };
+        self.held[position] = Arc::new(Frame { body, ..**newer });
+        self.held.remove(index);
+        true
     }
 
     /// Dequeues the oldest groups of frames, up to about the batch limits. Returns at least one
@@ -200,22 +161,10 @@ impl OutboundQueue {
     pub fn take_batch(&mut self) -> FrameBatch {
         let mut batch = vec![];
         let (mut frames, mut entries) = (0, 0);
-        while frames < MAX_BATCH_FRAMES && entries < MAX_BATCH_ENTRIES {
-            if let Some(next) = self.missed.pop_front() {
-                frames += next.frames().len();
-                entries += next.entries();
-                batch.push(next);
-                continue;
-            }
-            if self.queue.is_empty() {
-                if self.private.is_empty() {
-                    self.flush_conflated();
-                }
-                self.flush_private();
-            }
-            let Some(next) = self.queue.pop_front() else { break };
-            self.conflatable -= next.conflatable();
-            self.entries -= next.entries();
+        while frames < MAX_BATCH_FRAMES
+            && entries < MAX_BATCH_ENTRIES
+            && let Some(next) = self.missed.pop_front().or_else(|| self.dequeue())
+        {
             frames += next.frames().len();
             entries += next.entries();
             batch.push(next);
@@ -223,81 +172,67 @@ impl OutboundQueue {
         FrameBatch(batch)
     }
 
-    fn is_full(&self) -> bool {
-        let (conflatable, entries) = match &self.tail {
-            Some(_) => (self.conflatable + 1, self.entries + self.pending.next_count()),
-            None => (self.conflatable, self.entries),
-        };
-        conflatable >= MAX_CONFLATABLE || entries >= MAX_ENTRIES
+    fn enqueue(&mut self, published: Arc<PublishedFrames>) {
+        self.frames += published.frames().len();
+        self.conflatable += published.conflatable();
+        self.entries += published.entries();
+        self.solution_entries += published.solution_entries();
+        let entries = published.entries() + published.solution_entries();
+        self.largest_group = self.largest_group.max(entries);
+        self.queue.push_back(published);
     }
 
-    fn push_private(&mut self, frame: Arc<Frame>) {
-        self.conflatable += usize::from(frame.body.is_conflatable());
-        self.entries += frame.update_entry_count();
-        self.private.push(frame);
-    }
-
-    fn flush_private(&mut self) {
-        self.queue.extend(PublishedFrames::batches(&self.private));
-        self.private.clear();
-    }
-
-    /// Makes `update` the tail (the newest, still replaceable iteration update), moves its entries
-    /// of `x` to `pending`, and adds `replaced` to its `skipped` count.
-    fn set_tail(&mut self, frame: &Frame, update: &IterationUpdate, replaced: u64) {
-        self.pending.merge(&update.x_partial);
-        let skipped = update.skipped + replaced;
-        let tail = IterationUpdate { x_partial: XPartial::default(), skipped, ..*update };
-        self.tail = Some(Frame { body: FrameBody::IterationUpdate(Box::new(tail)), ..*frame });
-    }
-
-    fn has_conflated(&self) -> bool {
-        self.tail.is_some() || self.accepted.is_some() || self.signal.is_some()
-    }
-
-    /// Queues the frames held for conflation, in sequence order. The held iteration update can no
-    /// longer be replaced, so it receives its entries of `x` from `pending`.
-    fn flush_conflated(&mut self) {
-        if !self.has_conflated() {
-            return;
+    fn dequeue(&mut self) -> Option<Arc<PublishedFrames>> {
+        if self.queue.is_empty() {
+            self.flush_held();
         }
-        if let Some(Frame { body: FrameBody::IterationUpdate(update), .. }) = &mut self.tail {
-            update.x_partial = self.pending.take();
-            update.withheld = self.pending.withheld();
-        }
-        let mut latest = [self.tail.take(), self.accepted.take(), self.signal.take()];
-        latest.sort_by_key(|frame| frame.as_ref().map(|frame| frame.sequence));
-        for frame in latest.into_iter().flatten() {
-            self.push_private(Arc::new(frame));
-        }
+        let published = self.queue.pop_front()?;
+        self.frames -= published.frames().len();
+        self.conflatable -= published.conflatable();
+        self.entries -= published.entries();
+        self.solution_entries -= published.solution_entries();
+        Some(published)
+    }
+
+    fn flush_held(&mut self) {
+        let held = std::mem::take(&mut self.held);
+        PublishedFrames::batches(&held).for_each(|published| self.enqueue(published));
     }
 }
 
-/// Returns how many earlier iteration updates were conflated into this frame, or `None` if it is
-/// not an iteration update.
-fn skipped(frame: &Frame) -> Option<u64> {
-    match &frame.body {
-        FrameBody::IterationUpdate(update) => Some(update.skipped),
-        _ => None,
-    }
+/// Returns the frame that replaces both `older` and `newer`, if they are of one conflatable kind.
+fn merge(older: &FrameBody, newer: &FrameBody) -> Option<FrameBody> {
+    Some(match (older, newer) {
+        (FrameBody::IterationUpdate(older), FrameBody::IterationUpdate(newer)) => {
+            FrameBody::IterationUpdate(Box::new(older.followed_by(newer)))
+        }
+        (FrameBody::CostsAccepted(older), FrameBody::CostsAccepted(newer)) => {
+            FrameBody::CostsAccepted(older.into_skipped().merge(*newer))
+        }
+        (FrameBody::ConvergenceSignal(older), FrameBody::ConvergenceSignal(newer)) => {
+            let skipped = older.skipped + 1 + newer.skipped;
+            FrameBody::ConvergenceSignal(ConvergenceSignal { skipped, ..*newer })
+        }
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use proptest::prelude::*;
-    use proptest::test_runner::TestCaseError;
 
     use super::*;
     use crate::ids::{FrameSequence, SessionId, SystemVersion};
     use crate::protocol::frame::{ConvergenceCriteria, ConvergenceState};
-    use crate::protocol::frame::{Heartbeat, Performance};
+    use crate::protocol::frame::{
+        CostsAccepted, Heartbeat, IterationUpdate, Performance, XPartial,
+    };
     use crate::protocol::timestamp::Timestamp;
 
     fn frame(sequence: u64, body: FrameBody) -> Arc<Frame> {
         Arc::new(Frame {
             session_id: SessionId::from_random_bits(1),
+            name: None,
             sequence: FrameSequence(sequence),
             timestamp: Timestamp::default(),
             system_version: SystemVersion(0),
@@ -309,12 +244,8 @@ mod tests {
         let x_partial = XPartial {
             indices: entries.iter().map(|entry| entry.0).collect(),
             values: entries.iter().map(|entry| entry.1).collect(),
-            previous: vec![],
+            ..XPartial::default()
         };
-        limited_update(sequence, x_partial)
-    }
-
-    fn limited_update(sequence: u64, x_partial: XPartial) -> Arc<Frame> {
         let body = FrameBody::IterationUpdate(Box::new(IterationUpdate {
             iteration: sequence,
             x_partial,
@@ -322,13 +253,31 @@ mod tests {
             relative_residual: 1.0,
             convergence_rate: None,
             skipped: 0,
-            withheld: 0,
             performance: Performance::default(),
             live: None,
             verification: Default::default(),
             swarm_consensus: Default::default(),
         }));
         frame(sequence, body)
+    }
+
+    fn signal(sequence: u64) -> Arc<Frame> {
+        let signal = ConvergenceSignal {
+            criteria: ConvergenceCriteria {
+                residual_threshold: 1.0,
+                consecutive_iterations: 1,
+                swarm_agreement: None,
+            },
+            current_state: ConvergenceState {
+                residual_norm: 0.5,
+                iterations_below_threshold: 1,
+                swarm_consensus: None,
+            },
+            converged: true,
+            settled_version: None,
+            skipped: 0,
+        };
+        frame(sequence, FrameBody::ConvergenceSignal(signal))
     }
 
     fn heartbeat(sequence: u64) -> Arc<Frame> {
@@ -356,7 +305,7 @@ mod tests {
     fn fast_subscriber_shares_published_frames() {
         let frames: Vec<_> = (1..=5).map(|sequence| update(sequence, &[(0, 1.0)])).collect();
         let published = Arc::new(PublishedFrames::new(frames));
-        let mut queue = OutboundQueue::new(PartialXLimit::AtMost(3));
+        let mut queue = OutboundQueue::default();
         assert_eq!(queue.push(&published), 0);
         let batch = queue.take_batch();
         assert!(Arc::ptr_eq(&batch.0[0], &published));
@@ -365,7 +314,7 @@ mod tests {
 
     #[test]
     fn full_queue_conflates_only_updates_and_counts_skipped() {
-        let mut queue = OutboundQueue::new(PartialXLimit::All);
+        let mut queue = OutboundQueue::default();
         push(&mut queue, heartbeat(1));
         for sequence in 2..1_000 {
             push(&mut queue, update(sequence, &[(0, sequence as f64)]));
@@ -373,18 +322,18 @@ mod tests {
         push(&mut queue, heartbeat(1_000));
         push(&mut queue, update(1_001, &[]));
         let frames = drain(&mut queue);
-        // The last three: the conflated overflow, the second heartbeat and the update after it.
-        assert_eq!(frames.len(), 1 + MAX_CONFLATABLE + 1 + 1 + 1);
-        assert_eq!(frames[MAX_CONFLATABLE + 2].sequence, FrameSequence(1_000));
-        let FrameBody::IterationUpdate(last) = &frames[MAX_CONFLATABLE + 1].body else { panic!() };
-        assert_eq!((last.iteration, last.x_partial.values[0]), (999, 999.0));
-        assert_eq!(last.skipped, 997 - MAX_CONFLATABLE as u64);
+        // The last two: the second heartbeat, and the update that replaces the overflow.
+        assert_eq!(frames.len(), 1 + MAX_CONFLATABLE + 2);
+        assert_eq!(frames[MAX_CONFLATABLE + 1].sequence, FrameSequence(1_000));
+        let last = frames[MAX_CONFLATABLE + 2].update().unwrap();
+        assert_eq!((last.iteration, last.x_partial.values[0]), (1_001, 999.0));
+        assert_eq!(last.skipped, 998 - MAX_CONFLATABLE as u64);
     }
 
     #[test]
     fn large_updates_are_conflated_by_size_and_sent_singly() {
         let all: Vec<(u32, f64)> = (0..100_000).map(|index| (index, 1.0)).collect();
-        let mut queue = OutboundQueue::new(PartialXLimit::All);
+        let mut queue = OutboundQueue::default();
         for sequence in 1..100 {
             push(&mut queue, update(sequence, &all));
         }
@@ -398,29 +347,14 @@ mod tests {
 
     #[test]
     fn slow_subscriber_gets_all_accepted_counts_in_bounded_queue() {
-        let mut queue = OutboundQueue::new(PartialXLimit::All);
+        let mut queue = OutboundQueue::default();
         let (mut sequence, mut updates) = (0, 0);
         for round in 0..1_000 {
             let accepted = CostsAccepted { updates: round % 7, ..CostsAccepted::default() };
             updates += accepted.updates;
-            let signal = ConvergenceSignal {
-                criteria: ConvergenceCriteria {
-                    residual_threshold: 1.0,
-                    consecutive_iterations: 1,
-                    swarm_agreement: None,
-                },
-                current_state: ConvergenceState {
-                    residual_norm: 0.5,
-                    iterations_below_threshold: round,
-                    swarm_consensus: None,
-                },
-                converged: true,
-                settled_version: None,
-                skipped: 0,
-            };
             push(&mut queue, frame(sequence + 1, FrameBody::CostsAccepted(accepted)));
             push(&mut queue, update(sequence + 2, &[(0, round as f64)]));
-            push(&mut queue, frame(sequence + 3, FrameBody::ConvergenceSignal(signal)));
+            push(&mut queue, signal(sequence + 3));
             sequence += 3;
         }
         let frames = drain(&mut queue);
@@ -447,7 +381,7 @@ mod tests {
         let frames: Vec<_> =
             (1..=2 * count).map(|sequence| update(sequence, &[(0, 1.0)])).collect();
         let (missed, later) = frames.split_at(count as usize);
-        let mut queue = OutboundQueue::new(PartialXLimit::All);
+        let mut queue = OutboundQueue::default();
         queue.replay(PublishedFrames::batches(missed).collect());
         for frame in later {
             push(&mut queue, Arc::clone(frame));
@@ -460,119 +394,63 @@ mod tests {
         );
     }
 
+    #[test]
+    fn frames_that_cannot_be_conflated_overflow_the_queue() {
+        let mut queue = OutboundQueue::default();
+        for sequence in 0..=MAX_FRAMES as u64 {
+            assert!(!queue.is_overflowing());
+            push(&mut queue, heartbeat(sequence));
+        }
+        assert!(queue.is_overflowing());
+    }
+
     proptest! {
+        /// Models a subscriber that reads only occasionally. Kinds 0 and 1 are a convergence signal
+        /// and a heartbeat, and the others are iteration updates.
         #[test]
-        fn lossless_conflation_preserves_final_x(
-            updates in prop::collection::vec(
-                prop::collection::btree_map(0u32..20, -1e3f64..1e3, 0..6), 1..600),
-            group_size in 1usize..9,
-        ) {
-            let mut queue = OutboundQueue::new(PartialXLimit::All);
-            let mut expected = [0.0; 20];
-            let mut frames = vec![];
-            for (sequence, entries) in updates.iter().enumerate() {
-                let entries: Vec<(u32, f64)> = entries.iter().map(|(&i, &v)| (i, v)).collect();
-                entries.iter().for_each(|&(index, value)| expected[index as usize] = value);
-                frames.push(update(sequence as u64 + 1, &entries));
-            }
-            for frames in frames.chunks(group_size) {
-                queue.push(&Arc::new(PublishedFrames::new(frames.to_vec())));
-            }
-            let (mut client_x, mut represented) = ([0.0; 20], 0);
-            for frame in drain(&mut queue) {
-                let FrameBody::IterationUpdate(update) = &frame.body else { panic!() };
-                represented += 1 + update.skipped;
-                for (&index, &value) in update.x_partial.indices.iter().zip(&update.x_partial.values) {
-                    client_x[index as usize] = value;
-                }
-            }
-            prop_assert_eq!(client_x, expected);
-            prop_assert_eq!(represented, updates.len() as u64);
-        }
-
-        /// Models a subscriber that reads only occasionally, with at most `limit` entries per
-        /// iteration update.
-        #[test]
-        fn limited_update_carries_largest_unsent_changes(
-            updates in prop::collection::vec(
-                (prop::collection::btree_map(0u32..30, -9i32..9, 0..4), prop::bool::weighted(0.003)),
+        fn slow_subscriber_has_exact_x_at_every_update_and_signal(
+            steps in prop::collection::vec(
+                (0..6, prop::collection::btree_map(0u32..20, -1e3f64..1e3, 0..6),
+                 prop::bool::weighted(0.002)),
                 300..900),
-            limit in 3u32..6,
             group_size in 1usize..9,
         ) {
-            let mut queue = OutboundQueue::new(PartialXLimit::AtMost(limit));
-            let mut subscriber = Subscriber::new(limit);
-            let mut frames = vec![];
-            for (entries, is_read) in updates {
-                frames.push(subscriber.next_update(&entries));
-                if frames.len() >= group_size || is_read {
-                    queue.push(&Arc::new(PublishedFrames::new(std::mem::take(&mut frames))));
+            let (mut queue, mut group, mut received) = (OutboundQueue::default(), vec![], vec![]);
+            let (mut x, mut states) = ([0.0; 20], vec![]);
+            for (sequence, (kind, entries, is_read)) in (0..).zip(&steps) {
+                let entries: Vec<(u32, f64)> = entries.clone().into_iter().collect();
+                group.push(match kind {
+                    0 => signal(sequence),
+                    1 => heartbeat(sequence),
+                    _ => {
+                        entries.iter().for_each(|&(index, value)| x[index as usize] = value);
+                        update(sequence, &entries)
+                    }
+                });
+                states.push(x);
+                if group.len() >= group_size || states.len() == steps.len() {
+                    queue.push(&Arc::new(PublishedFrames::new(std::mem::take(&mut group))));
                 }
-                if is_read {
-                    take(&mut queue).iter().try_for_each(|frame| subscriber.receive(frame))?;
+                prop_assert!(queue.held.iter().filter(|it| it.body.is_conflatable()).count() <= 3);
+                if *is_read {
+                    received.extend(take(&mut queue));
                 }
             }
-            queue.push(&Arc::new(PublishedFrames::new(frames)));
-            drain(&mut queue).iter().try_for_each(|frame| subscriber.receive(frame))?;
-            while subscriber.withheld > 0 {
-                push(&mut queue, subscriber.next_update(&BTreeMap::new()));
-                drain(&mut queue).iter().try_for_each(|frame| subscriber.receive(frame))?;
+            received.extend(drain(&mut queue));
+            prop_assert!(received.is_sorted_by_key(|frame| frame.sequence));
+            let (mut copy, mut represented) = ([0.0; 20], received.len() as u64);
+            for frame in received {
+                represented += match &frame.body {
+                    FrameBody::IterationUpdate(update) => {
+                        update.x_partial.apply_to(&mut copy);
+                        update.skipped
+                    }
+                    FrameBody::ConvergenceSignal(signal) => signal.skipped,
+                    _ => continue,
+                };
+                prop_assert_eq!(copy, states[frame.sequence.0 as usize]);
             }
-            prop_assert_eq!(&subscriber.client_x, subscriber.states.last().unwrap());
-        }
-    }
-
-    /// Test oracle: every published state, and the `x` that one subscriber reconstructs from its
-    /// frames.
-    struct Subscriber {
-        limit: usize,
-        states: Vec<[f64; 30]>,
-        client_x: [f64; 30],
-        withheld: u64,
-    }
-
-    impl Subscriber {
-        fn new(limit: u32) -> Self {
-            let (states, client_x) = (vec![[0.0; 30]], [0.0; 30]);
-            Self { limit: limit as usize, states, client_x, withheld: 0 }
-        }
-
-        fn next_update(&mut self, entries: &BTreeMap<u32, i32>) -> Arc<Frame> {
-            let mut state = *self.states.last().unwrap();
-            let mut x_partial = XPartial::default();
-            for (&index, &value) in entries {
-                x_partial.indices.push(index);
-                x_partial.values.push(f64::from(value));
-                x_partial.previous.push(state[index as usize]);
-                state[index as usize] = f64::from(value);
-            }
-            self.states.push(state);
-            limited_update(self.states.len() as u64 - 1, x_partial)
-        }
-
-        fn receive(&mut self, frame: &Frame) -> Result<(), TestCaseError> {
-            let FrameBody::IterationUpdate(update) = &frame.body else { panic!() };
-            let XPartial { indices, values, .. } = &update.x_partial;
-            let state = &self.states[update.iteration as usize];
-            let change = |index: &u32| {
-                (state[*index as usize] - self.client_x[*index as usize]).abs().to_bits()
-            };
-            let mut differing: Vec<u32> = (0..30).filter(|index| change(index) > 0).collect();
-            differing.sort_by_key(|index| (std::cmp::Reverse(change(index)), *index));
-            let count = differing.len().min(self.limit);
-            self.withheld = (differing.len() - count) as u64;
-            differing.truncate(count);
-            differing.sort_unstable();
-            let is_changed = |index: &u32| change(index) > 0;
-            prop_assert_eq!(
-                indices.iter().copied().filter(is_changed).collect::<Vec<_>>(),
-                differing
-            );
-            prop_assert_eq!(update.withheld, self.withheld);
-            for (&index, &value) in indices.iter().zip(values) {
-                self.client_x[index as usize] = value;
-            }
-            Ok(())
+            prop_assert_eq!((copy, represented), (x, steps.len() as u64));
         }
     }
 }

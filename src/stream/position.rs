@@ -1,7 +1,7 @@
 //! A subscriber's position in its stream, from which the stream can resume after the session moves
 //! to another node or is evicted.
 
-use crate::ids::{FrameSequence, SessionId, SystemVersion};
+use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use crate::protocol::frame::{End, EndReason, Frame, FrameBody};
 use crate::protocol::timestamp::Timestamp;
 use crate::stream::outbound_queue::FrameBatch;
@@ -12,6 +12,7 @@ use crate::stream::outbound_queue::FrameBatch;
 pub struct StreamPosition {
     /// Sequence number of the next expected frame; `None` before the first frame.
     pub next: Option<FrameSequence>,
+    name: Option<SessionName>,
     system_version: SystemVersion,
     iterations: u64,
     flops: u64,
@@ -31,6 +32,7 @@ impl StreamPosition {
         let latest_first = || batch.0.iter().rev().flat_map(|it| it.frames().iter().rev());
         if let Some(last) = latest_first().next() {
             (self.next, self.system_version) = (Some(last.sequence.next()), last.system_version);
+            self.name = last.name;
         }
         if let Some(update) = latest_first().find_map(|frame| frame.update()) {
             (self.iterations, self.flops) = (update.iteration, update.performance.flops);
@@ -48,7 +50,7 @@ impl StreamPosition {
         reason: EndReason,
         timestamp: Timestamp,
     ) -> Frame {
-        let Self { next, system_version, iterations, flops, residual } = self;
+        let Self { next, name, system_version, iterations, flops, residual } = self;
         let (detail, (residual_norm, relative_residual)) = (reason.description(), residual.unzip());
         let end_frame = End {
             reason,
@@ -60,6 +62,13 @@ impl StreamPosition {
             flops,
         };
         let sequence = FrameSequence(next.map_or(0, |next| next.0.saturating_sub(1)));
-        Frame { session_id, sequence, timestamp, system_version, body: FrameBody::End(end_frame) }
+        Frame {
+            session_id,
+            name,
+            sequence,
+            timestamp,
+            system_version,
+            body: FrameBody::End(end_frame),
+        }
     }
 }

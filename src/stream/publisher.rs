@@ -3,21 +3,25 @@
 //! Frames that a late subscriber needs, such as setups, method changes and errors, are retained.
 //! Recent frames are also stored for replay after a reconnect.
 //!
-//! If the missed frames are no longer available, a subscriber receives the retained frames, then
-//! the current `x`, then a `gap` frame. It therefore has everything that it needs when it handles
-//! the gap. Only `end` follows `gap` in the catch-up.
+//! A subscriber that joins late, or whose missed frames are no longer available, receives the
+//! retained frames and the latest state, with a snapshot of `x`. In the second case a `gap` frame
+//! follows, so the subscriber has everything that it needs when it handles the gap. Only `end`
+//! follows `gap` in the catch-up.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::ids::{FrameSequence, SessionId, SubscriptionId, SystemVersion};
+use crate::ids::{FrameSequence, SessionId, SessionName, SubscriptionId, SystemVersion};
+use crate::protocol::follow::Follow;
 use crate::protocol::frame::{Frame, FrameBody, Gap};
 use crate::protocol::published_frames::PublishedFrames;
+use crate::protocol::timestamp::Timestamp;
 use crate::runtime::environment::Environment;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::stream::frame_channel::FrameSender;
 use crate::stream::frame_history::FrameHistory;
+use crate::stream::latest_state::LatestState;
 
 /// Maximum number of frames retained for late subscribers. A single solve has few setups and method
 /// changes, but a live session can have any number, so the oldest are dropped.
@@ -27,54 +31,51 @@ const MAX_RETAINED_FRAMES: usize = 256;
 /// subscribers that join late or reconnect.
 pub struct Publisher {
     session: SessionId,
+    name: Option<SessionName>,
     environment: Environment,
     sequence: FrameSequence,
+    system_version: SystemVersion,
     retained: Vec<Arc<Frame>>,
     history: FrameHistory,
     /// The last sequence number before the session was restored and the first after it, if the
     /// session had been closed cleanly. The numbers in between were never used.
     sequence_jump: Option<(FrameSequence, FrameSequence)>,
-    last_update: Option<Arc<Frame>>,
-    last_signal: Option<Arc<Frame>>,
-    last_verification: Option<Arc<Frame>>,
+    latest: LatestState,
+    /// Sequence number of the latest iteration update of a live solve.
+    last_live_update: FrameSequence,
+    /// `last_live_update` as of the latest catch-up that skipped frames. A subscriber that stopped
+    /// at an earlier retained frame may have been interrupted before it received `x`.
+    skipped_through: FrameSequence,
     subscribers: BTreeMap<SubscriptionId, Subscriber>,
 }
 
 struct Subscriber {
     frames: FrameSender,
-    include_solution: bool,
+    follow: Follow,
     /// Whether the seeded bug `StarvesSlowSubscribers` has stopped all delivery to this subscriber.
     is_starved: Cell<bool>,
 }
 
-/// How a new subscriber was brought up to date with a session's stream: from its current state, by
-/// replaying all missed frames, or with a gap.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CatchUp {
-    /// The subscriber received the retained frames and the last iteration update, or every frame
-    /// since the session was restored. It may still need a snapshot of `x`.
-    Fresh,
-    /// The subscriber received every frame that it missed, or the remaining frames of an ended
-    /// session.
-    Resumed,
-    /// The subscriber received the retained frames that it missed and the last iteration update.
-    /// The `gap` frame has yet to be sent.
-    Gap(Gap),
-}
-
 impl Publisher {
     /// Creates a publisher whose replay history uses at most `max_history_bytes`.
-    pub fn new(session: SessionId, environment: Environment, max_history_bytes: usize) -> Self {
+    pub fn new(
+        session: SessionId,
+        name: Option<SessionName>,
+        environment: Environment,
+        max_history_bytes: usize,
+    ) -> Self {
         Self {
             session,
+            name,
             environment,
             sequence: FrameSequence::default(),
+            system_version: SystemVersion::default(),
             retained: Vec::new(),
             history: FrameHistory::new(max_history_bytes),
             sequence_jump: None,
-            last_update: None,
-            last_signal: None,
-            last_verification: None,
+            latest: LatestState::default(),
+            last_live_update: FrameSequence::default(),
+            skipped_through: FrameSequence::default(),
             subscribers: BTreeMap::new(),
         }
     }
@@ -91,49 +92,47 @@ impl Publisher {
     /// Adds a subscriber and sends it the frames that it has not seen.
     ///
     /// Replays from sequence `from` if the history reaches back that far. Otherwise, or if `from`
-    /// is `None`, sends the retained frames and the last iteration update, in order.
+    /// is `None`, sends the retained frames and the latest state, in order.
     pub fn subscribe(
         &mut self,
         subscription: SubscriptionId,
         frames: FrameSender,
-        include_solution: bool,
+        follow: Follow,
         from: Option<FrameSequence>,
-    ) -> CatchUp {
-        let subscriber = Subscriber { frames, include_solution, is_starved: Cell::new(false) };
-        let epoch_start = self
-            .sequence_jump
-            .filter(|(end, first)| from.is_some_and(|from| (*end..=*first).contains(&from)));
-        let epoch_start = epoch_start.map(|(_, first)| first);
-        let (backlog, catch_up) = match epoch_start.or(from) {
-            None => self.full_backlog(),
-            Some(from) => match self.history.since(from, self.sequence) {
-                Some(missed) if missed.is_empty() => {
-                    // Repeat the `end` frame, if any, or the subscriber would wait forever.
-                    (Vec::from_iter(self.end_frame().cloned()), CatchUp::Resumed)
-                }
-                Some(missed) => {
-                    let missed = match include_solution {
-                        true => missed,
-                        false => without_solutions(&missed),
-                    };
-                    subscriber.frames.replay(missed, self.environment.node);
-                    // The subscriber's `x` differs from the one that this epoch started with.
-                    let needs_snapshot = epoch_start.is_some() && self.end_frame().is_none();
-                    (vec![], if needs_snapshot { CatchUp::Fresh } else { CatchUp::Resumed })
-                }
-                None => self.backlog_after_gap(from),
-            },
-        };
-        subscriber.send_private(&backlog, &self.environment);
+    ) {
+        let from = from.map(|from| match self.sequence_jump {
+            Some((end, first)) if (end..=first).contains(&from) => first,
+            _ => from,
+        });
+        let missed = from.and_then(|from| self.replay(from, &follow)).unwrap_or_else(|| {
+            self.skipped_through = self.last_live_update;
+            let backlog = match from {
+                Some(from) => self.backlog_after_gap(from, &follow),
+                None => self.backlog(FrameSequence::default(), &follow),
+            };
+            PublishedFrames::batches(&backlog).collect()
+        });
+        frames.replay(select(&missed, &follow), self.environment.node);
+        let subscriber = Subscriber { frames, follow, is_starved: Cell::new(false) };
         self.subscribers.insert(subscription, subscriber);
-        catch_up
     }
 
-    fn full_backlog(&self) -> (Vec<Arc<Frame>>, CatchUp) {
-        let backlog = self.backlog(FrameSequence::default());
-        let catch_up =
-            if backlog.last().is_some_and(is_end) { CatchUp::Resumed } else { CatchUp::Fresh };
-        (backlog, catch_up)
+    /// Returns every frame from `from` onward, or `None` if some are no longer available or the
+    /// subscriber may lack the `x` that they change.
+    fn replay(
+        &mut self,
+        from: FrameSequence,
+        follow: &Follow,
+    ) -> Option<Vec<Arc<PublishedFrames>>> {
+        let is_last_received = |frame: &Arc<Frame>| frame.sequence.next() == from;
+        let may_lack_x = from <= self.skipped_through && self.retained.iter().any(is_last_received);
+        if may_lack_x && follow.includes_solution() {
+            return None;
+        }
+        let missed = self.history.since(from, self.sequence)?;
+        // Repeat the `end` frame, if any, or the subscriber would wait forever.
+        let end = self.end_frame().filter(|_| missed.is_empty());
+        Some(end.map_or(missed, |end| vec![Arc::new(PublishedFrames::new(vec![Arc::clone(end)]))]))
     }
 
     fn end_frame(&self) -> Option<&Arc<Frame>> {
@@ -142,33 +141,35 @@ impl Publisher {
 
     /// Returns the backlog for a subscriber whose frames from `from_sequence` onward cannot be
     /// replayed.
-    fn backlog_after_gap(&self, from_sequence: FrameSequence) -> (Vec<Arc<Frame>>, CatchUp) {
+    fn backlog_after_gap(&self, from_sequence: FrameSequence, follow: &Follow) -> Vec<Arc<Frame>> {
         // A sequence number that was never issued says nothing about what the subscriber has seen.
         let is_known = from_sequence <= self.sequence;
         let since = if is_known { from_sequence } else { FrameSequence::default() };
-        let mut frames = self.backlog(since);
+        let mut frames = self.backlog(since, follow);
         // The `gap` frame must precede `end`.
         let end = frames.pop_if(|last| is_end(last));
-        let Some(end) = end else {
-            return (frames, CatchUp::Gap(Gap { from_sequence, continues_after: self.sequence }));
-        };
-        let sequence = FrameSequence(end.sequence.0 - 1);
+        let sequence = FrameSequence(self.sequence.0 - u64::from(end.is_some()));
         let body = FrameBody::Gap(Gap { from_sequence, continues_after: sequence });
-        let gap = Frame { body, sequence, ..Frame::clone(&end) };
-        frames.extend([Arc::new(gap), end]);
-        (frames, CatchUp::Resumed)
+        frames
+            .push(Arc::new(Frame { sequence, ..self.frame(body, self.environment.clock.wall()) }));
+        frames.extend(end);
+        frames
     }
 
-    /// Returns the retained frames and the latest iteration update, signal and verification result,
-    /// in order, from sequence `since` onward.
-    fn backlog(&self, since: FrameSequence) -> Vec<Arc<Frame>> {
+    /// Returns the retained frames and the latest state, in order, from sequence `since` onward.
+    fn backlog(&self, since: FrameSequence, follow: &Follow) -> Vec<Arc<Frame>> {
         let mut backlog = self.retained.clone();
-        backlog.extend(self.last_update.clone());
-        backlog.extend(self.last_signal.clone());
-        backlog.extend(self.last_verification.clone());
         backlog.retain(|frame| frame.sequence >= since);
+        backlog.extend(self.latest.frames(since, follow.includes_solution()));
+        // The sort is stable, so a snapshot follows the frame whose number it repeats.
         backlog.sort_by_key(|frame| frame.sequence);
         backlog
+    }
+
+    /// Returns a frame with the latest sequence number and system version.
+    fn frame(&self, body: FrameBody, timestamp: Timestamp) -> Frame {
+        let Self { session: session_id, name, sequence, system_version, .. } = *self;
+        Frame { session_id, name, sequence, timestamp, system_version, body }
     }
 
     pub fn unsubscribe(&mut self, subscription: SubscriptionId) {
@@ -180,88 +181,34 @@ impl Publisher {
         if bodies.is_empty() {
             return;
         }
+        self.system_version = system_version;
         let timestamp = self.environment.clock.wall();
         let mut frames = Vec::with_capacity(bodies.len());
         for body in bodies {
             self.sequence = self.sequence.next();
-            let is_retained = is_retained(&body);
-            let frame = Arc::new(Frame {
-                session_id: self.session,
-                sequence: self.sequence,
-                timestamp,
-                system_version,
-                body,
-            });
-            if is_retained {
+            let frame = Arc::new(self.frame(body, timestamp));
+            if is_retained(&frame.body) {
                 retain_frame(&mut self.retained, Arc::clone(&frame));
             }
-            match &frame.body {
-                FrameBody::IterationUpdate(_) => self.last_update = Some(Arc::clone(&frame)),
-                FrameBody::ConvergenceSignal(_) => self.last_signal = Some(Arc::clone(&frame)),
-                FrameBody::VerificationResult(_) => {
-                    self.last_verification = Some(Arc::clone(&frame))
-                }
-                _ => {}
+            if frame.update().is_some_and(|update| update.live.is_some()) {
+                self.last_live_update = self.sequence;
             }
+            self.latest.apply(&frame);
             frames.push(frame);
         }
-        // Subscribers share each group of frames, so its text is rendered only once.
         let full: Vec<_> = PublishedFrames::batches(&frames).collect();
         full.iter().for_each(|published| self.history.push(Arc::clone(published)));
-        let without_solution = without_solutions(&full);
+        // Subscribers that follow the same entries share their frames, which are rendered only once.
+        let mut selections = BTreeMap::new();
         for subscriber in self.subscribers.values() {
-            let batch = match subscriber.include_solution {
-                true => &full,
-                false => &without_solution,
-            };
+            let follow = &subscriber.follow;
+            let batch = selections.entry(follow).or_insert_with(|| select(&full, follow));
             subscriber.send(batch, &self.environment);
         }
-    }
-
-    /// Holds back a subscriber's initial batch until [`publish_to`](Self::publish_to), if it
-    /// expects a snapshot or a `gap` frame.
-    pub fn begin_catch_up(&self, subscription: SubscriptionId, gap: Option<Gap>) {
-        if let Some(Subscriber { frames, .. }) = self.subscribers.get(&subscription)
-            && (gap.is_some() || frames.is_lossless())
-        {
-            frames.begin_catch_up();
-        }
-    }
-
-    /// Sends frames to a single subscriber and completes its catch-up. They reuse the latest
-    /// sequence number.
-    pub fn publish_to(
-        &self,
-        subscription: SubscriptionId,
-        system_version: SystemVersion,
-        bodies: Vec<FrameBody>,
-    ) {
-        let Some(subscriber) = self.subscribers.get(&subscription) else { return };
-        let frame = |body| {
-            Arc::new(Frame {
-                session_id: self.session,
-                sequence: self.sequence,
-                timestamp: self.environment.clock.wall(),
-                system_version,
-                body,
-            })
-        };
-        let frames: Vec<_> = bodies.into_iter().map(frame).collect();
-        subscriber.send_private(&frames, &self.environment);
-        subscriber.frames.finish_catch_up(self.environment.node);
     }
 }
 
 impl Subscriber {
-    /// Sends frames that are not shared with other subscribers.
-    fn send_private(&self, frames: &[Arc<Frame>], environment: &Environment) {
-        let full: Vec<_> = PublishedFrames::batches(frames).collect();
-        match self.include_solution {
-            true => self.send(&full, environment),
-            false => self.send(&without_solutions(&full), environment),
-        }
-    }
-
     fn send(&self, batch: &[Arc<PublishedFrames>], environment: &Environment) {
         for published in batch {
             if environment.has_seeded_bug(SeededBug::StarvesSlowSubscribers) {
@@ -285,21 +232,19 @@ fn is_end(frame: &Arc<Frame>) -> bool {
     matches!(frame.body, FrameBody::End(_))
 }
 
-fn is_solution(frame: &Frame) -> bool {
-    matches!(frame.body, FrameBody::Solution(_))
-}
-
-/// Returns `batch` without its `solution` frames.
-fn without_solutions(batch: &[Arc<PublishedFrames>]) -> Vec<Arc<PublishedFrames>> {
-    let strip_solution = |published: &Arc<PublishedFrames>| {
-        if !published.has_solution() {
-            return vec![Arc::clone(published)];
+/// Returns `batch` as a subscriber with `follow` receives it. Unchanged groups stay shared.
+fn select(batch: &[Arc<PublishedFrames>], follow: &Follow) -> Vec<Arc<PublishedFrames>> {
+    if *follow == Follow::All {
+        return batch.to_vec();
+    }
+    let select_group = |published: &Arc<PublishedFrames>| {
+        let frames: Vec<_> = published.frames().iter().filter_map(|it| follow.select(it)).collect();
+        match frames.iter().map(Arc::as_ptr).eq(published.frames().iter().map(Arc::as_ptr)) {
+            true => vec![Arc::clone(published)],
+            false => PublishedFrames::batches(&frames).collect(),
         }
-        let mut frames = published.frames().to_vec();
-        frames.retain(|frame| !is_solution(frame));
-        PublishedFrames::batches(&frames).collect()
     };
-    batch.iter().flat_map(strip_solution).collect()
+    batch.iter().flat_map(select_group).collect()
 }
 
 fn retain_frame(retained: &mut Vec<Arc<Frame>>, frame: Arc<Frame>) {
@@ -322,8 +267,8 @@ fn is_transient(body: &FrameBody) -> bool {
     )
 }
 
-/// Returns whether a frame must be stored for subscribers that join late, as setups, solutions and
-/// errors are, but progress updates and heartbeats are not.
+/// Returns whether a frame must be stored for subscribers that join late, as setups and errors are.
+/// `LatestState` has the progress frames and the solution.
 fn is_retained(body: &FrameBody) -> bool {
     match body {
         FrameBody::SessionOpened(_)
@@ -332,10 +277,10 @@ fn is_retained(body: &FrameBody) -> bool {
         | FrameBody::Correction(_)
         | FrameBody::Restored(_)
         | FrameBody::Durability(_)
-        | FrameBody::Solution(_)
         | FrameBody::Error { .. }
         | FrameBody::End(_) => true,
-        FrameBody::Snapshot(_)
+        FrameBody::Solution(_)
+        | FrameBody::Snapshot(_)
         | FrameBody::Gap(_)
         | FrameBody::IterationUpdate(_)
         | FrameBody::CostsAccepted(_)

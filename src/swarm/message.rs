@@ -18,8 +18,9 @@ use crate::policy::admission::FreeCapacity;
 use crate::policy::residuals::ResidualHistory;
 use crate::protocol::certificate::ValidatorSignature;
 use crate::protocol::certification::{CertificateRequest, Certification};
+use crate::protocol::follow::Follow;
 use crate::protocol::frame::Frame;
-use crate::protocol::status::SessionStatus;
+use crate::protocol::status::{ListPosition, SessionStatus};
 use crate::protocol::warning::Warning;
 use crate::session::messages::{Challenge, ReadResult, UpdateVerdicts, Verification};
 use crate::session::query::{EntriesQuery, EntriesResult, SessionPicture};
@@ -94,20 +95,23 @@ pub enum Operation {
     TakeOver(SessionId),
     /// Checks whether the node has the session, without consulting the store.
     Find(SessionId),
-    /// Lists the node's sessions, up to the given limit.
-    List(usize),
+    /// Lists the first `limit` of the node's sessions that follow the position `after`.
+    List {
+        after: Option<ListPosition>,
+        limit: usize,
+    },
     GetCapacity,
     /// Requests a signature that proves the node is a validator, if it is one.
     Identify,
     Validator(SessionId, ValidatorRequest),
 }
 
-/// A request for a session's stream of frames: which session, whether to include the solution `x`,
-/// and the frame at which to resume.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// A request for a session's stream of frames: which session, which part of `x`, and the frame
+/// at which to resume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     pub session: SessionId,
-    pub include_solution: bool,
+    pub follow: Follow,
     /// Sequence number from which a reconnecting subscriber resumes.
     pub from: Option<FrameSequence>,
 }
@@ -174,7 +178,7 @@ impl Operation {
             | Self::Open { .. }
             | Self::TakeOver(_)
             | Self::Find(_)
-            | Self::List(_)
+            | Self::List { .. }
             | Self::GetCapacity => 1,
             Self::Identify | Self::Validator(..) => 2,
         }
@@ -184,7 +188,9 @@ impl Operation {
         let is_short = match self {
             Self::Query(_, query) => query.is_short(),
             Self::TakeOver(_) | Self::Find(_) | Self::GetCapacity | Self::Identify => true,
-            Self::Subscribe(_) | Self::Open { .. } | Self::List(_) | Self::Validator(..) => false,
+            Self::Subscribe(_) | Self::Open { .. } | Self::List { .. } | Self::Validator(..) => {
+                false
+            }
         };
         if is_short { TrafficClass::Short } else { TrafficClass::Long }
     }

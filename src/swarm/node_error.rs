@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::SessionId;
 use crate::policy::access::Permission;
 use crate::policy::epochs::VersionError;
+use crate::policy::names::NameError;
 use crate::runtime::feed_log::FeedError;
 use crate::runtime::storage::{NodeAddress, StorageError};
 use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
@@ -86,6 +87,12 @@ impl NodeError {
 impl From<VersionError> for NodeError {
     fn from(error: VersionError) -> Self {
         SessionError::Version(error).into()
+    }
+}
+
+impl From<NameError> for NodeError {
+    fn from(error: NameError) -> Self {
+        SessionError::Name(error).into()
     }
 }
 

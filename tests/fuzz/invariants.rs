@@ -121,7 +121,7 @@ const MAX_LINE_BYTES: usize = 512;
 /// Parses `bytes` both as a cost update body and as an NDJSON stream of updates. Returns `true` if
 /// any update is accepted.
 pub fn costs(bytes: &[u8]) -> bool {
-    let session = Some(SessionId::from_random_bits(1));
+    let session = Some(SessionId::from_random_bits(1).into());
     let mut any_accepted = false;
     match read_body(bytes, session) {
         Ok(CostBody::One(update)) => {

@@ -10,6 +10,7 @@ use weir::ids::{FrameSequence, NodeId, SessionId, SystemVersion, UpdateKey, Upda
 use weir::node::{NewSession, Node, NodeError};
 use weir::policy::admission::Overload;
 use weir::policy::durability::Durability;
+use weir::protocol::follow::Follow;
 use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::status::SessionState;
 use weir::protocol::stream_options::StreamOptions;
@@ -170,7 +171,7 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     let evicted = node.status(session).await.unwrap();
     assert_eq!((evicted.unknowns, evicted.end_reason), (1_000, None));
     let listed = node.list(10).await.unwrap().sessions;
-    assert!(listed.iter().any(|status| status.session_id == session));
+    assert!(listed.iter().any(|status| status.internal_id == session));
 
     // Concurrent requests restore the session once, with its state and its idempotency keys.
     let retries =
@@ -198,9 +199,10 @@ async fn subscriber_resumes_evicted_session_without_gap() {
     force_eviction(&node, session).await;
     let last = node.status(session).await.unwrap().sequence;
     let socket = ClientSocket::default();
-    let mut frames =
-        poll_until(async || node.subscribe(session, true, Some(last.next()), &socket).await.ok())
-            .await;
+    let mut frames = poll_until(async || {
+        node.subscribe(session, Follow::All, Some(last.next()), &socket).await.ok()
+    })
+    .await;
     // The catch-up frames for a new subscriber precede any new frame.
     node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
     let kinds = kinds_until(&mut frames, "costs_accepted").await;
@@ -216,7 +218,7 @@ async fn subscriber_resumes_evicted_session_without_gap() {
     // Resuming from a frame that is no longer in the history yields a `gap` frame.
     let socket = ClientSocket::default();
     let mut frames = poll_until(async || {
-        node.subscribe(session, true, Some(FrameSequence(1)), &socket).await.ok()
+        node.subscribe(session, Follow::All, Some(FrameSequence(1)), &socket).await.ok()
     })
     .await;
     kinds_until(&mut frames, "gap").await;
@@ -375,7 +377,7 @@ async fn stream_limit_covers_opens_and_subscriptions() {
     let node = Node::launch(&config, NodeId::default());
     let session = open_and_wait(&node, live_session(system(50, 1))).await;
     let socket = ClientSocket::default();
-    let subscribe = async || node.subscribe(session, false, None, &socket).await;
+    let subscribe = async || node.subscribe(session, Follow::Progress, None, &socket).await;
     let first = subscribe().await.unwrap();
     let _second = subscribe().await.unwrap();
     let full = NodeError::Rejected(OpenError::Overloaded(Overload::Streams { limit: 2 }));

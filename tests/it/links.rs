@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use weir::ids::{PublicKey, SessionId};
 use weir::policy::access::Caller;
+use weir::protocol::follow::Follow;
 use weir::runtime::links::tls::TlsLinks;
 use weir::runtime::links::{ByteStream, Links};
 use weir::runtime::storage::Storage;
@@ -228,7 +229,7 @@ async fn stream_sends_one_batch_per_credit() {
     let (session, mut link) = (open(&fixture.node, 2), fixture.link().await);
     link.send_request(
         1,
-        Operation::Subscribe(Subscription { session, include_solution: true, from: None }),
+        Operation::Subscribe(Subscription { session, follow: Follow::All, from: None }),
     )
     .await;
     assert_eq!(link.reply().await, Some((1, Ok(Response::Session(session)))));

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use weir::ids::{NodeId, SessionId};
 use weir::node::{NewSession, Node, NodeError, OpenedSession};
 use weir::policy::publish_interval::UpdateEvery;
+use weir::protocol::follow::Follow;
 use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::clock::Clock;
@@ -164,7 +165,8 @@ async fn late_subscriber_receives_catch_up_frames() {
     while node.status(session).await.unwrap().end_reason.is_none() {
         actix_web::rt::task::yield_now().await;
     }
-    let frames = node.subscribe(session, false, None, &ClientSocket::default()).await.unwrap();
+    let frames =
+        node.subscribe(session, Follow::Progress, None, &ClientSocket::default()).await.unwrap();
     let frames = read_to_end(OpenedSession { session, frames: Some(frames) }).await;
     let kinds: Vec<&str> = frames.iter().map(|frame| frame.body.type_name()).collect();
     assert_eq!(
@@ -179,7 +181,8 @@ async fn late_subscriber_receives_catch_up_frames() {
         ]
     );
     let unknown = SessionId::from_random_bits(1);
-    let error = node.subscribe(unknown, true, None, &ClientSocket::default()).await.unwrap_err();
+    let error =
+        node.subscribe(unknown, Follow::All, None, &ClientSocket::default()).await.unwrap_err();
     assert_eq!(error, NodeError::UnknownSession(unknown));
 }
 

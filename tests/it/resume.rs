@@ -5,6 +5,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use weir::ids::{FrameSequence, NodeId, SessionId};
 use weir::node::{NewSession, Node};
+use weir::protocol::follow::Follow;
 use weir::protocol::frame::{FrameBody, Gap};
 use weir::protocol::status::SessionState;
 use weir::protocol::stream_options::StreamOptions;
@@ -77,7 +78,8 @@ impl ResumingClient {
     async fn subscribe(&mut self, node: &Node, session: SessionId, include_solution: bool) {
         let socket = ClientSocket::default();
         let from = Some(self.next);
-        let frames = node.subscribe(session, include_solution, from, &socket).await.unwrap();
+        let follow = Follow::from_options(None, include_solution);
+        let frames = node.subscribe(session, follow, from, &socket).await.unwrap();
         self.frames = Some(frames);
     }
 

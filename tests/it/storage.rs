@@ -206,8 +206,18 @@ fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>
     let record: Vec<u8> = (0..chunk_bytes / 2 * 3).map(|offset| (offset / 7) as u8).collect();
     let mut storage = open();
     assert_eq!(storage.sessions().unwrap(), []);
-    let large = StorageWrite::Checkpoint { session: first, epoch: 0, record: record.clone() };
-    let small = StorageWrite::Checkpoint { session: second, epoch: 0, record: vec![9] };
+    let large = StorageWrite::Checkpoint {
+        session: first,
+        epoch: 0,
+        is_persistent: false,
+        record: record.clone(),
+    };
+    let small = StorageWrite::Checkpoint {
+        session: second,
+        epoch: 0,
+        is_persistent: false,
+        record: vec![9],
+    };
     storage.commit(&[large, small, update_write(first, 2), update_write(first, 300)]).unwrap();
     storage.commit(&[update_write(second, 1), StorageWrite::Delete(second)]).unwrap();
     drop(storage);
@@ -222,7 +232,12 @@ fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>
         assert_eq!(storage.acquire(second, true).unwrap(), AcquireOutcome::Missing);
     }
     let mut storage = open();
-    let checkpoint = StorageWrite::Checkpoint { session: first, epoch: 2, record: vec![5; 4] };
+    let checkpoint = StorageWrite::Checkpoint {
+        session: first,
+        epoch: 2,
+        is_persistent: false,
+        record: vec![5; 4],
+    };
     storage.commit(&[checkpoint]).unwrap();
     let stored = storage.acquire(first, false).unwrap().acquired().unwrap();
     let expected =
@@ -277,6 +292,7 @@ fn corruption_is_detected_and_affects_only_one_session() {
     let sessions = [damaged, other].map(|session| StorageWrite::Checkpoint {
         session,
         epoch: 0,
+        is_persistent: false,
         record: record(session, 1),
     });
     storage.commit(&sessions).unwrap();
@@ -356,7 +372,7 @@ fn open_storage(redis: &Redis, port: u16, run: u64) -> RedisStorage {
 }
 
 fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
-    StorageWrite::Checkpoint { session, epoch, record: vec![9; 4] }
+    StorageWrite::Checkpoint { session, epoch, is_persistent: false, record: vec![9; 4] }
 }
 
 /// Commits `write` and returns the error for its session, if any.
@@ -382,7 +398,14 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
     let mut redis = Redis::start();
     let mut storage = open_storage(&redis, 1, 1);
     let session = SessionId::from_random_bits(1);
-    storage.commit(&[StorageWrite::Checkpoint { session, epoch: 0, record: vec![1] }]).unwrap();
+    storage
+        .commit(&[StorageWrite::Checkpoint {
+            session,
+            epoch: 0,
+            is_persistent: false,
+            record: vec![1],
+        }])
+        .unwrap();
     redis.kill();
     assert!(storage.commit(&[update_write(session, 1)]).is_err());
     redis.restart();

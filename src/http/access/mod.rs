@@ -32,9 +32,9 @@ use crate::http::access::authenticator::Identity;
 use crate::http::access::proxies::client_address;
 use crate::http::error::HttpProblem;
 use crate::http::state::AppState;
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{SessionId, SessionName, SystemVersion};
 use crate::node::{Node, NodeError};
-use crate::policy::access::Tenant;
+use crate::policy::access::{Permission, Tenant};
 use crate::policy::quota::{QuotaState, Subject};
 use crate::protocol::frame::{End, EndReason};
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -127,6 +127,16 @@ impl Access {
     /// 403 if the caller lacks the permission.
     pub fn authorize(&self) -> Result<(), NodeError> {
         self.rule.permission.map_or(Ok(()), |permission| self.node.require(permission))
+    }
+
+    /// Checks the endpoint's permission like [`authorize`](Self::authorize), and returns the
+    /// internal ID of the session that has `name`.
+    ///
+    /// # Errors
+    /// 403 if the caller lacks the permission, 404 if there is no such name, 503 if the store is
+    /// unavailable.
+    pub async fn authorize_session(&self, name: SessionName) -> Result<SessionId, NodeError> {
+        self.node.resolve(self.rule.permission.unwrap_or(Permission::Read), name).await
     }
 
     /// Makes reads and updates fail if system version `version` of their session has been lost (in

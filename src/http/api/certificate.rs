@@ -13,7 +13,7 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::{
-    DEFAULT_WAIT, at_least_param, parse_at_least, parse_session_id, parse_wait, query_pairs,
+    DEFAULT_WAIT, at_least_param, parse_at_least, parse_session_name, parse_wait, query_pairs,
 };
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::access::Permission;
@@ -57,9 +57,9 @@ async fn certificate(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let (session, query) = (parse_session_id(&path)?, parse_query(&request)?);
+    let (name, query) = (parse_session_name(&path)?, parse_query(&request)?);
     let access = access.at_least(at_least_param(&request)?);
-    access.authorize()?;
+    let session = access.authorize_session(name).await?;
     let mut outcome = certify(&access, session, query).await?;
     let mut certificate = outcome.certificate.take().ok_or_else(|| no_quorum_problem(&outcome))?;
     let x = certificate.x.take();

@@ -30,9 +30,9 @@ use crate::http::openapi::{Operation, Tag};
 use crate::http::request::body::{BodyEncoding, BodyKind, content_format};
 use crate::http::request::form::check_inflated_size;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::parse_session_id;
+use crate::http::request::params::parse_session_name;
 use crate::http::request::raw::max_json_items;
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{SessionName, SystemVersion};
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
 use crate::protocol::costs::{
@@ -42,6 +42,7 @@ use crate::protocol::costs::{
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{self, CostRequest};
 use crate::protocol::warning::Warning;
+use crate::session::messages::SessionError;
 
 /// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
 /// of `A` or `b` (40 to 48 bytes), plus its share of the parsed arrays (12 bytes).
@@ -136,7 +137,7 @@ async fn update_costs(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let params = parse_params(&request, Some(parse_session_id(&path)?))?;
+    let params = parse_params(&request, Some(parse_session_name(&path)?))?;
     handle_updates(request, payload, access, params).await
 }
 
@@ -224,7 +225,9 @@ async fn handle_npz(
 /// Checks that `session` accepts updates by sending it an empty batch, so that a stream can fail
 /// before it starts. Rejections are immediate, so a timeout (the session is in a long step) counts
 /// as success.
-async fn check_accepts_updates(access: &Access, session: SessionId) -> Result<(), Problem> {
+async fn check_accepts_updates(access: &Access, session: SessionName) -> Result<(), Problem> {
+    let session =
+        access.node.resolve(Permission::Change, session).await.map_err(SessionError::from)?;
     let probe = pin!(access.node.apply_updates(session, vec![]));
     let timeout = pin!(access.clock.sleep(PROBE_TIMEOUT));
     match select(probe, timeout).await {
@@ -273,7 +276,7 @@ async fn wait_until_settled(
     // Group by epoch: a solved version in a later epoch does not prove that an earlier update
     // survived.
     let key = |session, version: SystemVersion| (session, epoch_of(version.0));
-    let mut latest = BTreeMap::<(SessionId, u64), SystemVersion>::new();
+    let mut latest = BTreeMap::<(SessionName, u64), SystemVersion>::new();
     for (session, version) in outcomes.iter().filter_map(accepted) {
         let max_version = latest.entry(key(session, version)).or_insert(version);
         *max_version = version.max(*max_version);
@@ -281,7 +284,11 @@ async fn wait_until_settled(
     let settled = latest.into_iter().map(|(key @ (session, _), version)| async move {
         // If the session can no longer be read, its updates are reported as not settled.
         let node = access.node.at_least(Some(version));
-        let result = node.read_solved(session, version, wait, Some(&[])).await.ok();
+        let read = async {
+            let session = node.resolve(Permission::Read, session).await?;
+            node.read_solved(session, version, wait, Some(&[])).await
+        };
+        let result = read.await.ok();
         let result = result.filter(|result| result.state.is_some());
         (key, result.and_then(|result| result.status.settled_version))
     });

@@ -102,9 +102,10 @@ async fn query_session(
     query: SessionEntriesRequest,
 ) -> Result<Vec<u8>, HttpProblem> {
     let SessionEntriesRequest { session, selection } = query;
+    let internal_id = access.node.resolve(Permission::Read, session).await?;
     let options = selection.options;
     let query = EntriesQuery { entries: selection.entries.clone(), options };
-    let state = match access.node.entries(session, query).await {
+    let state = match access.node.entries(internal_id, query).await {
         Ok(state) => state,
         Err(QueryError::OutOfRange { unknowns }) => {
             selection.check(unknowns)?;

@@ -9,7 +9,7 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{at_least_param, parse_session_id};
+use crate::http::request::params::{at_least_param, parse_session_name};
 use crate::policy::access::Permission;
 use crate::protocol::picture::PictureResponse;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -41,11 +41,11 @@ async fn picture(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let session = parse_session_id(&path)?;
+    let name = parse_session_name(&path)?;
     let access = access.at_least(at_least_param(&request)?);
-    access.authorize()?;
+    let session = access.authorize_session(name).await?;
     let result = access.node.picture(session).await.map_err(Problem::from)?;
     let SessionPicture { system_version, unknowns, picture } = result;
-    let document = PictureResponse::new(session, system_version, unknowns, picture);
+    let document = PictureResponse::new(name, system_version, unknowns, picture);
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(document))
 }

@@ -15,14 +15,16 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::{
-    at_least_param, base_url, parse_session_id, parse_wait, query_pairs,
+    at_least_param, base_url, parse_session_name, parse_wait, query_pairs,
 };
-use crate::ids::SystemVersion;
-use crate::node::{NodeError, SessionList};
+use crate::ids::{SessionName, SystemVersion};
+use crate::node::{Creation, NodeError, SessionList};
 use crate::policy::access::Permission;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::status::{NodeOverview, ResidualHistoryResponse, SessionLink, SessionStatus};
+use crate::protocol::status::{
+    ListPosition, NodeOverview, ResidualHistoryResponse, SessionLink, SessionPage, SessionStatus,
+};
 use crate::protocol::timestamp::Timestamp;
 
 /// Default lifetime of a signed link, in seconds.
@@ -31,6 +33,7 @@ const MAX_LINK_TTL_S: u64 = 30 * 86_400;
 
 /// Maximum number of sessions in one listing.
 const MAX_LISTED_SESSIONS: usize = 1_000;
+const DEFAULT_PAGE_SIZE: usize = 100;
 
 pub const CREATE_SESSION: Endpoint = Endpoint {
     method: Method::POST,
@@ -43,13 +46,16 @@ pub const CREATE_SESSION: Endpoint = Endpoint {
             .description(
                 "Starts a solve in the background and returns the session's URL in `Location`. \
                  The session runs to completion with or without subscribers. With the `live` \
-                 option, it stays open and accepts updates.",
+                 option, it stays open and accepts updates. With a `session_id`, the request is \
+                 safe to retry.",
             )
             .json::<SessionStatus>(
                 201,
                 "The new session. With `Accept: text/plain`, only its URL, for shell scripts",
             )
             .typed_content::<String>(201, "text/plain")
+            .json::<SessionStatus>(200, "The session that an equal request has already created")
+            .typed_content::<String>(200, "text/plain")
             .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
     },
 };
@@ -70,16 +76,20 @@ async fn create(
     access.authorize()?;
     let prepared = access.decoder.read_session(&request, payload, &pairs).await?;
     access.revalidate().await?;
-    let session = open_session(&access, prepared, None).await?.session;
+    let (opened, creation) = open_session(&access, prepared, None).await?;
+    let session = opened.session;
     let mut status = access.node.status(session).await?;
     if let Some(wait) = wait {
-        // The session has been created, so respond with 201 even if the wait fails.
+        // The session has been created, so the request succeeds even if the wait fails.
         let result =
             access.node.read_solved(session, SystemVersion::default(), wait, Some(&[])).await;
         status = result.map_or(status, |result| result.status);
     }
-    let location = format!("/api/v1/sessions/{session}");
-    let mut created = HttpResponse::Created();
+    let location = format!("/api/v1/sessions/{}", status.session_id);
+    let mut created = match creation {
+        Creation::New => HttpResponse::Created(),
+        Creation::Existing => HttpResponse::Ok(),
+    };
     created
         .insert_header((LOCATION, location.clone()))
         .insert_header(("cache-control", "no-store"));
@@ -124,8 +134,7 @@ async fn status(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let access = access.at_least(at_least_param(&request)?);
-    let session = parse_session_id(&path)?;
-    access.authorize()?;
+    let session = access.authorize_session(parse_session_name(&path)?).await?;
     let status = access.node.status(session).await?;
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
 }
@@ -153,8 +162,7 @@ async fn residuals(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let access = access.at_least(at_least_param(&request)?);
-    let session = parse_session_id(&path)?;
-    access.authorize()?;
+    let session = access.authorize_session(parse_session_name(&path)?).await?;
     let history = access.node.residuals(session).await?;
     let body = ResidualHistoryResponse::from(&history);
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(body))
@@ -175,9 +183,9 @@ pub const DELETE_SESSION: Endpoint = Endpoint {
 };
 
 async fn delete(path: Path<String>, access: Access) -> Result<HttpResponse, HttpProblem> {
-    let session = parse_session_id(&path)?;
+    let name = parse_session_name(&path)?;
     access.authorize()?;
-    access.node.delete(session).await?;
+    access.node.delete_named(name).await?;
     Ok(HttpResponse::NoContent().finish())
 }
 
@@ -229,8 +237,7 @@ async fn link(
     if !errors.is_empty() {
         return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
     }
-    let session = parse_session_id(&path)?;
-    access.authorize()?;
+    let session = access.authorize_session(parse_session_name(&path)?).await?;
     let status = access.node.status(session).await?;
     let link = access.create_link(session, &status.tenant, Duration::from_secs(expires_in_s));
     let expires_at = link.as_ref().map(|(_, expires_s)| Timestamp {
@@ -244,6 +251,66 @@ async fn link(
     Ok(HttpResponse::Created().insert_header(("cache-control", "no-store")).json(created))
 }
 
+pub const LIST_SESSIONS: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/sessions",
+    access: AccessRule::requires(Permission::Read),
+    handler: |route| route.to(list),
+    operation: |operation| {
+        operation
+            .named("listSessions", Tag::Sessions, "List sessions")
+            .description(
+                "Returns one page of the tenant's sessions on all nodes, ordered by `session_id`, \
+                 with the last activity of each.",
+            )
+            .query(
+                "limit",
+                &format!("Maximum number of sessions in the page (default: {DEFAULT_PAGE_SIZE})."),
+                json!({ "type": "integer", "minimum": 1, "maximum": MAX_LISTED_SESSIONS }),
+            )
+            .query(
+                "after",
+                "The value of `next` in the previous page.",
+                json!({ "type": "string" }),
+            )
+            .json::<SessionPage>(200, "A page of sessions")
+            .problems(&[ProblemKind::NotAcceptable, ProblemKind::InvalidQuery])
+    },
+};
+
+async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
+    negotiate(&request, &["application/json"])?;
+    let (mut errors, mut after, mut limit) = (FieldErrors::default(), None, DEFAULT_PAGE_SIZE);
+    for (name, value) in query_pairs(&request) {
+        let invalid = |expected: &str| FieldError::invalid_parameter(&name, expected, &value);
+        match name.as_str() {
+            "after" => match parse_position(&value) {
+                Some(position) => after = Some(position),
+                None => errors.push(invalid("the value of `next` in the previous page")),
+            },
+            "limit" => match value.parse().ok().filter(|it| (1..=MAX_LISTED_SESSIONS).contains(it))
+            {
+                Some(value) => limit = value,
+                None => {
+                    errors.push(invalid(&format!("an integer from 1 to {MAX_LISTED_SESSIONS}")))
+                }
+            },
+            _ => errors.push(FieldError::unknown_parameter(&name, "`limit` or `after`")),
+        }
+    }
+    if !errors.is_empty() {
+        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
+    }
+    access.authorize()?;
+    let page = access.node.list_page(after, limit).await?;
+    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(page))
+}
+
+fn parse_position(text: &str) -> Option<ListPosition> {
+    let (name, internal_id) = text.split_once(':')?;
+    SessionName::new(name).zip(internal_id.parse().ok())
+}
+
 pub const GET_OVERVIEW: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/status",
@@ -251,8 +318,8 @@ pub const GET_OVERVIEW: Endpoint = Endpoint {
     handler: |route| route.to(overview),
     operation: |operation| {
         operation
-            .named("getOverview", Tag::Sessions, "List sessions")
-            .description("Returns the server's status and up to 1,000 sessions, oldest first.")
+            .named("getOverview", Tag::Sessions, "Get an overview")
+            .description("Returns the server's status and up to 1,000 sessions, ordered by name.")
             .json::<NodeOverview>(200, "The server's status and its sessions")
             .problems(&[ProblemKind::NotAcceptable])
     },

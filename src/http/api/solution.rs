@@ -20,14 +20,16 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::{DEFAULT_WAIT, parse_at_least, parse_wait};
-use crate::http::request::params::{parse_session_id, query_pairs};
+use crate::http::request::params::{parse_session_name, query_pairs};
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
+use crate::protocol::frame::EndReason;
 use crate::protocol::json::{FieldError, FieldErrors, JsonObject, to_vec, write_f64};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::{Residual, SolutionResponse};
+use crate::protocol::status::SessionStatus;
 use crate::session::messages::ReadResult;
 
 /// Number of entries of `x` per chunk of a streamed solution response: 64 KiB in binary, about 150
@@ -106,9 +108,9 @@ async fn solution(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", "application/octet-stream"])?;
-    let session = parse_session_id(&path)?;
+    let name = parse_session_name(&path)?;
     let SolutionParams { indices, wait, at_least, settled } = parse_query(&request)?;
-    access.authorize()?;
+    let session = access.authorize_session(name).await?;
     let (node, selected) = (access.node.at_least(at_least), indices.as_deref());
     let (result, is_settled) = match (wait, at_least) {
         (None, _) => with_settled_flag(node.read(session, None, selected).await?, None),
@@ -118,6 +120,7 @@ async fn solution(
         (Some(wait), _) => read_current(&access, session, at_least, wait, selected).await?,
     };
     access.revalidate().await?;
+    check_not_expired(&result.status)?;
     let x = result.state.as_ref().map(|state| Arc::clone(&state.x));
     check_indices(indices.as_deref().unwrap_or_default(), result.status.unknowns)?;
     let response = response_with_headers(&result, is_settled);
@@ -125,6 +128,20 @@ async fn solution(
         return Ok(binary_response(response, x));
     }
     Ok(json_with_x(response, &document(&result, is_settled, indices), x))
+}
+
+/// Fails for a live session that has reached the end of its lifetime. Its last `x` no longer follows
+/// the system, and a client that polls must not mistake it for a current one.
+fn check_not_expired(status: &SessionStatus) -> Result<(), Problem> {
+    use EndReason::{Expired, Idle, SubscriberDisconnected, TimeBudget};
+    match status.end_reason {
+        Some(reason @ (Expired | Idle | SubscriberDisconnected | TimeBudget)) if status.live => {
+            let detail =
+                format!("session `{}` has ended: {}", status.session_id, reason.description());
+            Err(Problem::new(ProblemKind::SessionEnded, detail))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Waits at most `wait` for a solution that includes every update acknowledged so far, including

@@ -8,7 +8,8 @@ use weir_solver::{Accuracy, ErrorBound, MethodName, PreconditionerName};
 
 use crate::http::api::solution::json_with_x;
 use crate::http::error::HttpProblem;
-use crate::ids::SessionId;
+use crate::ids::SessionName;
+use crate::protocol::follow::Follow;
 use crate::protocol::frame::{End, EndReason, FrameBody, Solution};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::SolveResponse;
@@ -30,10 +31,24 @@ struct SolveSummary {
 /// Turns off the options that keep a session live, with a warning, because the response describes a
 /// single solve.
 pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
+    // The document has all of `x` or none of it.
+    if prepared
+        .stream
+        .follow
+        .take()
+        .is_some_and(|it| matches!(it, Follow::Entries(_) | Follow::Progress))
+    {
+        prepared.warnings.push(Warning {
+            pointer: "/options/follow".to_owned(),
+            detail: "ignored with `Accept: application/json`, which sends no frames".to_owned(),
+        });
+    }
     if std::mem::take(&mut prepared.stream.live) {
         let follows_feeds = !std::mem::take(&mut prepared.stream.feeds).is_empty();
+        let is_persistent = std::mem::take(&mut prepared.stream.persistent);
         let option = match std::mem::take(&mut prepared.stream.swarm_enabled) {
             true => "swarm_enabled",
+            false if is_persistent => "persistent",
             false if follows_feeds => "feeds",
             false => "live",
         };
@@ -53,7 +68,7 @@ pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
 /// # Errors
 /// 500 if the stream closes without an `end` frame.
 pub async fn respond(
-    session: SessionId,
+    session: SessionName,
     mut frames: FrameReceiver,
 ) -> Result<HttpResponse, HttpProblem> {
     let mut summary = SolveSummary::default();
@@ -100,7 +115,7 @@ impl SolveSummary {
     }
 
     /// Builds the JSON response document without `x`, which `json_with_x` appends.
-    fn to_document<'a>(&'a self, session_id: SessionId, end: &'a End) -> SolveResponse<'a> {
+    fn to_document<'a>(&'a self, session_id: SessionName, end: &'a End) -> SolveResponse<'a> {
         let (method, preconditioner) = self.method.unzip();
         let accuracy = self.solution.as_ref().and_then(|solution| solution.accuracy.clone());
         let limit_hint = limit_hint(end.reason).filter(|_| self.hint.is_none());

@@ -18,7 +18,7 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::query_pairs;
-use crate::node::{NewSession, OpenedSession};
+use crate::node::{Creation, NewSession, OpenedSession};
 use crate::policy::access::Permission;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{Options, SolveRequest, SystemUpload};
@@ -37,7 +37,8 @@ pub const SOLVE: Endpoint = Endpoint {
             .named("solve", Tag::Solving, "Solve a system and stream the result")
             .description(
                 "Streams the frames of the solve: the matrix analysis, the convergence history \
-                 and `x`. The session ends with the stream, unless `linger_ms` is set. With \
+                 and `x`. The session ends with the stream, unless `linger_ms` is set or it is \
+                 a named live session. With \
                  `Accept: application/json`, the response is a single document, sent when the \
                  solve ends, whether or not it converged.",
             )
@@ -60,7 +61,7 @@ pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
         .typed_body::<SystemUpload>("multipart/form-data")
         .body_example("multipart/form-data", parts)
         .problems(&[InvalidQuery, InvalidSystem, UnsuitableMethod, TooManySessions])
-        .problems(&[InsufficientMemory, TooManyFeeds])
+        .problems(&[InsufficientMemory, TooManyFeeds, SessionExists, TooManyPersistentSessions])
 }
 
 async fn solve_stream(
@@ -79,9 +80,10 @@ async fn solve_stream(
     let prepared = access.decoder.read_session(&request, payload, &query_pairs(&request)).await?;
     access.revalidate().await?;
     let prepared = if format.is_some() { prepared } else { disable_live(prepared) };
-    let flush_interval = prepared.stream.flush_interval;
-    let OpenedSession { session, frames } =
+    let (name, flush_interval) = (prepared.stream.name, prepared.stream.flush_interval);
+    let (OpenedSession { session, frames }, _) =
         open_session(&access, prepared, Some(ClientSocket::default())).await?;
+    let name = name.unwrap_or_else(|| session.into());
     let frames = frames.ok_or_else(|| {
         Problem::new(
             ProblemKind::Internal,
@@ -89,13 +91,13 @@ async fn solve_stream(
         )
     })?;
     let Some(format) = format else {
-        let pending_response = pin!(solve_document::respond(session, frames));
+        let pending_response = pin!(solve_document::respond(name, frames));
         return match select(pending_response, pin!(access.clone().revoked())).await {
             Either::Left((response, _)) => response,
             Either::Right((problem, _)) => Err(problem.into()),
         };
     };
-    let subscription = FrameSubscription { session, frames, format, flush_interval, permit };
+    let subscription = FrameSubscription { session, name, frames, format, flush_interval, permit };
     Ok(stream_response(&request, subscription, &access))
 }
 
@@ -105,7 +107,7 @@ pub async fn open_session(
     access: &Access,
     prepared: PreparedSession,
     subscriber: Option<ClientSocket>,
-) -> Result<OpenedSession, HttpProblem> {
+) -> Result<(OpenedSession, Creation), HttpProblem> {
     let PreparedSession { solver, stream, warnings } = prepared;
-    Ok(access.node.open(NewSession { solver, stream, warnings, subscriber }).await?)
+    Ok(access.node.create(NewSession { solver, stream, warnings, subscriber }).await?)
 }

@@ -22,7 +22,7 @@ use crate::http::transport::chunk_source::{
 use crate::http::transport::connection::{Connection, StreamGuard};
 use crate::http::transport::flush::FlushTimer;
 use crate::http::transport::socket_writer::Framing;
-use crate::ids::{FrameSequence, SessionId, SystemVersion};
+use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use crate::protocol::frame::{End, Frame, FrameBody};
 use crate::protocol::frame_encoder::{FrameEncoder, shared_text};
 use crate::protocol::published_frames::PublishedFrames;
@@ -56,12 +56,15 @@ struct FrameChunks {
     permit: Option<StreamPermit>,
     clock: Clock,
     session: SessionId,
+    name: SessionName,
     _stream_guard: Option<StreamGuard>,
 }
 
 /// A subscription to a session's frames, with its output settings.
 pub struct FrameSubscription {
     pub session: SessionId,
+    /// The name by which the client addressed the session.
+    pub name: SessionName,
     pub frames: FrameReceiver,
     pub format: StreamFormat,
     pub flush_interval: Option<Duration>,
@@ -76,7 +79,7 @@ pub fn stream_response(
 ) -> HttpResponse {
     let gzip = GzipEncoder::negotiate(request);
     let coding = gzip.as_ref().map(|_| GzipEncoder::CONTENT_CODING);
-    let FrameSubscription { session, frames, format, flush_interval, permit } = subscription;
+    let FrameSubscription { session, name, frames, format, flush_interval, permit } = subscription;
     let (content_type, start) = match format {
         StreamFormat::Sse => ("text/event-stream", sse::STREAM_START),
         StreamFormat::Ndjson | StreamFormat::Messages => ("application/x-ndjson", &[][..]),
@@ -102,6 +105,7 @@ pub fn stream_response(
         permit,
         clock: access.clock.clone(),
         session,
+        name,
     };
     let body = AbortableBody::new(source, socket, request, Framing::Chunked);
     let mut response = HttpResponse::Ok();
@@ -113,7 +117,7 @@ pub fn stream_response(
         .insert_header(("cache-control", "no-store, no-transform"))
         .insert_header(("x-accel-buffering", "no"))
         .insert_header(("vary", "Accept, Accept-Encoding"))
-        .insert_header(("weir-session-id", session.to_string()))
+        .insert_header(("weir-session-id", name.to_string()))
         .streaming(body)
 }
 
@@ -210,7 +214,8 @@ impl FrameChunks {
         let (sequence, system_version) = self.last_position;
         let (session_id, timestamp) = (self.session, self.clock.wall());
         let body = FrameBody::End(end);
-        let frame = Frame { session_id, sequence, timestamp, system_version, body };
+        let frame =
+            Frame { session_id, name: Some(self.name), sequence, timestamp, system_version, body };
         FrameEncoder::new(Arc::new(frame), self.format).append(&mut self.buffer, CHUNK_BYTES);
         self.queue.clear();
         self.large_frames.clear();

@@ -13,9 +13,10 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
 use crate::http::request::negotiation::stream_format;
-use crate::http::request::params::{at_least_param, parse_session_id, query_pairs};
-use crate::ids::{FrameSequence, SessionId};
+use crate::http::request::params::{at_least_param, parse_session_name, query_pairs};
+use crate::ids::{FrameSequence, SessionId, SessionName};
 use crate::policy::access::Permission;
+use crate::protocol::follow::Follow;
 use crate::protocol::frame::{EndReason, Frame};
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::options::RequestOptions;
@@ -28,7 +29,7 @@ use crate::stream::frame_channel::ClientSocket;
 
 /// Names of the stream options that each subscriber to a session sets in its own query string. All
 /// other options are fixed when the session is opened.
-const SUBSCRIBER_OPTIONS: [&str; 2] = ["include_solution", "flush_interval_ms"];
+const SUBSCRIBER_OPTIONS: [&str; 3] = ["follow", "include_solution", "flush_interval_ms"];
 
 pub const SUBSCRIBE: Endpoint = Endpoint {
     method: Method::GET,
@@ -45,7 +46,7 @@ pub const SUBSCRIBE: Endpoint = Endpoint {
         describe_frames(operation)
             .named("subscribe", Tag::Sessions, "Subscribe to a session")
             .description(
-                "Streams the events so far, then all new frames. With `Last-Event-ID` or \
+                "Streams the events so far and the current `x`, then all new frames. With `Last-Event-ID` or \
                  `from_sequence`, the stream resumes with the missed frames, or with a `snapshot` \
                  and a `gap` if they are no longer available.",
             )
@@ -54,7 +55,7 @@ pub const SUBSCRIBE: Endpoint = Endpoint {
             .query_fields::<Options>(|name| SUBSCRIBER_OPTIONS.contains(&name))
             .parameter(last_event_id)
             .response(204, "The session has ended, and no frame was missed")
-            .problems(&[InvalidQuery, UnknownSession, NotAcceptable, TooManyStreams])
+            .problems(&[InvalidQuery, InvalidRequest, UnknownSession, NotAcceptable, TooManyStreams])
             .problems(&[TooManySessions, InsufficientMemory, SolutionNotReady])
     },
 };
@@ -76,10 +77,10 @@ async fn subscribe(
     path: Path<String>,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let (format, session) = (stream_format(&request)?, parse_session_id(&path)?);
+    let (format, name) = (stream_format(&request)?, parse_session_name(&path)?);
     let is_sse_reconnect =
-        format == StreamFormat::Sse && last_event_id(&request, session).is_some();
-    match open_stream(request, session, format, access).await {
+        format == StreamFormat::Sse && request.headers().contains_key("last-event-id");
+    match open_stream(request, name, format, access).await {
         Err(problem)
             if is_sse_reconnect
                 && problem.0.retry_after.is_some()
@@ -88,6 +89,7 @@ async fn subscribe(
                     ProblemKind::Draining
                         | ProblemKind::OwnerUnreachable
                         | ProblemKind::LeaseExpired
+                        | ProblemKind::StoreUnavailable
                         | ProblemKind::InsufficientMemory
                         | ProblemKind::TooManySessions
                 ) =>
@@ -109,16 +111,16 @@ fn empty_event_stream() -> HttpResponse {
 
 async fn open_stream(
     request: HttpRequest,
-    session: SessionId,
+    name: SessionName,
     format: StreamFormat,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     let options = parse_options(&request)?;
     let access = access.at_least(at_least_param(&request)?);
+    let session = access.authorize_session(name).await?;
     // A browser reconnects with its original URL, so the header takes precedence.
     let from = last_event_id(&request, session).map(FrameSequence::next).or(options.from);
     if let Some(from) = from {
-        access.authorize()?;
         let status = access.node.status(session).await?;
         if status.state == SessionState::Ended && from > status.sequence {
             let is_draining = status.end_reason == Some(EndReason::Draining);
@@ -132,16 +134,15 @@ async fn open_stream(
         }
     }
     let (socket, permit) = (ClientSocket::default(), access.acquire_stream_permit()?);
-    access.authorize()?;
-    let frames = access.node.subscribe(session, options.include_solution, from, &socket).await?;
+    let frames = access.node.subscribe(session, options.follow, from, &socket).await?;
     let flush_interval = options.flush_interval;
-    let subscription = FrameSubscription { session, frames, format, flush_interval, permit };
+    let subscription = FrameSubscription { session, name, frames, format, flush_interval, permit };
     Ok(stream_response(&request, subscription, &access))
 }
 
 struct SubscribeOptions {
     from: Option<FrameSequence>,
-    include_solution: bool,
+    follow: Follow,
     flush_interval: Option<Duration>,
 }
 
@@ -162,7 +163,7 @@ fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem>
         if !SUBSCRIBER_OPTIONS.contains(&name.as_str()) {
             errors.push(FieldError::unknown_parameter(
                 name,
-                "`from_sequence`, `at_least`, `include_solution` or `flush_interval_ms`",
+                "`from_sequence`, `at_least`, `follow`, `include_solution` or `flush_interval_ms`",
             ));
         }
     }
@@ -171,11 +172,7 @@ fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem>
     }
     let stream =
         RequestOptions::from_query(pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())))?.stream;
-    Ok(SubscribeOptions {
-        from,
-        include_solution: stream.include_solution,
-        flush_interval: stream.flush_interval,
-    })
+    Ok(SubscribeOptions { from, follow: stream.follow(), flush_interval: stream.flush_interval })
 }
 
 /// Returns the sequence number in `Last-Event-ID`, if the header refers to `session`.

@@ -21,6 +21,7 @@ use crate::protocol::request;
 use crate::protocol::verification::{
     RowSelection, VerificationResult, VerifyRequest, VerifyResponse,
 };
+use crate::session::messages::SessionError;
 use crate::session::messages::{Challenge, QueryError};
 
 /// Upper bound on the decoded size of one JSON array item (a row index), in bytes. Excludes the
@@ -74,7 +75,8 @@ async fn verify(
 /// # Errors
 /// Fails if the session cannot be queried or certified, or if a row is out of range.
 pub async fn run_verification(access: &Access, query: VerifyRequest) -> Result<Vec<u8>, Problem> {
-    let VerifyRequest { session, selection, certificate, warnings } = query;
+    let VerifyRequest { session: name, selection, certificate, warnings } = query;
+    let session = access.node.resolve(Permission::Read, name).await.map_err(SessionError::from)?;
     // Certify first, because certification waits for a solved state.
     let certification = match certificate {
         Some(request) => {
@@ -97,7 +99,7 @@ pub async fn run_verification(access: &Access, query: VerifyRequest) -> Result<V
     let result = VerificationResult::from(verification);
     Ok(to_vec(&VerifyResponse {
         r#type: VerifyResponse::TYPE,
-        session_id: session,
+        session_id: name,
         timestamp: access.clock.wall(),
         system_version: result.checked_version,
         result,

@@ -86,7 +86,7 @@ impl<'c> Operation<'c> {
                 .problems(&[QuotaExceeded, IssuerUnavailable]);
         }
         let (name, description, schema) = match path.split(['{', '}']).nth(1) {
-            Some("id") => ("id", "The session ID.", json!({ "type": "string", "format": "uuid" })),
+            Some("id") => ("id", "The session's name or internal ID.", json!({ "type": "string" })),
             Some(name) => (name, "The name of the resource.", json!({ "type": "string" })),
             None => return operation,
         };

@@ -7,7 +7,7 @@ use actix_web::web::Query;
 
 use crate::http::error::HttpProblem;
 use crate::http::transport::connection::Connection;
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
@@ -65,15 +65,16 @@ pub fn base_url(request: &HttpRequest) -> String {
     format!("{scheme}://{}", info.host())
 }
 
-/// Parses the session ID in a URL path.
+/// Parses the name or internal ID of a session in a URL path.
 ///
 /// # Errors
-/// 404 if `path` is not a session ID.
-pub fn parse_session_id(path: &str) -> Result<SessionId, HttpProblem> {
-    path.parse().map_err(|_| {
-        let truncated: String = path.chars().take(60).collect();
-        Problem::new(ProblemKind::UnknownSession, format!("`{truncated}` is not a session ID; use the UUID returned when the session was created"))
-            .into()
+/// 404 if no session can have this name.
+pub fn parse_session_name(path: &str) -> Result<SessionName, HttpProblem> {
+    SessionName::new(path).ok_or_else(|| {
+        let (truncated, expected) =
+            (path.chars().take(80).collect::<String>(), SessionName::EXPECTED);
+        let detail = format!("`{truncated}` is not a session ID; expected {expected}");
+        Problem::new(ProblemKind::UnknownSession, detail).into()
     })
 }
 

@@ -35,7 +35,7 @@ use crate::http::transport::connection::Connection;
 use crate::http::websocket::inbound::{Incoming, MessageDecoder, TextMessage};
 use crate::http::websocket::outbound::{ControlFrames, Outgoing};
 use crate::http::websocket::subscriptions::Subscriptions;
-use crate::ids::SessionId;
+use crate::ids::{SessionId, SessionName};
 use crate::node::OpenedSession;
 use crate::policy::access::Permission;
 use crate::protocol::costs::{read_line, write_acknowledgement};
@@ -539,12 +539,13 @@ impl SocketContext {
             });
         }
         prepared.warnings = drop_envelope_warnings(prepared.warnings);
-        let subscriber = Some(self.socket.clone());
+        let (name, subscriber) = (prepared.stream.name, Some(self.socket.clone()));
         match solve_stream::open_session(&access, prepared, subscriber).await {
-            Ok(OpenedSession { session, frames: Some(frames) }) => {
-                self.start_subscription(&envelope, session, frames, &warnings).await
+            Ok((OpenedSession { session, frames: Some(frames) }, _)) => {
+                let name = name.unwrap_or_else(|| session.into());
+                self.start_subscription(&envelope, (name, session), frames, &warnings).await
             }
-            Ok(OpenedSession { frames: None, .. }) => Ok(()),
+            Ok((OpenedSession { frames: None, .. }, _)) => Ok(()),
             Err(HttpProblem(problem)) => self.reject(&envelope, *problem).await,
         }
     }
@@ -567,25 +568,20 @@ impl SocketContext {
     }
 
     async fn subscribe(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
-        let request = self.check_subscription_limit().and_then(|()| {
-            let request = SessionRequest::read(MessageKind::Subscribe, text)?;
-            match self.subscriptions.contains(request.session) {
-                true => Err(subscription_problem(
-                    "a session that this socket is not subscribed to",
-                    request.session,
-                )
-                .with_hint("to restart the subscription, unsubscribe first")),
-                false => Ok(request),
-            }
-        });
-        let SessionRequest { session, from_sequence, include_solution, warnings } = match request {
-            Ok(request) => request,
-            Err(problem) => return self.reject(&envelope, problem).await,
-        };
         let node = self.access().node.at_least(envelope.at_least);
-        match node.subscribe(session, include_solution, from_sequence, &self.socket).await {
-            Ok(frames) => self.start_subscription(&envelope, session, frames, &warnings).await,
-            Err(error) => self.reject(&envelope, *HttpProblem::from(error).0).await,
+        let subscribed = async {
+            self.check_subscription_limit()?;
+            let SessionRequest { session: name, from_sequence, follow, warnings } =
+                SessionRequest::read(MessageKind::Subscribe, text)?;
+            let session = node.resolve(Permission::Read, name).await?;
+            let frames = node.subscribe(session, follow, from_sequence, &self.socket).await?;
+            Ok(((name, session), frames, warnings))
+        };
+        match subscribed.await {
+            Ok((ids, frames, warnings)) => {
+                self.start_subscription(&envelope, ids, frames, &warnings).await
+            }
+            Err(HttpProblem(problem)) => self.reject(&envelope, *problem).await,
         }
     }
 
@@ -594,7 +590,7 @@ impl SocketContext {
     async fn start_subscription(
         &self,
         envelope: &RequestEnvelope,
-        session: SessionId,
+        (name, session): (SessionName, SessionId),
         mut frames: FrameReceiver,
         warnings: &[Warning],
     ) -> Result<(), Disconnected> {
@@ -603,6 +599,16 @@ impl SocketContext {
             Either::Left((first, _)) => first,
             Either::Right(_) => None,
         };
+        if self.subscriptions.contains(session) {
+            let problem =
+                subscription_problem("a session that this socket is not subscribed to", name);
+            return self
+                .reject(
+                    envelope,
+                    problem.with_hint("to restart the subscription, unsubscribe first"),
+                )
+                .await;
+        }
         // The first subscription uses the socket's own stream permit.
         let permit = match self.subscriptions.len() {
             0 => None,
@@ -611,7 +617,7 @@ impl SocketContext {
                 Err(problem) => return self.reject(envelope, problem).await,
             },
         };
-        self.reply(envelope, &Reply::Subscribed { session_id: session }, warnings).await?;
+        self.reply(envelope, &Reply::Subscribed { session_id: name }, warnings).await?;
         let stream = self.subscriptions.add(session, frames, first, permit);
         self.send(Outgoing::Subscription(stream)).await
     }
@@ -634,7 +640,8 @@ impl SocketContext {
             Ok(SessionRequest { session, warnings, .. }) => (session, warnings),
             Err(problem) => return self.reject(&envelope, problem).await,
         };
-        match self.subscriptions.remove(session) {
+        let internal_id = self.access().node.resolve(Permission::Read, session).await;
+        match internal_id.is_ok_and(|internal_id| self.subscriptions.remove(internal_id)) {
             true => {
                 self.reply(&envelope, &Reply::Unsubscribed { session_id: session }, &warnings).await
             }
@@ -652,7 +659,7 @@ impl SocketContext {
             Ok(SessionRequest { session, warnings, .. }) => (session, warnings),
             Err(problem) => return self.reject(&envelope, problem).await,
         };
-        match self.access().node.delete(session).await {
+        match self.access().node.delete_named(session).await {
             Ok(()) => {
                 self.reply(&envelope, &Reply::Cancelled { session_id: session }, &warnings).await
             }

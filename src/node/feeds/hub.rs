@@ -147,8 +147,15 @@ impl FeedHub {
     }
 
     async fn poll(self: Arc<Self>, feed: FeedId, followed: Arc<FollowedFeed>) {
-        let mut was_failing = false;
+        let (mut was_failing, mut refreshed_at) = (false, self.environment.clock.now());
         while !self.remove_if_unfollowed(&feed, &followed) {
+            // An empty append extends the feed's time to live, which a persistent session exceeds.
+            let now = self.environment.clock.now();
+            if now.since(refreshed_at) >= TTL_GRACE_PERIOD / 2
+                && self.append(&feed, vec![]).await.is_ok()
+            {
+                refreshed_at = now;
+            }
             let end = followed.tail.borrow().end();
             let read = self.read(&feed, end).await;
             let is_first_failure = !std::mem::replace(&mut was_failing, read.is_err());

@@ -13,9 +13,9 @@ use crate::node::Node;
 use crate::node::messages::{
     DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus, ListSessions,
 };
-use crate::policy::access::Permission;
+use crate::policy::access::{Permission, Tenant};
 use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
-use crate::protocol::status::SessionStatus;
+use crate::protocol::status::{ListPosition, SessionStatus};
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::StorageError;
 use crate::session::messages::{
@@ -125,21 +125,28 @@ impl Node {
         Ok(SessionStatus { residual_trend: trend.map(Into::into), ..self.with_node_status(status) })
     }
 
-    /// Returns the statuses of up to `limit` sessions visible to the caller: resident ones, oldest
-    /// first, then evicted ones.
+    /// Returns the statuses of the first `limit` sessions after the position `after` that are visible
+    /// to the caller.
     pub(in crate::node) async fn list_local(
         &self,
+        after: Option<ListPosition>,
         limit: usize,
     ) -> Result<Vec<SessionStatus>, NodeError> {
         self.require(Permission::Read)?;
-        let (handles, evicted) = self.inner.directory.send(ListSessions).await?;
-        let handles = handles.iter().filter(|it| self.caller.can_access(it.session, &it.tenant));
-        let evicted =
-            evicted.into_iter().filter(|it| self.caller.can_access(it.session_id, &it.tenant));
-        let requests = handles.take(limit).map(|handle| handle.status.send(GetSessionStatus));
+        let (mut handles, mut evicted) = self.inner.directory.send(ListSessions).await?;
+        let is_listed = |position: ListPosition, tenant: &Tenant| {
+            Some(position) > after && self.caller.can_access(position.1, tenant)
+        };
+        handles.retain(|it| is_listed((it.name, it.session), &it.tenant));
+        evicted.retain(|it| is_listed(it.position(), &it.tenant));
+        handles.sort_by_key(|handle| (handle.name, handle.session));
+        let requests =
+            handles.iter().take(limit).map(|handle| handle.status.send(GetSessionStatus));
         // Omit sessions that stopped before replying.
         let mut statuses: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
-        statuses.extend(evicted.take(limit.saturating_sub(statuses.len())));
+        statuses.extend(evicted);
+        statuses.sort_by_key(SessionStatus::position);
+        statuses.truncate(limit);
         Ok(statuses.into_iter().map(|status| self.with_node_status(status)).collect())
     }
 
@@ -260,16 +267,18 @@ impl Node {
         }
     }
 
-    /// Makes the store commit a session's deletion now, if the store is synchronous or shared.
-    /// Returns `false` if another node owns the session.
+    /// Makes the store commit a session's deletion now, if the store is synchronous or shared, and
+    /// then frees its name. Returns `false` if another node owns the session.
     async fn flush_deletion(&self, session: SessionId) -> Result<bool, NodeError> {
-        let Some(store) = self.inner.store.as_ref().filter(|store| store.flushes_deletes()) else {
-            return Ok(true);
+        let flushed = match self.inner.store.as_ref().filter(|store| store.flushes_deletes()) {
+            Some(store) => store.address.send(FlushStore(session)).await?,
+            None => Ok(()),
         };
-        match store.address.send(FlushStore(session)).await? {
-            Ok(()) => Ok(true),
-            Err(StorageError::Fenced) => Ok(false),
-            Err(error) => Err(NodeError::DeleteFailed { session, error }),
+        match &flushed {
+            Ok(()) => self.inner.names.release(session),
+            Err(StorageError::Fenced) => self.inner.names.disown(session),
+            Err(error) => return Err(NodeError::DeleteFailed { session, error: error.clone() }),
         }
+        Ok(flushed.is_ok())
     }
 }

@@ -96,11 +96,12 @@ impl Node {
         match operation {
             Operation::Query(session, query) => self.serve_query(relay, session, query).await,
             Operation::Subscribe(subscription) => {
-                let handle = self.find_at_version(subscription.session).await?;
+                let session = subscription.session;
+                let handle = self.find_at_version(session).await?;
                 let (subscriber, frames) = self.subscriber_channel(&ClientSocket::remote())?;
                 self.attach(FrameSource::Local(handle), subscription, subscriber).await?;
                 *stream = Some(frames);
-                Ok(Response::Session(subscription.session))
+                Ok(Response::Session(session))
             }
             Operation::Open { record, warnings } => {
                 let OpenedSession { session, frames } =
@@ -121,7 +122,9 @@ impl Node {
                     Err(NodeError::UnknownSession(session))
                 }
             }
-            Operation::List(limit) => self.list_local(limit).await.map(Response::Sessions),
+            Operation::List { after, limit } => {
+                self.list_local(after, limit).await.map(Response::Sessions)
+            }
             Operation::Identify => Ok(Response::Identity(relay.sign_identity())),
             Operation::Validator(session, request) => relay
                 .call_local_validator(session, request)

@@ -79,7 +79,7 @@ impl Node {
             return Err(error.into());
         }
         let (is_attached, opened_at) = (subscriber.is_some(), relay.clock().wall());
-        let include_solution = stream.include_solution;
+        let follow = stream.follow();
         let encode = move || {
             let (session, options) = (SessionId::from_bits(0), solver.options().clone());
             let (epochs, checkpoint) = (EpochHistory::default(), original_checkpoint(*solver));
@@ -87,6 +87,7 @@ impl Node {
                 session,
                 tenant,
                 opened_at,
+                last_activity: opened_at,
                 is_attached,
                 options,
                 stream,
@@ -105,7 +106,7 @@ impl Node {
                 Ok((Response::Session(session), call)) => {
                     relay.cache_route(session, peer);
                     if let Some(subscriber) = subscriber {
-                        let subscription = Subscription { session, include_solution, from: None };
+                        let subscription = Subscription { session, follow, from: None };
                         self.attach(FrameSource::Peer(call), subscription, subscriber).await?;
                     }
                     return Ok(session);

@@ -17,12 +17,14 @@ use crate::node::Node;
 use crate::node::relay::owner_lookup::{Owner, OwnerLookup};
 use crate::node::relay::{Relay, RelayError};
 use crate::policy::access::Permission;
+use crate::protocol::follow::Follow;
 use crate::protocol::frame::EndReason;
 use crate::protocol::published_frames::PublishedFrames;
+use crate::protocol::status::SessionStatus;
 use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::tasks::race;
-use crate::session::messages::{OpenError, SessionHandle, Subscribe};
+use crate::session::messages::{OpenError, QueryError, SessionHandle, Subscribe};
 use crate::session::watchdog::wait_for_disconnect;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender};
 use crate::stream::outbound_queue::FrameBatch;
@@ -45,19 +47,27 @@ impl Node {
     /// frames.
     ///
     /// # Errors
-    /// [`NodeError::UnknownSession`], [`NodeError::Unreachable`].
+    /// [`NodeError::UnknownSession`], [`NodeError::Unreachable`], or
+    /// [`QueryError::OutOfRange`] if a new stream follows an entry that does not exist.
     pub async fn subscribe(
         &self,
         session: SessionId,
-        include_solution: bool,
+        follow: Follow,
         from: Option<FrameSequence>,
         socket: &ClientSocket,
     ) -> Result<FrameReceiver, NodeError> {
         self.require(Permission::Read)?;
-        let subscription = Subscription { session, include_solution, from };
-        let source = self.find_source(subscription).await?;
+        // A stream that resumes may follow entries that a replacement of the system has removed.
+        if let Some(index) = follow.last_index().filter(|_| from.is_none())
+            && let SessionStatus { unknowns, .. } = self.status(session).await?
+            && index >= unknowns
+        {
+            return Err(QueryError::OutOfRange { unknowns }.into());
+        }
+        let subscription = Subscription { session, follow, from };
+        let source = self.find_source(&subscription).await?;
         let (subscriber, frames) = self.subscriber_channel(socket)?;
-        self.attach(source, subscription, subscriber).await?;
+        self.attach(source, subscription.clone(), subscriber).await?;
         Ok(self.with_resumption(frames, subscription))
     }
 
@@ -70,17 +80,19 @@ impl Node {
         let Some(relay) = self.inner.relay.clone() else { return frames };
         // Within a stream, the `restored` frame reports lost updates.
         let (node, drain_guard) = (self.at_least(None), relay.draining.guard());
+        let position = StreamPosition::starting_at(subscription.from);
         let resume = move |position, subscriber| {
             let _drain_guard = &drain_guard;
-            let (node, task_relay) = (node.clone(), Arc::clone(&relay));
+            let (node, task_relay, subscription) =
+                (node.clone(), Arc::clone(&relay), subscription.clone());
             relay.spawner.spawn(move || async move {
                 node.resume(&task_relay, subscription, position, subscriber).await
             });
         };
-        frames.with_resume(StreamPosition::starting_at(subscription.from), resume)
+        frames.with_resume(position, resume)
     }
 
-    async fn find_source(&self, subscription: Subscription) -> Result<FrameSource, NodeError> {
+    async fn find_source(&self, subscription: &Subscription) -> Result<FrameSource, NodeError> {
         let session = subscription.session;
         let local = async || self.find_at_version(session).await.map(FrameSource::Local);
         let Some(relay) = &self.inner.relay else { return local().await };
@@ -89,7 +101,8 @@ impl Node {
             let found = match lookup.owner().await {
                 Ok(Owner::ThisNode) => local().await.map_err(RelayError::Local),
                 Ok(Owner::Peer(peer)) => {
-                    let request = self.call(relay, peer, Operation::Subscribe(subscription));
+                    let request =
+                        self.call(relay, peer, Operation::Subscribe(subscription.clone()));
                     relay.unless_draining(request).await.map(|(_, call)| FrameSource::Peer(call))
                 }
                 Err(failure) => Err(failure),
@@ -109,10 +122,10 @@ impl Node {
         subscription: Subscription,
         subscriber: FrameSender,
     ) -> Result<(), NodeError> {
-        let Subscription { session, include_solution, from } = subscription;
+        let Subscription { session, follow, from } = subscription;
         match source {
             FrameSource::Local(handle) => {
-                handle.subscribe.send(Subscribe { subscriber, include_solution, from }).await?
+                handle.subscribe.send(Subscribe { subscriber, follow, from }).await?
             }
             FrameSource::Peer(call) => {
                 let relay = self.inner.relay.as_ref().expect("a call to a peer implies a relay");
@@ -137,10 +150,11 @@ impl Node {
         let environment = &self.inner.environment;
         let is_late = environment.has_seeded_bug(SeededBug::RelaysOneTooLate);
         let from = position.next.map(|next| if is_late { next.next() } else { next });
-        let (subscription, watch) = (Subscription { from, ..original }, subscriber.monitor());
+        let (session, watch) = (original.session, subscriber.monitor());
+        let subscription = Subscription { from, ..original };
         let resumed = async {
             let reason = loop {
-                match self.find_source(subscription).await {
+                match self.find_source(&subscription).await {
                     // If attaching fails, the sender is dropped, which triggers another resume.
                     Ok(source) => return drop(self.attach(source, subscription, subscriber).await),
                     Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) => {
@@ -154,7 +168,7 @@ impl Node {
                     Err(_) => relay.clock().sleep(relay.link_context.lease / 10).await,
                 }
             };
-            let end = position.end_frame(original.session, reason, environment.clock.wall());
+            let end = position.end_frame(session, reason, environment.clock.wall());
             subscriber.end_with(end, environment.node);
         };
         race(resumed, async { _ = watch.closed().await }).await;

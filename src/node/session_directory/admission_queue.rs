@@ -97,6 +97,7 @@ impl SessionDirectory {
             Some(restored) => restored.session,
             None => SessionId::from_random_bits(self.session_ids.random()),
         };
+        self.names.adopt(session, &tenant, &stream);
         let seed = SessionSeed {
             session,
             tenant,

@@ -16,7 +16,9 @@ use crate::policy::admission::Overload;
 use crate::protocol::status::SessionStatus;
 use crate::runtime::event::{Event, RemovalReason};
 use crate::runtime::moment::Moment;
-use crate::session::messages::{DeleteStored, Evict, EvictedSession, SessionIdleChanged};
+use crate::session::messages::{
+    DeleteStored, Evict, EvictedSession, EvictionRequested, SessionIdleChanged,
+};
 
 /// What a node remembers about a session that exists only in the store: its last status, its expiry
 /// time and the requests waiting for it to be restored.
@@ -59,11 +61,18 @@ impl Waiters {
 impl SessionDirectory {
     /// Starts evicting the idle session that uses the most memory.
     pub(super) fn evict_largest_idle(&mut self) {
-        let idle = self.sessions.values_mut().filter(|entry| entry.is_evictable());
+        let idle = self.sessions.values().filter(|entry| entry.is_evictable());
         if let Some(largest) = idle.max_by_key(|entry| (entry.memory_bytes, entry.open_order)) {
-            largest.eviction_waiters = Some(Waiters::default());
-            largest.handle.evict.do_send(Evict);
             let session = largest.handle.session;
+            self.evict(session);
+        }
+    }
+
+    /// Starts evicting a session if it is idle.
+    fn evict(&mut self, session: SessionId) {
+        if let Some(entry) = self.sessions.get_mut(&session).filter(|entry| entry.is_evictable()) {
+            entry.eviction_waiters = Some(Waiters::default());
+            entry.handle.evict.do_send(Evict);
             self.update_index(session);
         }
     }
@@ -108,6 +117,7 @@ impl SessionDirectory {
         let waiters =
             self.sessions.get_mut(&session).and_then(|entry| entry.eviction_waiters.take());
         self.remove_entry(session);
+        self.names.disown(session);
         waiters.unwrap_or_default().notify(&Ok(()));
     }
 
@@ -168,6 +178,10 @@ impl SessionDirectory {
     /// Removes an evicted session and deletes its records from the store.
     fn remove_evicted(&mut self, session: SessionId, cause: RemovalReason) {
         self.evicted.remove(&session);
+        // A deleted session's name is released once the deletion is committed.
+        if cause != RemovalReason::Deleted {
+            self.names.release(session);
+        }
         if let Some(store) = &self.delete_stored {
             store.do_send(DeleteStored(session));
         }
@@ -213,6 +227,14 @@ impl Handler<SessionIdleChanged> for SessionDirectory {
     }
 }
 
+impl Handler<EvictionRequested> for SessionDirectory {
+    type Result = ();
+
+    fn handle(&mut self, message: EvictionRequested, _: &mut Self::Context) {
+        self.evict(message.0);
+    }
+}
+
 impl Handler<SessionTakenOver> for SessionDirectory {
     type Result = ();
 
@@ -220,6 +242,7 @@ impl Handler<SessionTakenOver> for SessionDirectory {
         // A restore in progress discovers the new owner by itself.
         if self.evicted.get(&session).is_some_and(|evicted| evicted.restore_waiters.is_none()) {
             self.evicted.remove(&session);
+            self.names.disown(session);
         }
     }
 }
@@ -276,7 +299,8 @@ impl Handler<RestoreFailed> for SessionDirectory {
                 self.unreadable.extend(self.release_all.as_ref().map(|_| session));
             }
             RestoreError::Missing | RestoreError::OwnedElsewhere(_) => {
-                drop(self.evicted.remove(&session))
+                self.evicted.remove(&session);
+                self.names.disown(session);
             }
         }
         if let Some(waiters) = waiters {

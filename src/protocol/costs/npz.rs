@@ -4,7 +4,7 @@
 use weir_formats::numpy::{Archive, NumpyError, to_indices, to_values};
 use weir_solver::{Change, Update};
 
-use crate::ids::{SessionId, UpdateSource};
+use crate::ids::{SessionName, UpdateSource};
 use crate::protocol::costs::update::Propagation;
 use crate::protocol::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
 use crate::protocol::json::{FieldError, FieldErrors};
@@ -30,7 +30,7 @@ impl CostUpdate {
     /// name.
     pub fn from_npz(
         archive: &[u8],
-        session: SessionId,
+        session: SessionName,
         source: Option<UpdateSource>,
     ) -> Result<Self, Problem> {
         let archive = Archive::open(archive).map_err(|error| malformed(&error))?;

@@ -3,7 +3,7 @@
 
 use weir_solver::advanced::{EditError, MAX_VALUE, UpdateError, UpdateField};
 
-use crate::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
+use crate::ids::{FeedName, FeedPosition, SessionName, SystemVersion, UpdateKey};
 use crate::policy::idempotency::{MIN_ID_RETENTION, MIN_IDS, Watermark};
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -17,7 +17,7 @@ const NEW_KEY_HINT: &str = "send each new update with a new `sequence` or `updat
 pub struct Receipt {
     /// The session that an update's `session_id` field names, to be echoed in its acknowledgement.
     /// `None` if the URL names the session, or if there is none.
-    pub session: Option<SessionId>,
+    pub session: Option<SessionName>,
     pub feed: Option<FeedName>,
     pub key: Option<UpdateKey>,
     pub warnings: Vec<Warning>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use weir_solver::Update;
 
-use crate::ids::SessionId;
+use crate::ids::{SessionId, SessionName};
 use crate::policy::reports::{
     CostError, CostReport, MAX_AGENTS, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE, ReportError,
     ReportedEntry,
@@ -50,7 +50,7 @@ pub fn signed_bytes(session: SessionId, report: &CostReport) -> Vec<u8> {
 /// Reads the next object as a `cost_report`. Arguments and errors are as in [`CostUpdate::read`].
 pub(super) fn read(
     reader: &mut JsonReader<'_>,
-    url_session: Option<SessionId>,
+    url_session: Option<SessionName>,
 ) -> Result<ParsedUpdate, SyntaxError> {
     let report = CostReport { confidence: 1.0, ..CostReport::default() };
     let mut fields = Fields { url_session, report, ..Fields::default() };
@@ -83,8 +83,8 @@ pub(super) fn read(
 
 #[derive(Default)]
 struct Fields {
-    url_session: Option<SessionId>,
-    body_session: Option<SessionId>,
+    url_session: Option<SessionName>,
+    body_session: Option<SessionName>,
     has_type: bool,
     report: CostReport,
     costs: Edits,

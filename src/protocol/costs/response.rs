@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
+use crate::ids::{FeedName, FeedPosition, SessionName, SystemVersion, UpdateKey};
 use crate::policy::durability::Persistence;
 use crate::protocol::costs::Receipt;
 use crate::protocol::json::{JsonObject, to_vec};
@@ -69,7 +69,7 @@ pub struct CostAcknowledgement<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     line: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    session_id: Option<SessionId>,
+    session_id: Option<SessionName>,
     #[serde(skip_serializing_if = "Option::is_none")]
     feed: Option<&'a FeedName>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -159,7 +159,7 @@ impl<'a> CostAcknowledgement<'a> {
         let mut object = JsonObject::open(out);
         object.plain_text("type", r#type.as_bytes());
         line.map(|line| object.integer("line", line));
-        session_id.map(|id| object.plain_text("session_id", id.hyphenated(&mut [0; 36])));
+        session_id.map(|id| object.plain_text("session_id", id.as_str().as_bytes()));
         feed.map(|feed| object.text("feed", feed.as_str()));
         sequence.map(|sequence| object.integer("sequence", sequence));
         update_id.map(|id| object.text("update_id", id));

@@ -3,7 +3,7 @@
 
 use weir_solver::Update;
 
-use crate::ids::{FeedName, SessionId, UpdateKey, UpdateSource};
+use crate::ids::{FeedName, SessionName, UpdateKey, UpdateSource};
 use crate::policy::reports::CostReport;
 use crate::protocol::costs::edits::{Edits, skip_unknown_field};
 use crate::protocol::costs::{
@@ -53,7 +53,7 @@ pub struct CostUpdate {
 /// The session or feed that an update is sent to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {
-    Session(SessionId),
+    Session(SessionName),
     /// The update goes to this feed (a named log of updates), and so to every session that follows
     /// it.
     Feed(FeedName),
@@ -80,7 +80,7 @@ impl CostUpdate {
     /// `Err`, with its receipt and the field errors, which are drained from `reader`.
     pub fn read(
         reader: &mut JsonReader<'_>,
-        url_session: Option<SessionId>,
+        url_session: Option<SessionName>,
     ) -> Result<ParsedUpdate, SyntaxError> {
         let pointer = reader.pointer().to_owned();
         let start = reader.bytes_left();
@@ -104,8 +104,8 @@ impl CostUpdate {
 /// against each other afterward.
 #[derive(Default)]
 struct Fields {
-    url_session: Option<SessionId>,
-    body_session: Option<SessionId>,
+    url_session: Option<SessionName>,
+    body_session: Option<SessionName>,
     session_seen: bool,
     feed: Option<FeedName>,
     feed_seen: bool,
@@ -264,12 +264,12 @@ impl Fields {
 /// Reads `session_id`, which must match the session in the URL, if there is one.
 pub(super) fn read_body_session(
     reader: &mut JsonReader<'_>,
-    url_session: Option<SessionId>,
-) -> Result<Option<SessionId>, SyntaxError> {
+    url_session: Option<SessionName>,
+) -> Result<Option<SessionName>, SyntaxError> {
     let Some(text) = reader.string("a session ID")? else { return Ok(None) };
-    let body_session = text.parse().ok();
+    let body_session = SessionName::new(&text);
     match (body_session, url_session) {
-        (None, _) => reader.push_error("a session ID (a UUID)", describe_string(&text)),
+        (None, _) => reader.push_error(SessionName::EXPECTED, describe_string(&text)),
         (Some(body_session), Some(session)) if body_session != session => {
             let expected = format!("{session} (the session in the URL) or no `session_id`");
             reader.push_error(expected, describe_string(&text));
@@ -316,7 +316,7 @@ mod tests {
     use crate::protocol::costs::edits::MAX_WARNINGS;
     use crate::protocol::costs::read_line;
 
-    fn session() -> SessionId {
+    fn session() -> SessionName {
         "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11".parse().unwrap()
     }
 

@@ -7,13 +7,14 @@ use serde::{Deserialize, Serialize};
 use weir_solver::advanced::entries::{AccuracyTarget, EntryOptions};
 use weir_solver::advanced::{LinearSystem, MatrixArrays};
 
-use crate::ids::SessionId;
+use crate::ids::SessionName;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
 use crate::protocol::options::RequestOptions;
+use crate::protocol::options::read_session;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::{
-    SolveRequest, VECTOR_EXPECTED, decode_utf8, invalid_system, missing_field, read_session,
+    SolveRequest, VECTOR_EXPECTED, decode_utf8, invalid_system, missing_field,
 };
 use crate::protocol::warning::Warning;
 
@@ -84,7 +85,7 @@ pub struct SystemEntriesRequest {
 /// A request for individual entries of a live session's solution `x`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SessionEntriesRequest {
-    pub session: SessionId,
+    pub session: SessionName,
     pub selection: EntrySelection,
 }
 
@@ -220,7 +221,7 @@ impl EntrySelection {
 
 #[derive(Default)]
 struct Fields {
-    session: Option<SessionId>,
+    session: Option<SessionName>,
     matrix: Option<MatrixRequest>,
     vector: Option<Vec<f64>>,
     /// The requested indices into `x`, and the JSON pointer to their array in the request.

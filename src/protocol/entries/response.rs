@@ -8,7 +8,7 @@ use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, EntryMethod, EntryOutcome, EntryResult,
 };
 
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::entries::{ComputedEntries, EntriesSource};
 use crate::protocol::json::{finite, to_vec};
 use crate::protocol::warning::Warning;
@@ -38,7 +38,7 @@ pub struct EntriesResponse<'a> {
 /// read.
 #[derive(Serialize, JsonSchema)]
 struct SessionState {
-    session_id: SessionId,
+    session_id: SessionName,
     system_version: SystemVersion,
     converged: bool,
 }

@@ -43,6 +43,8 @@ pub enum ProblemKind {
     AgentListReadOnly,
     NotLive,
     SessionEnded,
+    SessionExists,
+    TooManyPersistentSessions,
     TooManyUpdates,
     AuthenticationRequired,
     InvalidCredentials,
@@ -108,7 +110,7 @@ impl TryFrom<ProblemType> for ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 65] = [
+    pub const ALL: [Self; 67] = [
         Self::MalformedBody,
         Self::InvalidRequest,
         Self::InvalidSystem,
@@ -141,6 +143,8 @@ impl ProblemKind {
         Self::AgentListReadOnly,
         Self::NotLive,
         Self::SessionEnded,
+        Self::SessionExists,
+        Self::TooManyPersistentSessions,
         Self::TooManyUpdates,
         Self::AuthenticationRequired,
         Self::InvalidCredentials,
@@ -459,6 +463,20 @@ impl ProblemKind {
                 "The session was stopped, failed or timed out. See its `end` frame or `GET \
                  /api/v1/status/{id}` for the reason, and open a new session.",
             ),
+            Self::SessionExists => (
+                "session-exists",
+                409,
+                "Session exists",
+                "A session of this name was created with a different system or different options. \
+                 Choose another name, delete that session, or replace its system.",
+            ),
+            Self::TooManyPersistentSessions => (
+                "too-many-persistent-sessions",
+                409,
+                "Persistent session limit reached",
+                "The tenant has its maximum number of persistent sessions. Delete one, or increase \
+                 `--max-persistent-sessions`.",
+            ),
             Self::TooManyUpdates => (
                 "too-many-updates",
                 429,
@@ -614,7 +632,7 @@ impl ProblemKind {
                 409,
                 "Feed limit reached",
                 "The tenant has its maximum number of feeds. Use an existing feed, or wait for \
-                 one to expire. A feed without new updates or new sessions expires after the \
+                 one to expire. A feed without new updates or followers expires after the \
                  maximum session duration plus ten minutes.",
             ),
             Self::FeedUpdateRejected => (

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
-use crate::ids::{FeedName, SessionId};
+use crate::ids::{FeedName, SessionName};
 use crate::protocol::costs::report::MAX_TIMESTAMP_MS;
 use crate::protocol::costs::{MAX_EDITS, MAX_NAME_BYTES, MAX_UPDATES};
 use crate::protocol::keys::{Hex, Signature};
@@ -36,7 +36,7 @@ pub struct CostUpdate {
     #[schemars(extend("enum" = ["cost_update", null]))]
     pub r#type: Option<String>,
     /// The target session. Required unless the URL names a session or `feed` is given.
-    pub session_id: Option<SessionId>,
+    pub session_id: Option<SessionName>,
     /// Sends the update to all sessions that follow this feed, instead of to one session.
     pub feed: Option<FeedName>,
     /// The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix
@@ -119,7 +119,7 @@ pub struct CostReport {
     #[schemars(extend("const" = "cost_report"))]
     pub r#type: String,
     /// The session whose `b` the agent reports values for. Required unless the URL names one.
-    pub session_id: Option<SessionId>,
+    pub session_id: Option<SessionName>,
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub node_id: String,
     /// The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
-use crate::ids::SessionId;
+use crate::ids::SessionName;
 use crate::policy::verification::{DEFAULT_PROBES, MAX_PROBES};
 use crate::protocol::certificate::MAX_NONCE_CHARS;
 use crate::protocol::certification::{DEFAULT_TIMEOUT, MAX_TIMEOUT};
@@ -17,7 +17,7 @@ use crate::protocol::verification::MAX_ROWS;
 #[schemars(example = Self::example())]
 #[schemars(extend("anyOf" = [{ "required": ["entries"] }, { "required": ["options"] }]))]
 pub struct EntriesRequest {
-    pub session_id: Option<SessionId>,
+    pub session_id: Option<SessionName>,
     #[schemars(transform = non_null)]
     pub matrix: Option<Matrix>,
     #[schemars(transform = non_null)]
@@ -103,7 +103,7 @@ pub struct Fraction(pub f64);
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
 pub struct VerifyRequest {
-    pub session_id: SessionId,
+    pub session_id: SessionName,
     /// Number of probes. Each probe checks a random sample of up to 100 rows.
     #[schemars(range(min = 1, max = MAX_PROBES), extend("default" = DEFAULT_PROBES))]
     pub probe_count: Option<u32>,

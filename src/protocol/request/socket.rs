@@ -2,10 +2,10 @@
 
 use schemars::JsonSchema;
 
-use crate::ids::SessionId;
+use crate::ids::SessionName;
 use crate::protocol::request::costs::{CostReport, CostUpdate};
 use crate::protocol::request::queries::VerifyRequest;
-use crate::protocol::request::solve::SolveRequest;
+use crate::protocol::request::solve::{Follow, SolveRequest};
 use crate::protocol::socket::RequestId;
 
 /// A JSON message from a WebSocket client, such as a request to solve, subscribe, update or verify,
@@ -28,20 +28,22 @@ pub struct SocketRequest {
 pub enum SocketMessage {
     SolveRequest(Box<SolveRequest>),
     Subscribe {
-        session_id: SessionId,
+        session_id: SessionName,
         /// Sequence number of the first frame to send.
         from_sequence: Option<u64>,
+        /// The part of `x` to send, as in the options of a solve.
+        follow: Option<Follow>,
         #[schemars(extend("default" = true))]
         include_solution: Option<bool>,
     },
     Unsubscribe {
-        session_id: SessionId,
+        session_id: SessionName,
     },
     CostUpdate(Box<CostUpdate>),
     CostReport(Box<CostReport>),
     Verify(VerifyRequest),
     Cancel {
-        session_id: SessionId,
+        session_id: SessionName,
     },
     Authorize {
         /// A new API key or token for the same caller. Send it before the current one expires.

@@ -4,10 +4,11 @@ use schemars::JsonSchema;
 use serde_json::{Value, json};
 use weir_solver::{MethodName, PreconditionerName, Sweep};
 
-use crate::ids::FeedName;
+use crate::ids::{FeedName, SessionName};
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::verification::DEFAULT_INTERVAL;
 use crate::protocol::feeds::MAX_FEEDS_PER_SESSION;
+use crate::protocol::follow::MAX_FOLLOWED_ENTRIES;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::schema::non_null;
 use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET};
@@ -18,6 +19,10 @@ use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET};
 pub struct SolveRequest {
     #[schemars(transform = non_null, extend("const" = "solve_request"))]
     pub r#type: Option<String>,
+    /// The same as the option `session_id`.
+    pub session_id: Option<SessionName>,
+    /// The same as the option `persistent`.
+    pub persistent: Option<bool>,
     pub matrix: Matrix,
     pub vector: Vector,
     pub method: Option<MethodName>,
@@ -144,6 +149,19 @@ pub enum MatrixValues {
 /// first frame.
 #[derive(JsonSchema)]
 pub struct Options {
+    /// A name for the session, unique within the tenant: a UUID, or up to 64 letters, digits, `_`,
+    /// `-` or `.`. Repeating the request returns the existing session. By default, the server
+    /// assigns an ID.
+    pub session_id: Option<SessionName>,
+    /// Whether the session is exempt from the idle and duration limits, and ends only when it is
+    /// deleted. Implies `live`, and requires a server with a store.
+    #[schemars(extend("default" = defaults().stream.persistent))]
+    pub persistent: Option<bool>,
+    /// The part of `x` that this subscriber receives: `all`, a list of indices, the `largest`
+    /// changes of each frame, or only `progress`. With the first two, its copy is exact whenever a
+    /// frame says that `x` is settled. The default is `all`, or `largest` if the request sets
+    /// `max_x_partial_entries` to a number or `include_solution` to false.
+    pub follow: Option<Follow>,
     pub method: Option<MethodName>,
     /// The preconditioner, chosen automatically by default. `ilu` is ILU(0), or IC(0) with `cg`.
     /// `amg` is algebraic multigrid, for heat, network and diffusion problems.
@@ -185,13 +203,15 @@ pub struct Options {
     /// between solver steps.
     #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
-    /// Maximum number of entries of `x` per `iteration_update` frame; 16 by default. With `all`, a
-    /// client can maintain a complete copy of `x` from these frames alone.
+    /// Maximum number of entries of `x` in a truncated `iteration_update` frame; 16 by default.
+    /// Frames are truncated during a solve from scratch, and for subscribers that follow the
+    /// `largest` changes. With `all`, none is.
     pub max_x_partial_entries: Option<EntryLimit>,
     /// Number of iterations between `iteration_update` frames. `auto` sends them as often as the
     /// residual can be computed at little extra cost.
     pub update_every: Option<UpdateInterval>,
-    /// Whether to send the complete `x` before the stream ends.
+    /// Whether a subscriber that follows the `largest` changes also receives the `solution` and
+    /// `snapshot` frames, which hold all of `x`.
     #[schemars(extend("default" = defaults().stream.include_solution))]
     pub include_solution: Option<bool>,
     /// Time for which frames are buffered before they are written, in milliseconds. Larger values
@@ -228,6 +248,14 @@ pub struct Options {
     /// failure and grows after a success.
     #[schemars(range(min = 1), extend("default" = DEFAULT_INTERVAL.get()))]
     pub verification_interval: Option<u64>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub enum Follow {
+    /// A keyword, or comma-separated indices.
+    Text(#[schemars(pattern(r"^(all|largest|progress|[0-9]{1,9}(,[0-9]{1,9})*)$"))] String),
+    Indices(#[schemars(length(max = MAX_FOLLOWED_ENTRIES))] Vec<u32>),
 }
 
 #[derive(JsonSchema)]

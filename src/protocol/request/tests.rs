@@ -52,8 +52,8 @@ fn except<'a>(fields: &[&'a str], excluded: &[&str]) -> Vec<&'a str> {
 fn solve_schemas_match_their_readers() {
     let (request, read) =
         (SolveRequest::example(), |body: &[u8]| solve::SolveRequest::from_json(body).map(drop));
-    // The reader accepts these two for compatibility, mostly with a warning.
-    let known = except(&solve::FIELDS, &["session_id", "flow_nexus"]);
+    // The reader accepts this one for compatibility.
+    let known = except(&solve::FIELDS, &["flow_nexus"]);
     check::<SolveRequest>(&known, &request, "", &read);
     check::<Options>(&options::OPTIONS, &request, "/options", &read);
     check::<MatrixObject>(&matrix::MATRIX_FIELDS, &request, "/matrix", &read);
@@ -62,7 +62,7 @@ fn solve_schemas_match_their_readers() {
 
 #[test]
 fn cost_schemas_match_their_readers() {
-    let session = crate::ids::SessionId::from_random_bits(1);
+    let session = crate::ids::SessionId::from_random_bits(1).into();
     let read = |body: &[u8]| costs::read_body(body, Some(session)).map(drop);
     let mut update = CostUpdate::example();
     update["rhs_updates"] = json!([{ "index": 0, "new_value": 1 }]);

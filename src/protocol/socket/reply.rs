@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::ids::SessionId;
+use crate::ids::SessionName;
 use crate::protocol::costs::CostAcknowledgement;
 use crate::protocol::json::{JsonObject, to_vec};
 use crate::protocol::problem::Problem;
@@ -17,11 +17,11 @@ use crate::protocol::warning::Warning;
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Reply {
     /// The subscription is active, and the session's frames follow.
-    Subscribed { session_id: SessionId },
+    Subscribed { session_id: SessionName },
     /// The subscription has ended, and no more of the session's frames follow.
-    Unsubscribed { session_id: SessionId },
+    Unsubscribed { session_id: SessionName },
     /// The session was ended and deleted.
-    Cancelled { session_id: SessionId },
+    Cancelled { session_id: SessionName },
     /// The connection now uses the new API key or token.
     Authorized,
     /// The response to `ping`.
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn response_echoes_request_type_and_id() {
-        let session = SessionId::from_random_bits(5);
+        let session = crate::ids::SessionId::from_random_bits(5).into();
         let envelope = RequestEnvelope {
             kind: Some(MessageKind::Subscribe),
             request_id: Some(RequestId::Text("a\"b".into())),

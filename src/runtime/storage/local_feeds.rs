@@ -118,7 +118,15 @@ impl LocalFeeds {
                 None => {
                     let entries = feed.entries.iter().chain(&batch.entries).cloned().collect();
                     let record = JournalRecord { entries, feed: id.clone(), ..batch }.to_bytes();
-                    (0, StorageWrite::Checkpoint { session, epoch: 0, record })
+                    (
+                        0,
+                        StorageWrite::Checkpoint {
+                            session,
+                            epoch: 0,
+                            is_persistent: false,
+                            record,
+                        },
+                    )
                 }
             };
             commit(&mut **journal, write)?;

@@ -7,6 +7,7 @@
 //! | `weir:node:ADDRESS` | a node's lease, which expires unless it is renewed |
 //! | `weir:owned:ADDRESS` | set: the sessions that a node has written; only a hint, as the streams are authoritative |
 //! | `weir:feeds:…` | feeds; see `redis/feeds.rs` |
+//! | `weir:names:…` | session names; see `redis/names.rs` |
 //! | `weir:agents:TENANT` | hash: the public keys of agents, by name |
 //! | `weir:secret` | the shared secret with which all nodes verify signed links |
 //! | `weir:nodes` | set: the addresses that have held a lease |
@@ -19,6 +20,7 @@
 mod connection;
 mod feeds;
 mod identity;
+mod names;
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -27,8 +29,9 @@ use std::time::Duration;
 
 use ::redis::{Cmd, Value, cmd};
 
-use crate::ids::{PublicKey, SessionId};
+use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
+use crate::policy::names::{Binding, NameChange, NameKey};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::FeedLog;
@@ -110,6 +113,7 @@ struct TrimPoint {
     session: SessionId,
     before: EntryId,
     has_ended: bool,
+    is_persistent: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -130,7 +134,7 @@ impl RedisStorage {
     ///
     /// TLS connections are verified against the system's root certificates. With `?replicas=N`, a
     /// write is durable only once N replicas have acknowledged it. Sessions that are abandoned for
-    /// `time_to_live` expire.
+    /// `time_to_live` expire, unless they are persistent.
     ///
     /// # Errors
     /// Fails if the URL is invalid, Redis is unreachable or unsupported, or another node is using
@@ -160,7 +164,7 @@ impl RedisStorage {
         for write in writes {
             let session = write.session();
             match write {
-                StorageWrite::Checkpoint { epoch, record, .. } => {
+                StorageWrite::Checkpoint { epoch, is_persistent, record, .. } => {
                     let owned =
                         self.owned.entry(session).or_insert(EntryId { epoch: *epoch, number: 0 });
                     let mut register = cmd("SADD");
@@ -170,8 +174,13 @@ impl RedisStorage {
                     let mut first = owned.next_xadd(session, true);
                     first.arg("owner").arg(self.identity.owner().to_string());
                     first.arg("parts").arg(parts);
-                    let has_ended = false;
-                    plan.trim_points.push(TrimPoint { session, before: *owned, has_ended });
+                    let (has_ended, is_persistent) = (false, *is_persistent);
+                    plan.trim_points.push(TrimPoint {
+                        session,
+                        before: *owned,
+                        has_ended,
+                        is_persistent,
+                    });
                     plan.add(session, Expected::Entry(*owned), first);
                     for part in 0..parts {
                         let bytes = &record[part * PART_BYTES..];
@@ -201,8 +210,13 @@ impl RedisStorage {
                     owned.number = END_NUMBER - 1;
                     let mut command = owned.next_xadd(session, false);
                     command.arg("end").arg("");
-                    let has_ended = true;
-                    plan.trim_points.push(TrimPoint { session, before: owned, has_ended });
+                    let (has_ended, is_persistent) = (true, false);
+                    plan.trim_points.push(TrimPoint {
+                        session,
+                        before: owned,
+                        has_ended,
+                        is_persistent,
+                    });
                     plan.add(session, Expected::Entry(owned), command);
                 }
             }
@@ -331,18 +345,19 @@ impl RedisStorage {
     }
 
     /// Removes the entries before each session's new checkpoint or end marker from its Redis
-    /// stream, and refreshes the stream's expiry. Errors are ignored, since leftover entries only
+    /// stream, and refreshes the expiry of a session that is not persistent. Errors are ignored, since leftover entries only
     /// use memory until the next trim.
     fn trim_streams(&mut self, trim_points: &[TrimPoint], failures: &WriteFailures) {
         let mut commands = vec![];
-        for TrimPoint { session, before, has_ended } in trim_points {
+        for TrimPoint { session, before, has_ended, is_persistent } in trim_points {
             if failures.contains_key(session) {
                 continue;
             }
             let (mut trim, mut expire) = (cmd("XTRIM"), cmd("PEXPIRE"));
             trim.arg(session_key(*session)).arg("MINID").arg(before.to_string());
             expire.arg(session_key(*session)).arg(self.time_to_live.as_millis() as u64);
-            commands.extend([trim, expire]);
+            commands.push(trim);
+            commands.extend((!is_persistent).then_some(expire));
             if *has_ended {
                 commands.push(unregister_session(self.identity.address, &session.to_string()));
             }
@@ -529,6 +544,21 @@ impl Storage for RedisStorage {
         })
     }
 
+    fn name(
+        &mut self,
+        key: &NameKey,
+        change: Option<NameChange>,
+    ) -> Result<Option<Binding>, StorageError> {
+        self.apply_name_change(key, change)
+    }
+
+    fn persistent_names(
+        &mut self,
+        tenant: &Tenant,
+    ) -> Result<Vec<(SessionName, Binding)>, StorageError> {
+        self.read_persistent_names(tenant)
+    }
+
     fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
         let Some(owned) = self.owned.remove(&session) else { return Ok(()) };
         let mut clear_owner = xadd(session, EntryId { epoch: owned.epoch + 1, number: 0 }, false);
@@ -702,6 +732,12 @@ fn xadd(session: SessionId, id: EntryId, create_stream: bool) -> Cmd {
 
 fn session_key(session: SessionId) -> String {
     format!("weir:session:{session}")
+}
+
+/// Returns a digest of the tenant's name in braces, which makes Redis Cluster place the keys that
+/// contain it on the same node.
+fn hash_tag(tenant: &Tenant) -> String {
+    format!("{{{}}}", &blake3::hash(tenant.as_str().as_bytes()).to_hex()[..32])
 }
 
 fn lease_key(address: SocketAddr) -> String {

@@ -18,6 +18,11 @@ impl Solve {
         self.has_unpublished_state = true;
     }
 
+    /// Records that subscribers have been sent all of `x`, so that only its changes follow.
+    pub fn mark_published(&mut self, x: &[f64]) {
+        self.changes.mark_published(x);
+    }
+
     pub(super) fn record_setup(
         &mut self,
         preparation: Preparation,

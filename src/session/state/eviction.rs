@@ -56,6 +56,7 @@ impl State {
     /// Records client activity, which resets the idle time and cancels any eviction.
     pub(super) fn record_activity(&mut self) {
         self.eviction.last_activity = self.now;
+        self.last_activity = self.wall_time();
         if self.eviction.is_closing() && self.is_running() {
             // The close marker no longer names the last frame, so replace it with a new checkpoint.
             self.log.request_checkpoint();
@@ -80,7 +81,10 @@ impl State {
         let idle = self.idle_time();
         let EvictionState { evictable_after, max_idle, .. } = self.eviction;
         let next = if idle < evictable_after { evictable_after - idle } else { evictable_after };
-        let next = next.min(max_idle.saturating_sub(idle)).max(Duration::from_millis(1));
+        // A persistent session outlives its idle timeout.
+        let is_overdue = self.stream.persistent && idle >= max_idle;
+        let next = if is_overdue { next } else { next.min(max_idle.saturating_sub(idle)) };
+        let next = next.max(Duration::from_millis(1));
         self.effects.push(Effect::SetTimer(Timer::IdleCheck, next));
     }
 
@@ -97,7 +101,8 @@ impl State {
             return;
         }
         let idle = self.idle_time();
-        if idle >= self.eviction.max_idle && self.is_quiescent() {
+        let has_timed_out = idle >= self.eviction.max_idle;
+        if has_timed_out && !self.stream.persistent && self.is_quiescent() {
             return self.end(EndReason::Idle);
         }
         if idle >= self.eviction.evictable_after
@@ -106,6 +111,12 @@ impl State {
         {
             self.eviction.stage = EvictionStage::Idle;
             self.effects.push(Effect::IdleChanged { is_idle: true });
+        }
+        // An evicted session does not read its feeds, and would miss the updates that they drop.
+        let wants_eviction =
+            has_timed_out && self.stream.persistent && self.stream.feeds.is_empty();
+        if wants_eviction && self.eviction.stage == EvictionStage::Idle {
+            self.effects.push(Effect::RequestEviction);
         }
         self.schedule_idle_check();
     }
@@ -151,8 +162,11 @@ impl State {
         let idle_remaining = self.eviction.max_idle.saturating_sub(self.idle_time());
         let status = SessionStatus { sequence: self.published.sequence.next(), ..self.status() };
         // The idle timeout does not apply after a forced eviction, however long the session waits.
-        let expires_after =
-            if self.eviction.is_closing() { remaining.min(idle_remaining) } else { remaining };
+        let expires_after = match self.eviction.is_closing() {
+            _ if self.stream.persistent => Duration::MAX,
+            true => remaining.min(idle_remaining),
+            false => remaining,
+        };
         EvictedSession { status, expires_after }
     }
 

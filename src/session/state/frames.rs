@@ -23,7 +23,9 @@ impl State {
     /// iteration updates.
     pub(super) fn publish_solved(&mut self) {
         let Some(state) = self.current_state() else { return };
-        let mut bodies = vec![];
+        self.lifecycle.solve_mut().into_iter().for_each(|solve| solve.mark_published(&state.x));
+        // Subscribers must have `x` when the signal says that it is settled.
+        let mut bodies = vec![FrameBody::Solution(to_solution(&state))];
         if self.certification.is_none() {
             self.convergence.should_signal(state.system_version);
             let signal = self.signal(state.residual_norm, Some(state.system_version));
@@ -32,7 +34,7 @@ impl State {
             // The signal waits for the vote, so an iteration update reports the settled version.
             solve.request_publish();
         }
-        bodies.push(FrameBody::Solution(to_solution(&state)));
+
         self.publish(bodies);
     }
 
@@ -176,8 +178,12 @@ impl State {
     }
 
     pub(super) fn publish_opened(&mut self, warnings: Vec<Warning>) {
-        let opened =
-            self.summary.session_opened(self.stream.time_budget, self.memory_usage_mb(), warnings);
+        let opened = self.summary.session_opened(
+            self.id,
+            self.stream.time_budget,
+            self.memory_usage_mb(),
+            warnings,
+        );
         self.publish(vec![FrameBody::SessionOpened(Box::new(opened))]);
     }
 }

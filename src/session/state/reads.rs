@@ -211,7 +211,10 @@ impl State {
             Lifecycle::Ended { reason, .. } => (SessionState::Ended, Some(*reason)),
         };
         SessionStatus {
-            session_id: self.id,
+            session_id: self.stream.name.unwrap_or_else(|| self.id.into()),
+            internal_id: self.id,
+            live: self.stream.live,
+            persistent: self.stream.persistent,
             tenant: self.tenant.clone(),
             state,
             end_reason,
@@ -225,6 +228,10 @@ impl State {
             durability: self.log.durability().filter(|_| state != SessionState::Ended),
             sequence: self.published.sequence,
             opened_at: self.opened_at,
+            last_activity: match self.published.subscribers {
+                0 => self.last_activity,
+                _ => self.wall_time(),
+            },
             elapsed_ms: milliseconds(self.uptime()),
             unknowns: self.summary.unknowns,
             nonzeros: self.summary.nonzeros,

@@ -7,7 +7,7 @@ use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{ChangedEntries, SolverExt};
 use weir_solver::{MethodName, PreconditionerName, Solver};
 
-use crate::ids::SystemVersion;
+use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::frame::{
     IterationUpdate, LiveStatus, Performance, SessionOpened, SettledVersion, Solution,
     StrategyStats, XPartial,
@@ -68,11 +68,13 @@ impl Summary {
     /// Builds the body of the `session_opened` frame.
     pub fn session_opened(
         &self,
+        internal_id: SessionId,
         time_budget: Option<Duration>,
         memory_usage_mb: f64,
         warnings: Vec<Warning>,
     ) -> SessionOpened {
         SessionOpened {
+            internal_id,
             analysis: Arc::clone(&self.analysis),
             method_requested: self.method_requested,
             method: self.method,
@@ -95,15 +97,15 @@ impl Summary {
         convergence_rate: Option<f64>,
         memory_usage_mb: f64,
     ) -> IterationUpdate {
-        let ChangedEntries { indices, values, previous } = state.changes;
+        let ChangedEntries { indices, values, is_truncated, largest } = state.changes;
         IterationUpdate {
             iteration: state.iteration,
-            x_partial: XPartial { indices, values, previous },
+            x_partial: XPartial { indices, values, truncated: is_truncated, largest },
             residual_norm: state.residual_norm,
             relative_residual: self.relative(state.residual_norm),
             convergence_rate,
             skipped: 0,
-            withheld: 0,
+
             performance: Performance {
                 iteration_time_ms: milliseconds(state.iteration_time),
                 memory_usage_mb,
@@ -142,6 +144,7 @@ pub fn to_solution(state: &SolutionState) -> Solution {
         relative_residual: state.relative_residual,
         converged: state.converged,
         unknowns: state.x.len() as u32,
+        indices: None,
         accuracy: state.accuracy.clone().map(Into::into),
         x: Arc::clone(&state.x),
     }

@@ -58,6 +58,11 @@ impl State {
                         },
                     }]);
                 }
+                if self.stream.persistent && self.log.is_stored() {
+                    // The solve may be corrupted, so the session resumes from what is stored.
+                    self.lifecycle = Lifecycle::Lost;
+                    return self.evict_now();
+                }
                 // Without a hint, the error's own message says what to check.
                 let detail = error.hint().map_or_else(|| error.to_string(), |_| stop.to_string());
                 self.end_with_detail(end_reason(&stop), detail);
@@ -68,14 +73,15 @@ impl State {
     /// Handles a worker panic, in which the solve is lost.
     ///
     /// A persisted session is evicted, to be restored on demand. It ends instead if it was already
-    /// ending (`pending_reason`) or, to avoid a crash loop, if it has not been solved since it was
-    /// opened or last restored. A session that is not persisted always ends.
+    /// ending (`pending_reason`) or, to avoid a crash loop, if it is not persistent and has not
+    /// been solved since it was opened or last restored. A session that is not persisted always ends.
     pub(super) fn end_with_failure(
         &mut self,
         failure: &WorkerFailure,
         pending_reason: Option<EndReason>,
     ) {
-        let will_resume = pending_reason.is_none() && self.has_solved && self.log.is_stored();
+        let may_resume = self.has_solved || self.stream.persistent;
+        let will_resume = pending_reason.is_none() && may_resume && self.log.is_stored();
         let hint = match will_resume {
             true => "reconnect to restore the session from the store, and report this as a bug",
             false => "try another method, and report this as a bug",
@@ -122,8 +128,7 @@ impl State {
         if self.has_ended() {
             return;
         }
-        // No snapshot is needed, because the solution follows.
-        self.catch_up_late_joiners(false);
+
         let solution = self.final_state(reason);
         let residual_norm =
             solution.as_ref().map(|state| state.residual_norm).or(self.convergence.residual_norm());
@@ -142,7 +147,11 @@ impl State {
             }
             bodies.push(FrameBody::ConvergenceSignal(signal));
         }
-        bodies.extend(solution.as_ref().map(|state| FrameBody::Solution(to_solution(state))));
+        if let Some(state) = &solution {
+            // The subscribers of a live session must have `x` when a frame says that it is settled.
+            let position = if self.stream.live { 0 } else { bodies.len() };
+            bodies.insert(position, FrameBody::Solution(to_solution(state)));
+        }
         bodies.push(FrameBody::End(End {
             reason,
             detail,

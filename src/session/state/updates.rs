@@ -91,6 +91,7 @@ impl State {
             session: self.id,
             tenant: self.tenant.clone(),
             opened_at: self.opened_at,
+            last_activity: self.last_activity,
             is_attached: self.is_attached,
             options: options.clone(),
             stream: self.stream.clone(),

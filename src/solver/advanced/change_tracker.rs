@@ -1,131 +1,138 @@
-//! Tracks which entries of `x` changed most since they were last published, so that a stream can
-//! follow the whole vector while sending only a few values at a time.
+//! Tracks which entries of `x` changed between published states.
 
-/// The maximum number of entries of `x` to publish at a time.
+/// The maximum number of entries of `x` in a preview, which holds only the largest changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartialXLimit {
-    /// Every entry that changed. A subscriber that applies all published entries has an exact copy
-    /// of `x`.
+    /// Every entry that changed.
     All,
-    /// Publishes at most this many entries of `x` at a time: those with the largest absolute
-    /// change.
+    /// At most this many entries: those with the largest absolute change.
     AtMost(u32),
 }
 
-impl PartialXLimit {
-    /// Returns the effective limit for an `x` of length `n`: a limit of `n` or more becomes
-    /// [`All`](Self::All).
-    pub fn for_order(self, n: usize) -> Self {
-        match self {
-            Self::AtMost(count) if count as usize >= n => Self::All,
-            Self::All | Self::AtMost(_) => self,
-        }
-    }
-}
-
-/// The indices and new values of entries of `x` that changed since they were last published, in
-/// ascending order of index.
+/// The indices and new values of entries of `x`, in ascending order of index.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ChangedEntries {
     pub indices: Vec<u32>,
     pub values: Vec<f64>,
-    /// The previously published values of these entries. Empty under [`PartialXLimit::All`], where
-    /// entries are never ranked by the size of their change.
-    pub previous: Vec<f64>,
+    /// Whether these are only the largest changes.
+    pub is_truncated: bool,
+    /// If the entries are complete and previews are limited, the indices of the largest changes.
+    pub largest: Option<Vec<u32>>,
 }
 
-/// Finds the entries of `x` that changed since they were last published. Stores a copy of the n
-/// published values.
+/// Finds the entries of `x` that changed since the previous state. Stores a copy of that state.
+///
+/// The first complete result, and the first one after a truncated result, has all n entries. A
+/// subscriber that applies the results therefore has an exact copy of `x` after each complete one.
 #[derive(Debug, Clone)]
 pub struct ChangeTracker {
-    published: Vec<f64>,
+    /// The previous state. Empty until it is needed if previews have no entries.
+    previous: Vec<f64>,
+    order: usize,
     limit: PartialXLimit,
-    /// Scratch buffer of changed entries of `x`, from which those with the largest change are
-    /// selected for publishing.
-    candidates: Vec<Candidate>,
+    /// Whether subscribers have every entry of `previous`.
+    is_in_sync: bool,
 }
 
-/// An entry of `x` that may be published: its absolute change since it was last published, its
-/// index and its current value.
-type Candidate = (f64, u32, f64);
-
 impl ChangeTracker {
-    /// Creates a tracker of changes to the solution `x`, with the given values as the published
-    /// baseline that later ones are compared with.
+    /// Creates a tracker that measures the first changes from `x`.
     pub fn new(x: Vec<f64>, limit: PartialXLimit) -> Self {
-        let published = if limit == PartialXLimit::AtMost(0) { Vec::new() } else { x };
-        Self { published, limit, candidates: Vec::new() }
-    }
-
-    pub fn limit(&self) -> PartialXLimit {
-        self.limit
+        let order = x.len();
+        let previous = if limit == PartialXLimit::AtMost(0) { Vec::new() } else { x };
+        Self { previous, order, limit, is_in_sync: false }
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        8 * self.published.len() as u64
+        8 * self.previous.len() as u64
     }
 
-    /// Returns the entries of `x` (length n) that differ most from their published values, and
-    /// marks them as published. Makes one pass over `x`.
-    pub fn take(&mut self, x: impl Iterator<Item = f64>) -> ChangedEntries {
+    /// Records that subscribers have received all of `x` by other means. O(n).
+    pub fn mark_published(&mut self, x: &[f64]) {
+        (self.previous, self.is_in_sync) = (x.to_vec(), true);
+    }
+
+    /// Returns the number of entries in a preview, or `None` if it has room for all.
+    fn preview_size(&self) -> Option<usize> {
         match self.limit {
-            PartialXLimit::All => self.collect_changed(x),
-            PartialXLimit::AtMost(0) => return ChangedEntries::default(),
-            PartialXLimit::AtMost(count) => self.collect_largest(x, count as usize),
-        }
-        self.candidates.sort_unstable_by_key(|&(_, index, _)| index);
-        let indices: Vec<u32> = self.candidates.iter().map(|&(_, index, _)| index).collect();
-        let values: Vec<f64> = self.candidates.iter().map(|&(_, _, value)| value).collect();
-        let previous = match self.limit {
-            PartialXLimit::All => Vec::new(),
-            PartialXLimit::AtMost(_) => {
-                indices.iter().map(|&index| self.published[index as usize]).collect()
-            }
-        };
-        for (&index, &value) in indices.iter().zip(&values) {
-            self.published[index as usize] = value;
-        }
-        ChangedEntries { indices, values, previous }
-    }
-
-    fn collect_changed(&mut self, x: impl Iterator<Item = f64>) {
-        self.candidates.clear();
-        for (index, (current, previous)) in x.zip(&self.published).enumerate() {
-            if current.to_bits() != previous.to_bits() {
-                self.candidates.push((0.0, index as u32, current));
-            }
+            PartialXLimit::AtMost(count) => Some(count as usize).filter(|it| *it < self.order),
+            PartialXLimit::All => None,
         }
     }
 
-    /// Collects the `count` largest changes in O(n).
-    ///
-    /// Only changes above a threshold become candidates. Whenever there are about twice as many
-    /// candidates as needed, the smaller half is dropped and the threshold rises to the smallest
-    /// remaining change.
-    fn collect_largest(&mut self, x: impl Iterator<Item = f64>, count: usize) {
-        self.candidates.clear();
-        let mut threshold = 0.0;
-        for (index, (current, previous)) in x.zip(&self.published).enumerate() {
-            let change = (current - previous).abs();
-            if change > threshold {
-                self.candidates.push((change, index as u32, current));
-                if self.candidates.len() >= 2 * count + 32 {
-                    threshold = retain_largest(&mut self.candidates, count);
-                }
+    /// Returns the entries of `x` (length n) that changed most, up to the limit. O(n).
+    pub fn take_largest(&mut self, x: impl Iterator<Item = f64>) -> ChangedEntries {
+        let Some(count) = self.preview_size() else { return self.take_all(x) };
+        let mut largest = LargestChanges::new(count);
+        for (index, (current, previous)) in x.zip(&mut self.previous).enumerate() {
+            largest.offer(index as u32, current - std::mem::replace(previous, current));
+        }
+        self.is_in_sync = false;
+        let indices = largest.into_indices();
+        let values = indices.iter().map(|&index| self.previous[index as usize]).collect();
+        ChangedEntries { indices, values, is_truncated: true, largest: None }
+    }
+
+    /// Returns every entry of `x` (length n) that subscribers do not have. O(n).
+    pub fn take_all(&mut self, x: impl Iterator<Item = f64>) -> ChangedEntries {
+        let count = self.preview_size();
+        let mut largest = LargestChanges::new(count.unwrap_or(0));
+        let (mut indices, mut values) = (Vec::new(), Vec::new());
+        let was_in_sync = std::mem::replace(&mut self.is_in_sync, true);
+        self.previous.resize(self.order, 0.0);
+        for (index, (current, previous)) in x.zip(&mut self.previous).enumerate() {
+            if current.to_bits() != previous.to_bits() || !was_in_sync {
+                largest.offer(index as u32, current - std::mem::replace(previous, current));
+                indices.push(index as u32);
+                values.push(current);
             }
         }
-        if self.candidates.len() > count {
-            retain_largest(&mut self.candidates, count);
-        }
+        let largest = count.map(|_| largest.into_indices());
+        ChangedEntries { indices, values, is_truncated: false, largest }
     }
 }
 
-/// Retains the `count` largest changes and returns the magnitude of the smallest one retained. Ties
-/// are broken by index, so the result is deterministic.
-fn retain_largest(changes: &mut Vec<Candidate>, count: usize) -> f64 {
-    changes.select_nth_unstable_by(count - 1, |a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
-    changes.truncate(count);
-    changes[count - 1].0
+/// Selects the `count` largest nonzero changes in linear time.
+///
+/// Only changes above a threshold become candidates. Whenever there are about twice as many
+/// candidates as needed, the smaller half is dropped and the threshold rises to the smallest
+/// remaining change.
+struct LargestChanges {
+    count: usize,
+    threshold: f64,
+    candidates: Vec<(f64, u32)>,
+}
+
+impl LargestChanges {
+    fn new(count: usize) -> Self {
+        let threshold = if count == 0 { f64::INFINITY } else { 0.0 };
+        Self { count, threshold, candidates: Vec::new() }
+    }
+
+    #[inline]
+    fn offer(&mut self, index: u32, change: f64) {
+        if change.abs() > self.threshold {
+            self.candidates.push((change.abs(), index));
+            if self.candidates.len() >= 2 * self.count + 32 {
+                self.drop_smallest();
+            }
+        }
+    }
+
+    /// Retains the `count` largest candidates. Ties go to the lower index, for determinism.
+    fn drop_smallest(&mut self) {
+        let by_size = |a: &(f64, u32), b: &(f64, u32)| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1));
+        self.threshold = self.candidates.select_nth_unstable_by(self.count - 1, by_size).1.0;
+        self.candidates.truncate(self.count);
+    }
+
+    fn into_indices(mut self) -> Vec<u32> {
+        if self.candidates.len() > self.count {
+            self.drop_smallest();
+        }
+        let mut indices: Vec<u32> = self.candidates.iter().map(|&(_, index)| index).collect();
+        indices.sort_unstable();
+        indices
+    }
 }
 
 #[cfg(test)]
@@ -134,63 +141,59 @@ mod tests {
 
     use super::*;
 
+    const ORDER: usize = 90;
+
+    /// Returns the indices of the `count` largest changes, by sorting all of them.
+    fn largest_by_sorting(before: &[f64], after: &[f64], count: usize) -> Vec<u32> {
+        let change = |index: &u32| (after[*index as usize] - before[*index as usize]).abs();
+        let mut indices: Vec<u32> = (0..ORDER as u32).filter(|it| change(it) > 0.0).collect();
+        indices.sort_by(|a, b| change(b).total_cmp(&change(a)));
+        indices.truncate(count);
+        indices.sort_unstable();
+        indices
+    }
+
     proptest! {
         #[test]
-        fn take_returns_largest_unpublished_changes(
-            states in prop::collection::vec(prop::collection::vec(-8i32..8, 90), 1..8),
-            count in 1u32..20,
+        fn previews_have_the_largest_changes_and_complete_results_reproduce_x(
+            states in prop::collection::vec(
+                (prop::collection::vec(-3i32..3, ORDER), any::<bool>()), 1..8),
+            count in 0u32..20,
         ) {
-            let mut tracker = ChangeTracker::new(vec![0.0; 90], PartialXLimit::AtMost(count));
-            let mut replica = vec![0.0; 90];
-            for state in states {
+            let mut before = vec![0.0; ORDER];
+            let mut tracker = ChangeTracker::new(before.clone(), PartialXLimit::AtMost(count));
+            let mut copy = vec![f64::NAN; ORDER];
+            for (state, is_complete) in states {
                 let x: Vec<f64> = state.into_iter().map(f64::from).collect();
-                let ChangedEntries { indices, values, previous } = tracker.take(x.iter().copied());
-                for (&index, &previous) in indices.iter().zip(&previous) {
-                    prop_assert_eq!(previous, replica[index as usize]);
-                }
-                prop_assert_eq!(previous.len(), indices.len());
-                let mut changes: Vec<f64> =
-                    x.iter().zip(&replica).map(|(current, previous): (&f64, &f64)| (current - previous).abs()).collect();
-                let mut taken: Vec<f64> =
-                    indices.iter().map(|&index| changes[index as usize]).collect();
-                changes.sort_by(|a, b| b.total_cmp(a));
-                taken.sort_by(|a, b| b.total_cmp(a));
-                let expected: Vec<f64> =
-                    changes.into_iter().filter(|&change| change > 0.0).take(count as usize).collect();
-                prop_assert_eq!(taken, expected);
+                let ChangedEntries { indices, values, is_truncated, largest } = match is_complete {
+                    true => tracker.take_all(x.iter().copied()),
+                    false => tracker.take_largest(x.iter().copied()),
+                };
+                prop_assert_eq!(is_truncated, !is_complete);
                 for (&index, &value) in indices.iter().zip(&values) {
-                    replica[index as usize] = value;
+                    prop_assert_eq!(value, x[index as usize]);
+                    copy[index as usize] = value;
                 }
-            }
-        }
-
-        #[test]
-        fn applying_all_changes_reproduces_x(
-            states in prop::collection::vec(prop::collection::vec(-1e3f64..1e3, 40), 1..8),
-        ) {
-            let mut tracker = ChangeTracker::new(vec![0.0; 40], PartialXLimit::All);
-            let mut replica = vec![0.0; 40];
-            for x in states {
-                let ChangedEntries { indices, values, .. } = tracker.take(x.iter().copied());
-                prop_assert!(indices.is_sorted());
-                for (&index, &value) in indices.iter().zip(&values) {
-                    replica[index as usize] = value;
-                }
-                prop_assert_eq!(&replica, &x);
+                prop_assert!(is_truncated || copy == x);
+                let expected = largest_by_sorting(&before, &x, count as usize);
+                prop_assert_eq!(largest.unwrap_or(indices), expected);
+                before = x;
             }
         }
     }
 
     #[test]
-    fn limit_of_at_least_n_becomes_all() {
-        assert_eq!(PartialXLimit::AtMost(5).for_order(5), PartialXLimit::All);
-        assert_eq!(PartialXLimit::AtMost(4).for_order(5), PartialXLimit::AtMost(4));
+    fn only_changes_follow_a_published_state() {
+        let mut tracker = ChangeTracker::new(vec![0.0; 3], PartialXLimit::AtMost(3));
+        tracker.mark_published(&[1.0, 2.0, 3.0]);
+        let changes = tracker.take_largest([1.0, 5.0, 3.0].into_iter());
+        assert_eq!((changes.indices, changes.is_truncated), (vec![1], false));
     }
 
     #[test]
-    fn zero_limit_publishes_nothing_and_uses_no_memory() {
+    fn empty_previews_use_no_memory() {
         let mut tracker = ChangeTracker::new(vec![0.0; 5], PartialXLimit::AtMost(0));
-        assert_eq!(tracker.take([1.0; 5].into_iter()), ChangedEntries::default());
+        assert!(tracker.take_largest([1.0; 5].into_iter()).indices.is_empty());
         assert_eq!(tracker.memory_bytes(), 0);
     }
 }

@@ -162,8 +162,8 @@ pub trait SolverExt: Sized {
     /// solver to solve updates since the last call.
     fn take_work_stats(&mut self) -> WorkStats;
 
-    /// Returns the entries of `x` that differ most from the values that `tracker` last published,
-    /// up to its limit, and marks them as published. O(n).
+    /// Returns the entries of `x` that changed since `tracker` last saw it: the largest changes
+    /// during a cold solve, and all of them in a live solve. O(n).
     fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries;
 
     /// Returns the predicted work of calling [`Solver::residual_norm`] and [`Solver::error_bound`].
@@ -360,8 +360,8 @@ impl SolverExt for Solver {
 
     fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries {
         match self.phases.get_mut() {
-            Phase::Cold(cold) => tracker.take(cold.solution().iter().copied()),
-            Phase::Live(live) => tracker.take(live.state().solution()),
+            Phase::Cold(cold) => tracker.take_largest(cold.solution().iter().copied()),
+            Phase::Live(live) => tracker.take_all(live.state().solution()),
         }
     }
 

@@ -436,6 +436,7 @@ fn corrupt_records_are_reported_and_never_served() {
         writes.push(StorageWrite::Checkpoint {
             session,
             epoch: 1,
+            is_persistent: false,
             record: stored.checkpoint.clone(),
         });
         writes.extend((1..).zip(&stored.updates).map(|(number, record)| StorageWrite::Updates {

@@ -9,6 +9,7 @@ mod faults;
 mod feeds;
 mod growth;
 mod memory;
+mod names;
 pub mod node;
 mod outcomes;
 mod proxy;

@@ -10,6 +10,7 @@ use weir::http::server::{HttpConfig, RunningServer, bind, serve_on_socket};
 use weir::ids::{FrameSequence, NodeId, SessionId};
 use weir::node::{NewSession, Node, OpenedSession};
 use weir::policy::publish_interval::UpdateEvery;
+use weir::protocol::follow::Follow;
 use weir::protocol::ndjson::write_frame;
 use weir::runtime::config::NodeConfig;
 use weir::runtime::links::tls::TlsLinks;
@@ -40,7 +41,9 @@ fn new_session(method: MethodName) -> NewSession {
 }
 
 async fn subscribe(node: &Node, session: SessionId) -> FrameReceiver {
-    node.subscribe(session, true, Some(FrameSequence(1)), &ClientSocket::default()).await.unwrap()
+    node.subscribe(session, Follow::All, Some(FrameSequence(1)), &ClientSocket::default())
+        .await
+        .unwrap()
 }
 
 /// Returns every frame of a one-shot solve. Subscribes only after the solve has ended, so that no

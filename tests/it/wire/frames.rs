@@ -34,6 +34,7 @@ use crate::http::contract::check_frame;
 pub fn frame(sequence: u64, body: FrameBody) -> Frame {
     Frame {
         session_id: SessionId::from_random_bits(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef),
+        name: None,
         sequence: FrameSequence(sequence),
         timestamp: Timestamp { unix_microseconds: 1_758_310_011_605_000 },
         system_version: SystemVersion(0),
@@ -45,6 +46,7 @@ fn opened() -> FrameBody {
     let arrays = MatrixArrays::Dense { values: vec![4.0, 1.0, 0.0, 3.0] };
     let system = LinearSystem::assemble(2, 2, arrays, vec![1.0, 2.0]).unwrap();
     FrameBody::SessionOpened(Box::new(SessionOpened {
+        internal_id: SessionId::from_random_bits(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef),
         analysis: Arc::new(Analysis::new(&system)),
         method_requested: MethodName::Hybrid,
         method: MethodName::Bicgstab,
@@ -67,13 +69,14 @@ pub fn update(entries: u32) -> FrameBody {
         x_partial: XPartial {
             indices: (0..entries).map(|index| 613 * index).collect(),
             values: (0..entries).map(|index| 1.0 / f64::from(index + 3)).collect(),
-            previous: vec![0.0; entries as usize],
+            truncated: true,
+            largest: None,
         },
         residual_norm: 0.001,
         relative_residual: 4.4e-4,
         convergence_rate: Some(0.95),
         skipped: 0,
-        withheld: 0,
+
         performance: Performance {
             iteration_time_ms: 0.8,
             memory_usage_mb: 150.2,
@@ -196,6 +199,7 @@ fn bodies() -> Vec<FrameBody> {
             relative_residual: 2.3e-9,
             converged: true,
             unknowns: 4,
+            indices: None,
             x: Arc::new(vec![0.08333333333333333, 0.6666666666666666, -0.0, 1e300]),
         }),
         FrameBody::Snapshot(Solution {
@@ -205,6 +209,7 @@ fn bodies() -> Vec<FrameBody> {
             relative_residual: 0.25,
             converged: false,
             unknowns: 0,
+            indices: None,
             x: Arc::new(vec![]),
         }),
         FrameBody::Heartbeat(Heartbeat { iteration: 55, uptime_ms: 15_000, outdated_ms: None }),
@@ -255,6 +260,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
         relative_residual: f64::INFINITY,
         converged: false,
         unknowns: 2,
+        indices: None,
         accuracy: Some(accuracy.into()),
         x: Arc::new(vec![1.0, 2.0]),
     };
@@ -264,7 +270,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             relative_residual: f64::INFINITY,
             convergence_rate: None,
             skipped: 2,
-            withheld: 5,
+
             live: Some(LiveStatus {
                 converged: false,
                 settled: None,
@@ -383,9 +389,8 @@ fn without_analysis(line: &str, value: &serde_json::Value) -> String {
 fn hand_written_updates_equal_the_derived_form() {
     let mut compared = 0;
     for body in all_bodies() {
-        let FrameBody::IterationUpdate(mut update) = body.clone() else { continue };
-        // This field is only sent between nodes.
-        update.x_partial.previous.clear();
+        let FrameBody::IterationUpdate(update) = body.clone() else { continue };
+
         let derived = serde_json::to_string(&update).unwrap();
         let line = String::from_utf8(line(&frame(1, body))).unwrap();
         let (_envelope, fields) = line.trim_end().split_once(r#""system_version":0,"#).unwrap();
@@ -448,6 +453,7 @@ fn solution(entries: u32) -> FrameBody {
         relative_residual: 0.0,
         converged: true,
         unknowns: entries,
+        indices: None,
         x: Arc::new((0..entries).map(|entry| 1.0 / f64::from(entry + 1)).collect()),
     })
 }

@@ -61,7 +61,7 @@ fn problems() {
 
 fn cost_outcomes() -> Vec<(Receipt, CostOutcome)> {
     let for_session = Receipt {
-        session: Some(session()),
+        session: Some(session().into()),
         key: Some(UpdateKey::Sequence(3)),
         settled: Some(true),
         warnings: warnings(),
@@ -133,7 +133,7 @@ fn verification_results() {
     let encode = |certification| {
         to_vec(&VerifyResponse {
             r#type: VerifyResponse::TYPE,
-            session_id: session(),
+            session_id: session().into(),
             system_version: SystemVersion(40),
             timestamp: Timestamp::default(),
             result: verification_result(),
@@ -176,7 +176,11 @@ fn single_entries() {
     };
     let system_version = SystemVersion(4);
     let mut for_session = ComputedEntries {
-        source: EntriesSource::Session { session: session(), system_version, converged: true },
+        source: EntriesSource::Session {
+            session: session().into(),
+            system_version,
+            converged: true,
+        },
         entries: vec![
             (entry(Some(3.0), BoundKind::Estimated, f64::INFINITY), elapsed),
             (entry(None, BoundKind::None, f64::INFINITY), elapsed),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix_web::HttpRequest;
 
 use crate::http::request::params::{parse_at_least, parse_wait, query_pairs};
-use crate::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
+use crate::ids::{SessionName, SystemVersion, UpdateKey, UpdateSource};
 use crate::protocol::costs::MAX_NAME_BYTES;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -15,7 +15,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 #[derive(Debug, Clone, Default)]
 pub struct CostParams {
     /// The target session of all updates. If `None`, each update specifies its own target.
-    pub session: Option<SessionId>,
+    pub session: Option<SessionName>,
     pub acknowledge: AckMode,
     /// The idempotency key for a NumPy archive, which has no field for one.
     pub source: Option<UpdateSource>,
@@ -41,7 +41,7 @@ pub enum AckMode {
 /// `at_least`. `session` is the session in the URL path, if any.
 pub fn parse_params(
     request: &HttpRequest,
-    session: Option<SessionId>,
+    session: Option<SessionName>,
 ) -> Result<CostParams, Problem> {
     let mut parse_params = CostParams { session, ..CostParams::default() };
     let mut errors = FieldErrors::default();
@@ -55,9 +55,9 @@ pub fn parse_params(
             ("session_id", _) if session.is_some() => {
                 add_error("no value, because the path already specifies the session")
             }
-            ("session_id", id) => match id.parse() {
-                Ok(id) => parse_params.session = Some(id),
-                Err(_) => add_error("a session ID (UUID)"),
+            ("session_id", id) => match SessionName::new(id) {
+                Some(name) => parse_params.session = Some(name),
+                None => add_error(SessionName::EXPECTED),
             },
             ("acknowledge", "each") => parse_params.acknowledge = AckMode::Each,
             ("acknowledge", "rejected") => parse_params.acknowledge = AckMode::Rejected,

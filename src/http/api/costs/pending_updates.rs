@@ -19,8 +19,9 @@ use futures_util::future::LocalBoxFuture;
 
 use crate::http::access::Access;
 use crate::http::api::costs::feeds;
-use crate::ids::SessionId;
+use crate::ids::SessionName;
 use crate::node::{FeedReceipt, NodeError};
+use crate::policy::access::Permission;
 use crate::policy::durability::Persistence;
 use crate::protocol::costs::{
     CostOutcome, CostUpdate, InvalidUpdate, ParsedUpdate, Receipt, Target,
@@ -308,11 +309,12 @@ pub fn deliver(
 /// Applies `updates` to `session`, retrying until `timeout` while the session's queue is full.
 async fn apply_with_retry(
     access: Access,
-    session: SessionId,
+    session: SessionName,
     updates: Vec<SourcedUpdate>,
     timeout: Duration,
 ) -> Verdicts {
     let (node, clock) = (&access.node, &access.clock);
+    let session = node.resolve(Permission::Change, session).await?;
     let started = clock.now();
     while clock.now().since(started) < timeout {
         match node.apply_updates(session, updates.clone()).await {
@@ -416,7 +418,7 @@ mod tests {
     }
 
     fn push(pending: &mut PendingUpdates, line: u64, session: u128) {
-        let session = Some(SessionId::from_bits(session));
+        let session = Some(crate::ids::SessionId::from_bits(session).into());
         let text = br#"{"delta_costs":{"indices":[0],"values":[1]}}"#;
         pending.push(Some(line), read_line(text, session));
     }

@@ -20,6 +20,7 @@ use crate::runtime::feed_log::{
     MAX_FEED_BYTES, MAX_FEEDS, NewEntry, PAGE_BYTES, Page,
 };
 use crate::runtime::storage::redis::connection::{RedisConnection, parse_reply};
+use crate::runtime::storage::redis::hash_tag;
 
 /// Lua code that starts both Redis scripts for feeds (append and read). It loads the keys, the time
 /// and the feed's latest position, and defines helpers that store that position.
@@ -112,8 +113,7 @@ pub struct RedisFeeds {
 
 impl RedisFeeds {
     fn script(&self, body: &str, feed: &FeedId) -> Cmd {
-        let tenant = blake3::hash(feed.tenant.as_str().as_bytes()).to_hex();
-        let feeds = format!("weir:feeds:{{{}}}", &tenant[..32]);
+        let feeds = format!("weir:feeds:{}", hash_tag(&feed.tenant));
         let [log, index] = ["log", "index"].map(|part| format!("{feeds}:{}:{part}", feed.name));
         let mut script = cmd("EVAL");
         script.arg([PRELUDE, body].concat()).arg(3).arg(feeds).arg(log).arg(index);

@@ -1,0 +1,156 @@
+//! Idempotent creation of named and persistent sessions.
+//!
+//! The session is opened first, and its name is bound afterward. A bound name whose session cannot
+//! be found is therefore free, and never one that is still being created. If two nodes race, the
+//! one that fails to bind the name deletes its session, which no client has seen.
+
+use tokio::sync::Mutex;
+
+use crate::ids::{SessionId, SessionName};
+use crate::node::{NewSession, Node, NodeError, OpenedSession};
+use crate::policy::access::Permission;
+use crate::policy::names::{Binding, NameChange, NameError, NameKey};
+use crate::protocol::frame::EndReason;
+use crate::protocol::record::request_digest;
+use crate::session::messages::OpenError;
+
+/// Number of named sessions that a node can create concurrently.
+const LOCKS: usize = 32;
+
+/// Whether a request created a session, or repeated the request that did.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Creation {
+    New,
+    Existing,
+}
+
+/// Serializes the creations of one name on a node, so that a retry waits for the first attempt.
+#[derive(Debug, Default)]
+pub(super) struct CreationLocks([Mutex<()>; LOCKS]);
+
+impl CreationLocks {
+    fn for_key(&self, NameKey { tenant, name }: &NameKey) -> &Mutex<()> {
+        let hash = blake3::hash(format!("{name} {}", tenant.as_str()).as_bytes());
+        &self.0[usize::from(hash.as_bytes()[0]) % LOCKS]
+    }
+}
+
+impl Node {
+    /// Opens a session, on another node if this one is full. If an equal request has already
+    /// created a session of that name, returns that session. Returns its frame stream too if the
+    /// request has a subscriber.
+    ///
+    /// # Errors
+    /// [`NodeError::Rejected`] if this node is draining or no node has capacity; a [`NameError`];
+    /// [`NodeError::Feed`], [`NodeError::Store`].
+    pub async fn create(
+        &self,
+        request: NewSession,
+    ) -> Result<(OpenedSession, Creation), NodeError> {
+        self.require(Permission::Solve)?;
+        if request.stream.persistent && self.inner.store.is_none() {
+            return Err(NameError::NoStore.into());
+        }
+        if request.stream.name.is_none() && !request.stream.persistent {
+            return Ok((self.open_new(request).await?, Creation::New));
+        }
+        // As a task, it also completes if the caller disconnects, and leaves no unbound session.
+        let node = self.clone();
+        let task = actix_rt::spawn(async move { node.create_bound(request).await });
+        task.await.map_err(|_| NodeError::Stopped)?
+    }
+
+    /// Opens a session like [`create`](Self::create), without telling whether it is new.
+    ///
+    /// # Errors
+    /// Any error of [`create`](Self::create).
+    pub async fn open(&self, request: NewSession) -> Result<OpenedSession, NodeError> {
+        Ok(self.create(request).await?.0)
+    }
+
+    async fn create_bound(
+        &self,
+        mut request: NewSession,
+    ) -> Result<(OpenedSession, Creation), NodeError> {
+        let digested = self.inner.environment.spawn_blocking(move || {
+            request.stream.request_digest = request_digest(&request.solver, &request.stream);
+            request
+        });
+        let request = digested.await.map_err(|_| NodeError::Stopped)?;
+        let (stream, socket) = (request.stream.clone(), request.subscriber.clone());
+        let (request_digest, is_persistent) = (stream.request_digest, stream.persistent);
+        let key_for = |name: SessionName| NameKey { tenant: self.caller.tenant.clone(), name };
+        let (mut existing, mut _guard) = (None, None);
+        if let Some(key) = stream.name.map(key_for) {
+            _guard = Some(self.inner.creation_locks.for_key(&key).lock().await);
+            if let Some(bound) = self.find_binding(&key).await? {
+                existing = self.reuse_or_release(&key, bound, request_digest).await?;
+            }
+        }
+        let session = match existing {
+            Some(session) => session,
+            None => {
+                let opened = self.open_new(request).await?;
+                let session = opened.session;
+                let key = key_for(stream.name.unwrap_or_else(|| session.into()));
+                let bound =
+                    self.bind(&key, Binding { session, request_digest, is_persistent }).await;
+                if bound == Ok(session) {
+                    return Ok((opened, Creation::New));
+                }
+                drop(opened);
+                // If the store is unavailable, its actor retries the deletion.
+                let _ = self.delete(session).await;
+                bound?
+            }
+        };
+        let frames = match socket {
+            Some(socket) => Some(self.subscribe(session, stream.follow(), None, &socket).await?),
+            None => None,
+        };
+        Ok((OpenedSession { session, frames }, Creation::Existing))
+    }
+
+    /// Binds a name. Returns the session that then has it, which is another one if an equal request
+    /// came first.
+    async fn bind(&self, key: &NameKey, binding: Binding) -> Result<SessionId, NodeError> {
+        let max_persistent = self.inner.max_persistent_sessions;
+        loop {
+            let change = NameChange::Bind { binding, max_persistent };
+            let bound = self.inner.names.apply(key, Some(change)).await?;
+            let bound = bound.ok_or(NameError::TooManyPersistent { limit: max_persistent })?;
+            if bound == binding {
+                return Ok(binding.session);
+            }
+            if let Some(session) = self.reuse_or_release(key, bound, binding.request_digest).await?
+            {
+                return Ok(session);
+            }
+        }
+    }
+
+    /// Returns the session that has a name if it was created by a request with `request_digest`.
+    /// Frees the name instead if that session is gone, or has ended without converging.
+    async fn reuse_or_release(
+        &self,
+        key: &NameKey,
+        bound: Binding,
+        request_digest: u128,
+    ) -> Result<Option<SessionId>, NodeError> {
+        let is_gone = |error: &NodeError| {
+            matches!(error, NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })
+        };
+        let removed = match self.status(bound.session).await.map(|status| status.end_reason) {
+            Ok(None | Some(EndReason::Converged)) if bound.request_digest == request_digest => {
+                return Ok(Some(bound.session));
+            }
+            Ok(None | Some(EndReason::Converged)) => return Err(NameError::Taken(key.name).into()),
+            Ok(Some(EndReason::Draining)) => return Err(OpenError::Draining.into()),
+            Ok(Some(_)) => self.delete(bound.session).await,
+            Err(error) => Err(error),
+        };
+        removed.or_else(|error| if is_gone(&error) { Ok(()) } else { Err(error) })?;
+        self.inner.names.apply(key, Some(NameChange::Release(bound.session))).await?;
+        Ok(None)
+    }
+}

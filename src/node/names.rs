@@ -1,0 +1,247 @@
+//! The registry that maps session names to internal IDs.
+//!
+//! A standalone node holds the names in memory, and rebuilds them from its sessions' records at
+//! startup. In a cluster they are in the shared store, and each node caches them. A name is released
+//! only when its session is gone, so a cached binding is current while that session is resident.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use actix::Addr;
+
+use crate::ids::{SessionId, SessionName};
+use crate::node::messages::{CanReportMissing, ListPersistent, SyncName};
+use crate::node::session_store::SessionStore;
+use crate::node::{Node, NodeError, POLL_INTERVAL, TAKEOVER_TIMEOUT};
+use crate::policy::access::{Permission, Tenant};
+use crate::policy::names::{Binding, NameChange, NameError, NameKey, NameTable};
+use crate::protocol::status::{SessionState, StoredSessionStatus};
+use crate::protocol::stream_options::StreamOptions;
+use crate::runtime::storage::StorageError;
+
+/// Maximum number of names that a cluster node caches. Each takes about 150 bytes.
+const MAX_CACHED_NAMES: usize = 1 << 16;
+/// Time after which a request stops waiting for the store, and uses a cached name if it has one.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A node's view of the session names.
+#[derive(Debug)]
+pub struct Names {
+    /// All names, or a cache of them if there is a `shared` store.
+    table: Mutex<NameTable>,
+    /// The names of the sessions that this node owns, including evicted ones.
+    owned: Mutex<BTreeMap<SessionId, (NameKey, Binding)>>,
+    shared: Option<Addr<SessionStore>>,
+}
+
+impl Names {
+    pub fn new(shared: Option<Addr<SessionStore>>) -> Self {
+        Self { table: Mutex::default(), owned: Mutex::default(), shared }
+    }
+
+    /// Records that this node owns `session`. Returns the name and binding that the session needs,
+    /// if any.
+    pub fn adopt(
+        &self,
+        session: SessionId,
+        tenant: &Tenant,
+        stream: &StreamOptions,
+    ) -> Option<(NameKey, Binding)> {
+        let name = stream.name.or(stream.persistent.then(|| session.into()))?;
+        let (request_digest, is_persistent) = (stream.request_digest, stream.persistent);
+        let key = NameKey { tenant: tenant.clone(), name };
+        let entry = (key, Binding { session, request_digest, is_persistent });
+        lock(&self.owned).insert(session, entry.clone());
+        Some(entry)
+    }
+
+    /// Returns whether `session` is one of this node's persistent sessions.
+    pub fn is_persistent(&self, session: SessionId) -> bool {
+        lock(&self.owned).get(&session).is_some_and(|(_, binding)| binding.is_persistent)
+    }
+
+    /// Records that `session` has left this node. Its name stays bound.
+    pub fn disown(&self, session: SessionId) {
+        lock(&self.owned).remove(&session);
+    }
+
+    /// Frees the name of a session that this node has removed. A shared store is updated in the
+    /// background. If that fails, the next client that creates or deletes the name frees it.
+    pub fn release(&self, session: SessionId) {
+        let Some((key, _)) = lock(&self.owned).remove(&session) else { return };
+        let change = Some(NameChange::Release(session));
+        lock(&self.table).apply(&key, change);
+        if let Some(store) = &self.shared {
+            store.do_send(SyncName { key, change });
+        }
+    }
+
+    /// Applies `change`, if any, and returns the name's binding afterward.
+    pub(super) async fn apply(
+        &self,
+        key: &NameKey,
+        change: Option<NameChange>,
+    ) -> Result<Option<Binding>, NodeError> {
+        let Some(store) = &self.shared else { return Ok(lock(&self.table).apply(key, change)) };
+        let binding = store.send(SyncName { key: key.clone(), change }).await??;
+        let cache = &mut lock(&self.table).0;
+        if let Some(binding) = binding {
+            if cache.len() >= MAX_CACHED_NAMES {
+                cache.clear();
+            }
+            cache.insert(key.clone(), binding);
+        }
+        Ok(binding)
+    }
+
+    /// Binds the name of a session that already exists, which the limit therefore does not stop.
+    pub(super) async fn rebind(&self, key: &NameKey, binding: Binding) -> Result<(), NodeError> {
+        let change = NameChange::Bind { binding, max_persistent: usize::MAX };
+        self.apply(key, Some(change)).await.map(drop)
+    }
+
+    /// Binds the names of all of this node's sessions again, after the store may have lost them.
+    pub(super) async fn rebind_owned(&self) -> Result<(), NodeError> {
+        let sessions: Vec<SessionId> = lock(&self.owned).keys().copied().collect();
+        for session in sessions {
+            let entry = lock(&self.owned).get(&session).cloned();
+            if let Some((key, binding)) = entry {
+                self.rebind(&key, binding).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Node {
+    /// Returns the internal ID of the session that has `name` in the caller's tenant. Reads a shared
+    /// store, unless `name` is an internal ID or the session is resident on this node.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`] without `permission`, [`NameError::Unknown`], [`NodeError::Store`].
+    pub async fn resolve(
+        &self,
+        permission: Permission,
+        name: SessionName,
+    ) -> Result<SessionId, NodeError> {
+        self.require(permission)?;
+        if let Some(session) = name.as_internal_id() {
+            return Ok(session);
+        }
+        let key = NameKey { tenant: self.caller.tenant.clone(), name };
+        let session = self.find_binding(&key).await?.map(|binding| binding.session);
+        let session = session.filter(|session| self.caller.can_access(*session, &key.tenant));
+        Ok(session.ok_or(NameError::Unknown(name))?)
+    }
+
+    /// Spawns a task that binds the names of this node's sessions again whenever the shared store
+    /// may have lost data.
+    pub(super) fn watch_names(&self, lease: Option<Duration>) {
+        let (Some(relay), Some(store), Some(lease)) = (&self.inner.relay, &self.inner.store, lease)
+        else {
+            return;
+        };
+        let (names, health) = (Arc::clone(&self.inner.names), Arc::clone(&store.health));
+        let clock = self.inner.environment.clock.clone();
+        relay.spawn_until_drain(move || async move {
+            let mut repaired = 0;
+            loop {
+                clock.sleep(lease / 3).await;
+                let resets = health.resets();
+                if resets > repaired && names.rebind_owned().await.is_ok() {
+                    repaired = resets;
+                }
+            }
+        });
+    }
+
+    /// Returns the binding of a name. Falls back to the cache while a shared store is unavailable.
+    pub(super) async fn find_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
+        let names = &self.inner.names;
+        let cached = lock(&names.table).apply(key, None);
+        let is_resident = cached.is_some_and(|it| self.inner.index.get(it.session).is_some());
+        let Some(store) = names.shared.as_ref().filter(|_| !is_resident) else { return Ok(cached) };
+        let timeout = if cached.is_some() { STORE_TIMEOUT } else { TAKEOVER_TIMEOUT };
+        match Box::pin(self.within(timeout, self.read_binding(store, key))).await {
+            Ok(None) => {
+                lock(&names.table).0.remove(key);
+                Ok(None)
+            }
+            Err(_) if cached.is_some() => Ok(cached),
+            found => found,
+        }
+    }
+
+    /// Reads a binding from the shared store. If the store has just lost its data, waits until the
+    /// owners have had time to bind their names again.
+    async fn read_binding(
+        &self,
+        store: &Addr<SessionStore>,
+        key: &NameKey,
+    ) -> Result<Option<Binding>, NodeError> {
+        loop {
+            if let Some(binding) = self.inner.names.apply(key, None).await? {
+                return Ok(Some(binding));
+            }
+            if store.send(CanReportMissing).await? {
+                return Ok(None);
+            }
+            self.inner.environment.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the caller's sessions that exist according to their names, whether or not a node has
+    /// loaded them: the persistent ones in a cluster, and all named ones otherwise.
+    pub(super) async fn list_bound(&self) -> Result<Vec<StoredSessionStatus>, NodeError> {
+        let (names, tenant) = (&self.inner.names, &self.caller.tenant);
+        let mut bound = match &names.shared {
+            Some(store) => {
+                let listed = async { Ok(store.send(ListPersistent(tenant.clone())).await??) };
+                self.within(STORE_TIMEOUT, listed).await?
+            }
+            None => {
+                let table = lock(&names.table);
+                let own = table.0.iter().filter(|(key, _)| key.tenant == *tenant);
+                own.map(|(key, binding)| (key.name, *binding)).collect()
+            }
+        };
+        bound.retain(|(_, binding)| self.caller.can_access(binding.session, tenant));
+        let statuses = bound.into_iter().map(|(session_id, binding)| StoredSessionStatus {
+            session_id,
+            internal_id: binding.session,
+            persistent: binding.is_persistent,
+            state: SessionState::Evicted,
+        });
+        Ok(statuses.collect())
+    }
+
+    /// Stops and deletes the session that has `name`, and frees the name.
+    ///
+    /// # Errors
+    /// Any error of [`resolve`](Self::resolve) or [`delete`](Self::delete).
+    pub async fn delete_named(&self, name: SessionName) -> Result<(), NodeError> {
+        let session = self.resolve(Permission::Solve, name).await?;
+        let deleted = self.delete(session).await;
+        if let Ok(()) | Err(NodeError::UnknownSession(_)) = deleted {
+            // The owner frees the name too, but in the background, and not if it has crashed.
+            let key = NameKey { tenant: self.caller.tenant.clone(), name };
+            let release = self.inner.names.apply(&key, Some(NameChange::Release(session)));
+            let _ = self.within(STORE_TIMEOUT, release).await;
+        }
+        deleted
+    }
+
+    async fn within<T>(
+        &self,
+        timeout: Duration,
+        request: impl Future<Output = Result<T, NodeError>>,
+    ) -> Result<T, NodeError> {
+        let response = self.inner.environment.clock.timeout(timeout, request).await;
+        response.unwrap_or_else(|| Err(StorageError::new("timed out reading session names").into()))
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,83 @@
+//! Session names. Within a tenant, a name is an alias for the internal ID of at most one session.
+//!
+//! A name is bound only while it is free, and released only for the session that it is bound to. A
+//! late or repeated change therefore cannot affect a later session of the same name.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{SessionId, SessionName};
+use crate::policy::access::Tenant;
+
+/// A session name and the tenant within which it is unique.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NameKey {
+    pub tenant: Tenant,
+    pub name: SessionName,
+}
+
+/// The session that a name stands for. A persistent session without a name is bound to its internal
+/// ID, so that it counts toward the limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Binding {
+    pub session: SessionId,
+    /// Digest of the request that created the session.
+    pub request_digest: u128,
+    pub is_persistent: bool,
+}
+
+/// An idempotent change to one name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NameChange {
+    /// Binds the name, unless it is bound already or the binding would exceed the tenant's limit on
+    /// persistent sessions.
+    Bind { binding: Binding, max_persistent: usize },
+    /// Frees the name if it is bound to this session.
+    Release(SessionId),
+}
+
+/// Why a name could not be resolved, or a named or persistent session could not be created.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum NameError {
+    #[error(
+        "session `{0}` not found; check the name, or list the sessions with `GET /api/v1/sessions`"
+    )]
+    Unknown(SessionName),
+    #[error("session `{0}` exists, and was created with a different system or different options")]
+    Taken(SessionName),
+    #[error("the tenant has reached its limit of {limit} persistent sessions")]
+    TooManyPersistent { limit: usize },
+    #[error("this server has no store, so it cannot hold a persistent session")]
+    NoStore,
+}
+
+/// The bindings of names, for all tenants.
+#[derive(Debug, Clone, Default)]
+pub struct NameTable(pub BTreeMap<NameKey, Binding>);
+
+impl NameTable {
+    /// Applies `change`, if any, and returns the name's binding afterward. O(log names), or
+    /// O(names) to bind a persistent session.
+    pub fn apply(&mut self, key: &NameKey, change: Option<NameChange>) -> Option<Binding> {
+        match (change, self.0.get(key)) {
+            (Some(NameChange::Bind { binding, max_persistent }), None)
+                if !binding.is_persistent
+                    || self.persistent(&key.tenant).len() < max_persistent =>
+            {
+                self.0.insert(key.clone(), binding);
+            }
+            (Some(NameChange::Release(session)), Some(bound)) if bound.session == session => {
+                self.0.remove(key);
+            }
+            _ => {}
+        }
+        self.0.get(key).copied()
+    }
+
+    /// Returns the names and bindings of a tenant's persistent sessions. O(names).
+    pub fn persistent(&self, tenant: &Tenant) -> Vec<(SessionName, Binding)> {
+        let found = self.0.iter().filter(|(key, it)| key.tenant == *tenant && it.is_persistent);
+        found.map(|(key, binding)| (key.name, *binding)).collect()
+    }
+}

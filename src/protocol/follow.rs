@@ -1,0 +1,123 @@
+//! The part of `x` that a subscriber follows, and the frames that it receives as a result.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
+use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
+
+/// Maximum number of entries that a subscriber can list.
+pub const MAX_FOLLOWED_ENTRIES: usize = 10_000;
+
+const EXPECTED: &str = "\"all\", \"largest\", \"progress\" or a list of zero-based indices";
+
+/// The part of `x` that a subscriber receives.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Follow {
+    /// Every entry. The subscriber's copy is exact in each settled state.
+    #[default]
+    All,
+    /// The entries at these distinct, ascending indices, with the same guarantee.
+    Entries(Arc<[u32]>),
+    /// The largest changes of each iteration update, with or without the frames that hold all of
+    /// `x`.
+    Largest { include_solution: bool },
+    /// No entries.
+    Progress,
+}
+
+impl Follow {
+    /// Combines the options `follow` and `include_solution`.
+    pub fn from_options(follow: Option<Self>, include_solution: bool) -> Self {
+        match follow {
+            None if include_solution => Self::All,
+            None | Some(Self::Largest { .. }) => Self::Largest { include_solution },
+            Some(follow) => follow,
+        }
+    }
+
+    /// Reads a keyword, an array of indices, or a string of comma-separated indices. If the value
+    /// is invalid, records a field error and returns `None`.
+    ///
+    /// # Errors
+    /// Fails on malformed JSON.
+    pub fn read(reader: &mut JsonReader<'_>) -> Result<Option<Self>, SyntaxError> {
+        let found = reader.describe()?;
+        let indices = match reader.peek()? {
+            ValueKind::Array => reader.indices()?,
+            _ => match reader.string(EXPECTED)?.as_deref() {
+                None => None,
+                Some("all") => return Ok(Some(Self::All)),
+                Some("largest") => return Ok(Some(Self::Largest { include_solution: true })),
+                Some("progress") => return Ok(Some(Self::Progress)),
+                Some(list) => {
+                    let indices = list.split(',').map(|index| index.trim().parse());
+                    let indices = indices.collect::<Result<_, _>>();
+                    indices.inspect_err(|_| reader.push_error(EXPECTED, found)).ok()
+                }
+            },
+        };
+        let Some(mut indices) = indices else { return Ok(None) };
+        if indices.len() > MAX_FOLLOWED_ENTRIES {
+            let expected = format!("at most {MAX_FOLLOWED_ENTRIES} indices, or \"all\"");
+            reader.push_error(expected, format!("{} indices", indices.len()));
+            return Ok(None);
+        }
+        indices.sort_unstable();
+        indices.dedup();
+        Ok(Some(Self::Entries(indices.into())))
+    }
+
+    /// Returns whether the subscriber receives `solution` and `snapshot` frames.
+    pub fn includes_solution(&self) -> bool {
+        !matches!(self, Self::Progress | Self::Largest { include_solution: false })
+    }
+
+    /// Returns the highest followed index, if the subscriber lists its entries.
+    pub fn last_index(&self) -> Option<usize> {
+        let Self::Entries(indices) = self else { return None };
+        indices.last().map(|index| *index as usize)
+    }
+
+    /// Returns `frame` as this subscriber receives it, or `None` if it does not. O(k log n) for k
+    /// selected entries.
+    pub fn select(&self, frame: &Arc<Frame>) -> Option<Arc<Frame>> {
+        let body = match (&frame.body, self) {
+            (FrameBody::IterationUpdate(update), _) => self.select_changes(update),
+            (FrameBody::Solution(_) | FrameBody::Snapshot(_), _) if !self.includes_solution() => {
+                return None;
+            }
+            (FrameBody::Solution(solution), Self::Entries(indices)) => {
+                Some(FrameBody::Solution(select_entries(solution, indices)))
+            }
+            (FrameBody::Snapshot(solution), Self::Entries(indices)) => {
+                Some(FrameBody::Snapshot(select_entries(solution, indices)))
+            }
+            _ => None,
+        };
+        Some(body.map_or_else(|| Arc::clone(frame), |body| Arc::new(Frame { body, ..**frame })))
+    }
+
+    /// Returns the selected part of an iteration update, or `None` if that is all of it.
+    fn select_changes(&self, update: &IterationUpdate) -> Option<FrameBody> {
+        let changes = &update.x_partial;
+        let x_partial = match self {
+            Self::All => return None,
+            Self::Entries(indices) => changes.select(indices),
+            Self::Largest { .. } => {
+                XPartial { truncated: true, ..changes.select(changes.largest.as_ref()?) }
+            }
+            Self::Progress => XPartial::default(),
+        };
+        Some(FrameBody::IterationUpdate(Box::new(IterationUpdate { x_partial, ..*update })))
+    }
+}
+
+/// Returns the entries of `solution` at `indices`. Those beyond its end, which a replacement of the
+/// system can cause, are left out.
+fn select_entries(solution: &Solution, indices: &[u32]) -> Solution {
+    let indices = &indices[..indices.partition_point(|index| *index < solution.unknowns)];
+    let x = Arc::new(indices.iter().map(|&index| solution.x[index as usize]).collect());
+    Solution { indices: Some(indices.into()), x, accuracy: solution.accuracy.clone(), ..*solution }
+}

@@ -1,0 +1,91 @@
+//! A session's most recently published state, from which a subscriber catches up without a replay.
+
+use std::sync::Arc;
+
+use weir_solver::Accuracy;
+
+use crate::ids::FrameSequence;
+use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
+
+/// The latest progress frames of a session, and the `x` of a subscriber that has applied every
+/// frame.
+#[derive(Default)]
+pub struct LatestState {
+    /// `None` while the frames so far do not determine all of `x`.
+    x: Option<Arc<Vec<f64>>>,
+    update: Option<Arc<Frame>>,
+    signal: Option<Arc<Frame>>,
+    verification: Option<Arc<Frame>>,
+    /// The `solution` frame, until an iteration update supersedes it.
+    solution: Option<Arc<Frame>>,
+}
+
+impl LatestState {
+    /// Applies a published frame. Linear in its entries of `x`, or in n if a queued frame still
+    /// shares `x`.
+    pub fn apply(&mut self, frame: &Arc<Frame>) {
+        match &frame.body {
+            FrameBody::IterationUpdate(update) => {
+                (self.update, self.solution) = (Some(Arc::clone(frame)), None);
+                self.apply_changes(&update.x_partial);
+            }
+            FrameBody::Solution(solution) => {
+                // A live update may say that it is settled, but precedes the `x` that is sent.
+                self.update.take_if(|it| it.update().is_some_and(|it| it.live.is_some()));
+                (self.x, self.solution) = (Some(Arc::clone(&solution.x)), Some(Arc::clone(frame)));
+            }
+            FrameBody::ConvergenceSignal(_) => self.signal = Some(Arc::clone(frame)),
+            FrameBody::VerificationResult(_) => self.verification = Some(Arc::clone(frame)),
+            _ => {}
+        }
+    }
+
+    fn apply_changes(&mut self, changes: &XPartial) {
+        match &mut self.x {
+            _ if changes.truncated => self.x = None,
+            Some(_) if changes.indices.is_empty() => {}
+            Some(x) => changes.apply_to(Arc::make_mut(x).as_mut_slice()),
+            // The first complete update has every entry; see `ChangeTracker`.
+            None => self.x = Some(Arc::new(changes.values.clone())),
+        }
+    }
+
+    /// Returns the frames that give this state to a subscriber that has all frames before `since`.
+    /// With `include_x`, a snapshot precedes the iteration update, and earlier frames are left out.
+    pub fn frames(&self, since: FrameSequence, include_x: bool) -> Vec<Arc<Frame>> {
+        let latest = [&self.update, &self.signal, &self.verification, &self.solution];
+        let mut frames: Vec<_> = latest.into_iter().flatten().cloned().collect();
+        frames.retain(|frame| frame.sequence >= since);
+        let needs_snapshot = include_x && self.solution.is_none();
+        if let (Some(frame), Some(x)) = (frames.first().filter(|_| needs_snapshot), &self.x)
+            && let Some(update) = frame.update()
+        {
+            let split = split_off_snapshot(frame, update, x);
+            frames.retain(|frame| frame.sequence > split[1].sequence);
+            frames.extend(split.map(Arc::new));
+        }
+        frames
+    }
+}
+
+/// Returns a snapshot of `x` for the state that `update` describes, and that update without its
+/// entries.
+fn split_off_snapshot(frame: &Frame, update: &IterationUpdate, x: &Arc<Vec<f64>>) -> [Frame; 2] {
+    let snapshot = FrameBody::Snapshot(Solution {
+        iteration: update.iteration,
+        residual_norm: update.residual_norm,
+        relative_residual: update.relative_residual,
+        converged: update.live.is_some_and(|live| live.converged),
+        unknowns: x.len() as u32,
+        indices: None,
+        accuracy: update.live.map(|live| Accuracy::from_bound(live.error_bound).into()),
+        x: Arc::clone(x),
+    });
+    let largest = update.x_partial.largest.as_ref().map(|_| vec![]);
+    let update =
+        IterationUpdate { x_partial: XPartial { largest, ..XPartial::default() }, ..*update };
+    [
+        Frame { body: snapshot, sequence: FrameSequence(frame.sequence.0 - 1), ..*frame },
+        Frame { body: FrameBody::IterationUpdate(Box::new(update)), ..*frame },
+    ]
+}

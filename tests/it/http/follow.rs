@@ -1,0 +1,158 @@
+//! What subscribers receive for each value of `follow`, compared with reads of the solution.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+
+use crate::http::client::{get, post_json};
+use crate::http::server::TestServer;
+use crate::http::systems::poisson;
+use crate::http::websocket::client::Socket;
+
+const SIDE: usize = 12;
+const PATH: &str = "/api/v1/sessions/mesh";
+
+/// The entries of `x` that a subscriber holds, by index.
+type Entries = BTreeMap<usize, f64>;
+
+fn list<T: serde::de::DeserializeOwned>(value: &Value) -> Vec<T> {
+    serde_json::from_value(value.clone()).unwrap()
+}
+
+fn open(address: SocketAddr, method: &str) {
+    let body = poisson(SIDE, method, json!({"live": true, "session_id": "mesh"}));
+    assert_eq!(post_json(address, "/api/v1/sessions?wait_ms=60000", &body).status, 201);
+}
+
+fn read_x(address: SocketAddr) -> Vec<f64> {
+    list(&get(address, &format!("{PATH}/solution?settled=1")).json()["x"])
+}
+
+/// Adds to one entry of `b`, and returns the solution.
+fn add(address: SocketAddr, index: usize, value: f64) -> Vec<f64> {
+    let update = json!({"delta_costs": {"indices": [index], "values": [value]}});
+    assert_eq!(post_json(address, &format!("{PATH}/costs"), &update.to_string()).status, 200);
+    read_x(address)
+}
+
+fn apply(entries: &mut Entries, frame: &Value) {
+    if frame["x"].is_array() {
+        let indices = frame.get("indices").map_or_else(|| (0..SIDE * SIDE).collect(), list);
+        *entries = std::iter::zip(indices, list(&frame["x"])).collect();
+    } else if let Some(changes) = frame.get("x_partial") {
+        entries.extend(std::iter::zip(
+            list::<usize>(&changes["indices"]),
+            list::<f64>(&changes["values"]),
+        ));
+    }
+}
+
+/// Applies frames until one says that `version` is settled, and returns that frame.
+fn read_until_settled(
+    frames: &mut impl Iterator<Item = Value>,
+    entries: &mut Entries,
+    version: usize,
+) -> Value {
+    let settled =
+        frames.inspect(|frame| apply(entries, frame)).find(|it| it["settled_version"] == version);
+    settled.expect("the stream stays open")
+}
+
+#[test]
+fn early_and_late_subscribers_hold_exactly_what_they_follow() {
+    let all: Vec<usize> = (0..SIDE * SIDE).collect();
+    let choices = [("", &all[..]), ("?follow=100,3,100", &[3, 100]), ("?follow=progress", &[])];
+    for method in ["direct", "cg"] {
+        let server = TestServer::start();
+        open(server.address, method);
+        let (mut subscribers, mut x) = (vec![], read_x(server.address));
+        for version in 0..8 {
+            for (query, indices) in choices {
+                let frames = get(server.address, &format!("{PATH}/stream{query}")).frames();
+                subscribers.push((frames, Entries::new(), indices));
+            }
+            for (frames, entries, indices) in &mut subscribers {
+                read_until_settled(frames, entries, version);
+                assert_eq!(
+                    *entries,
+                    indices.iter().map(|&index| (index, x[index])).collect(),
+                    "{method}"
+                );
+            }
+            // Every other update undoes the previous one, so that entries return to earlier values.
+            x = add(server.address, 17 * (version / 2), [1.0, -1.0][version % 2]);
+        }
+    }
+}
+
+#[test]
+fn truncated_update_says_so_and_carries_the_entries_that_moved_most() {
+    let server = TestServer::start();
+    open(server.address, "direct");
+    let before = read_x(server.address);
+    let mut frames = get(server.address, &format!("{PATH}/stream?follow=largest")).frames();
+    read_until_settled(&mut frames, &mut Entries::new(), 0);
+    let after = add(server.address, 100, 1e-3);
+    let mut received = Entries::new();
+    let frame = read_until_settled(&mut frames, &mut received, 1);
+    assert_eq!(frame["x_partial"]["truncated"], true);
+    let moved = |index: &usize| (after[*index] - before[*index]).abs();
+    let mut indices: Vec<usize> = (0..SIDE * SIDE).collect();
+    indices.sort_by(|a, b| moved(b).total_cmp(&moved(a)));
+    assert_eq!(indices[0], 100);
+    assert_eq!(received, indices[..16].iter().map(|&index| (index, after[index])).collect());
+}
+
+#[test]
+fn subscriber_that_is_interrupted_anywhere_in_its_catch_up_resumes_exactly() {
+    let server = TestServer::start();
+    open(server.address, "direct");
+    let states: Vec<Vec<f64>> = (0..3).map(|index| add(server.address, index, 1.0)).collect();
+    let expected: Entries = states[2].iter().copied().enumerate().collect();
+    for received in 1.. {
+        let (mut entries, mut next) = (Entries::new(), 0);
+        for frame in get(server.address, &format!("{PATH}/stream")).frames().take(received) {
+            apply(&mut entries, &frame);
+            next = frame["sequence"].as_u64().unwrap() + 1;
+            if frame.get("settled_version").is_some() {
+                return assert_eq!(entries, expected);
+            }
+        }
+        let mut frames =
+            get(server.address, &format!("{PATH}/stream?from_sequence={next}")).frames();
+        let settled = frames
+            .by_ref()
+            .inspect(|it| apply(&mut entries, it))
+            .find_map(|it| it["settled_version"].as_u64());
+        assert_eq!((settled, &entries), (Some(3), &expected), "after {received} frames");
+    }
+}
+
+#[test]
+fn websocket_subscriber_follows_a_list() {
+    let server = TestServer::start();
+    open(server.address, "direct");
+    let x = add(server.address, 5, 1.0);
+    let mut socket = Socket::open(server.address);
+    socket.send_json(&json!({"type": "subscribe", "session_id": "mesh", "follow": [7, 5]}));
+    let snapshot = socket.next_of_type("snapshot");
+    assert_eq!((&snapshot["indices"], &snapshot["x"]), (&json!([5, 7]), &json!([x[5], x[7]])));
+}
+
+#[test]
+fn invalid_follow_is_rejected() {
+    let server = TestServer::start();
+    open(server.address, "direct");
+    for (follow, status) in [("some", 400), ("1,-2", 400), ("", 400), ("144", 422)] {
+        assert_eq!(
+            get(server.address, &format!("{PATH}/stream?follow={follow}")).status,
+            status,
+            "{follow}"
+        );
+    }
+    for follow in [json!([144]), json!(vec![0; 10_001]), json!(true)] {
+        let body = poisson(SIDE, "direct", json!({"follow": follow}));
+        assert_eq!(post_json(server.address, "/api/v1/solve-stream", &body).status, 422);
+    }
+}

@@ -1,0 +1,279 @@
+//! Named and persistent sessions on one node: idempotent creation, lifetime and listing.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
+use crate::http::client::{Response, get, post_json, request};
+use crate::http::process::Process;
+use crate::http::server::TestServer;
+use crate::http::swarm::node::eventually;
+use crate::http::websocket::client::Socket;
+
+/// Returns a request for a session whose solution is `[first, 1]`.
+pub fn system(name: &str, first: i64, options: Value) -> String {
+    let matrix = [[1, 0], [0, 1]];
+    json!({"session_id": name, "matrix": matrix, "vector": [first, 1], "options": options})
+        .to_string()
+}
+
+pub fn create(address: SocketAddr, name: &str, first: i64, options: Value) -> Response {
+    post_json(address, "/api/v1/sessions", &system(name, first, options))
+}
+
+pub fn delete(address: SocketAddr, name: &str) -> u16 {
+    request(address, &format!("DELETE /api/v1/sessions/{name}"), &[], b"").status
+}
+
+/// Adds 1 to `b[0]`.
+pub fn add(address: SocketAddr, name: &str) -> Response {
+    let update = json!({"session_id": name, "delta_costs": {"indices": [0], "values": [1]}});
+    post_json(address, "/api/v1/swarm/costs", &update.to_string())
+}
+
+pub fn first_entry(address: SocketAddr, name: &str) -> Value {
+    let state = get(address, &format!("/api/v1/sessions/{name}/solution?settled=1")).json();
+    assert_eq!(state["settled"], true, "{state}");
+    state["x"][0].clone()
+}
+
+/// Returns the `session_id` of every session, reading `limit` at a time.
+pub fn list_names(address: SocketAddr, limit: usize) -> Vec<String> {
+    let (mut names, mut after) = (vec![], String::new());
+    loop {
+        let page = get(address, &format!("/api/v1/sessions?limit={limit}{after}")).json();
+        let sessions = page["sessions"].as_array().unwrap();
+        assert!(sessions.len() <= limit, "{page}");
+        names.extend(sessions.iter().map(|it| it["session_id"].as_str().unwrap().to_owned()));
+        let Some(next) = page["next"].as_str() else { return names };
+        after = format!("&after={next}");
+    }
+}
+
+fn status(address: SocketAddr, name: &str) -> Value {
+    get(address, &format!("/api/v1/sessions/{name}")).json()
+}
+
+fn live() -> Value {
+    json!({"live": true})
+}
+
+pub fn persistent() -> Value {
+    json!({"persistent": true})
+}
+
+#[test]
+fn creating_is_idempotent_and_a_different_request_conflicts() {
+    let server = TestServer::start();
+    let created = create(server.address, "grid", 5, live());
+    assert_eq!((created.status, created.header("location")), (201, Some("/api/v1/sessions/grid")));
+    let created = created.json();
+    assert_eq!(created["session_id"], "grid");
+    assert_eq!(add(server.address, "grid").json()["session_id"], "grid");
+
+    let repeated = create(server.address, "grid", 5, live());
+    assert_eq!(repeated.status, 200);
+    assert_eq!(repeated.json()["internal_id"], created["internal_id"]);
+    for (first, options) in [(6, live()), (5, json!({"live": true, "tolerance": 1e-3}))] {
+        let conflict = create(server.address, "grid", first, options).json();
+        assert_eq!(
+            (problem_code(&conflict), &conflict["status"]),
+            ("session-exists".into(), &409.into())
+        );
+    }
+    assert_eq!(first_entry(server.address, "grid"), 6.0);
+    assert_eq!(first_entry(server.address, created["internal_id"].as_str().unwrap()), 6.0);
+}
+
+#[test]
+fn concurrent_creations_produce_one_session() {
+    let server = TestServer::start();
+    let mut statuses: Vec<u16> = std::thread::scope(|scope| {
+        let threads =
+            [(); 8].map(|()| scope.spawn(|| create(server.address, "grid", 5, live()).status));
+        threads.map(|thread| thread.join().unwrap()).to_vec()
+    });
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 200, 200, 200, 200, 200, 200, 201]);
+    assert_eq!(list_names(server.address, 10), ["grid"]);
+}
+
+#[test]
+fn invalid_names_are_rejected_with_the_allowed_form() {
+    let server = TestServer::start();
+    let internal_id = create(server.address, "a", 0, live()).json()["internal_id"].clone();
+    for name in ["", "two words", "..", "a/b", "käse", &"a".repeat(65)] {
+        let problem = create(server.address, name, 0, live()).json();
+        assert_eq!(problem["status"], 422, "{name}");
+        assert!(
+            problem["errors"][0]["expected"].as_str().unwrap().contains("1 to 64"),
+            "{problem}"
+        );
+    }
+    assert_eq!(create(server.address, internal_id.as_str().unwrap(), 0, live()).status, 422);
+    let body = r#"{"matrix": [[1]], "vector": [1]}"#;
+    assert_eq!(post_json(server.address, "/api/v1/sessions?session_id=a%20b", body).status, 422);
+    for name in ["007", "4DBB51A1-2F0C-4D33-9A3F-0D2F6F2A7A11", &"a".repeat(64)] {
+        let path = format!("/api/v1/sessions?session_id={name}");
+        assert_eq!(post_json(server.address, &path, body).json()["session_id"], name);
+        assert_eq!(first_entry(server.address, name), 1.0);
+    }
+}
+
+#[test]
+fn tenants_have_separate_names_and_a_recreated_name_revives_no_link() {
+    let keys = ["north", "south"].map(|tenant| ApiKey::new("ada", tenant, "solve, change"));
+    let server = AuthServer::start(&[&keys[0], &keys[1]], UNLIMITED);
+    let send =
+        |key: &ApiKey, line: &str, body: &str| server.request(line, Some(&key.header()), body);
+    for (key, first) in keys.iter().zip([1, 2]) {
+        assert_eq!(send(key, "POST /api/v1/sessions", &system("grid", first, live())).status, 201);
+    }
+    for (key, first) in keys.iter().zip([1.0, 2.0]) {
+        assert_eq!(
+            send(key, "GET /api/v1/sessions/grid/solution?settled=1", "").json()["x"][0],
+            first
+        );
+        let page = send(key, "GET /api/v1/sessions", "").json();
+        assert_eq!(page["sessions"].as_array().unwrap().len(), 1);
+    }
+
+    let link = send(&keys[0], "POST /api/v1/sessions/grid/link", "").json()["link"].clone();
+    let line = format!("GET /api/v1/sessions/grid?link={}", link.as_str().unwrap());
+    assert_eq!(server.request(&line, None, "").status, 200);
+    assert_eq!(send(&keys[0], "DELETE /api/v1/sessions/grid", "").status, 204);
+    assert_eq!(send(&keys[0], "POST /api/v1/sessions", &system("grid", 1, live())).status, 201);
+    assert_eq!(server.request(&line, None, "").status, 404);
+    assert_eq!(send(&keys[1], "GET /api/v1/sessions/grid", "").status, 200);
+}
+
+#[test]
+fn named_live_session_outlives_the_stream_that_created_it() {
+    let server = TestServer::start();
+    let mut socket = Socket::open(server.address);
+    socket.send(&system("grid", 5, live()).replacen('{', r#"{"type":"solve_request","#, 1));
+    assert_eq!(socket.next_of_type("subscribed")["session_id"], "grid");
+    assert_eq!(socket.next_of_type("solution")["session_id"], "grid");
+    socket.send_json(&json!({"type": "unsubscribe", "session_id": "grid"}));
+    socket.next_of_type("unsubscribed");
+    eventually("the subscriber has left", || {
+        (status(server.address, "grid")["subscribers"] == 0).then_some(())
+    });
+    assert_eq!(add(server.address, "grid").status, 200);
+
+    // A retry of the streaming request subscribes to the same session.
+    let retried = post_json(server.address, "/api/v1/solve-stream", &system("grid", 5, live()));
+    assert_eq!(retried.header("weir-session-id"), Some("grid"));
+    assert!(
+        retried
+            .frames()
+            .any(|frame| frame["x"][0] == 6.0 || frame["x_partial"]["values"][0] == 6.0)
+    );
+}
+
+#[test]
+fn expired_session_cannot_be_read_and_its_name_is_free() {
+    let server =
+        TestServer::with_config(|_, node| node.max_session_duration = Duration::from_millis(300));
+    let first = create(server.address, "grid", 5, live()).json();
+    let end = get(server.address, "/api/v1/sessions/grid/stream").frames().last().unwrap();
+    assert_eq!(end["reason"], "expired");
+    for query in ["", "?settled=1", "?indices=0"] {
+        let problem = get(server.address, &format!("/api/v1/sessions/grid/solution{query}")).json();
+        assert_eq!(problem_code(&problem), "session-ended", "{problem}");
+    }
+    let second = create(server.address, "grid", 7, live());
+    assert_eq!(second.status, 201);
+    assert_ne!(second.json()["internal_id"], first["internal_id"]);
+}
+
+#[test]
+fn list_has_every_session_once_in_order_with_its_last_activity() {
+    let server = TestServer::start();
+    let mut names: Vec<String> = (0..7).map(|index| format!("s{}", 3 * index % 7)).collect();
+    names.iter().for_each(|name| assert_eq!(create(server.address, name, 0, live()).status, 201));
+    names.sort();
+    for limit in [1, 3, 7, 100] {
+        assert_eq!(list_names(server.address, limit), names);
+    }
+    let last_activity = || {
+        let page = get(server.address, "/api/v1/sessions?limit=1").json();
+        page["sessions"][0]["last_activity"].as_str().unwrap().to_owned()
+    };
+    let before = last_activity();
+    assert_eq!(last_activity(), before, "listing is not an activity");
+    eventually("an update is an activity", || {
+        assert_eq!(add(server.address, "s0").status, 200);
+        (last_activity() > before).then_some(())
+    });
+    for query in ["limit=0", "limit=1001", "after=s1", "page=2"] {
+        assert_eq!(
+            get(server.address, &format!("/api/v1/sessions?{query}")).status,
+            400,
+            "{query}"
+        );
+    }
+}
+
+#[test]
+fn persistent_session_outlives_all_limits_and_restarts_until_it_is_deleted() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = ["--store", folder.path().to_str().unwrap(), "--durability", "sync"];
+    let limits = "--max-session-duration 300ms --max-idle 200ms --evictable-after 50ms";
+    let flags: Vec<&str> = flags.into_iter().chain(limits.split(' ')).collect();
+    let mut server = Process::start(&flags);
+    let created = create(server.address, "grid", 5, persistent()).json();
+    assert_eq!(add(server.address, "grid").status, 200);
+    assert_eq!(create(server.address, "ordinary", 0, live()).status, 201);
+    let end = get(server.address, "/api/v1/sessions/ordinary/stream").frames().last().unwrap();
+    assert_eq!(end["reason"], "expired");
+    let evicted = eventually("the idle session is evicted", || {
+        Some(status(server.address, "grid")).filter(|status| status["state"] == "evicted")
+    });
+    server.kill();
+
+    let mut server = Process::start(&flags);
+    assert_eq!(status(server.address, "grid")["last_activity"], evicted["last_activity"]);
+    assert_eq!(
+        create(server.address, "grid", 5, persistent()).json()["internal_id"],
+        created["internal_id"]
+    );
+    assert_eq!(add(server.address, "grid").status, 200);
+    server.kill();
+
+    // A server without room for the session still knows its name.
+    let mut server = Process::start(&[&flags[..], &["--max-memory", "1"]].concat());
+    assert_eq!(list_names(server.address, 10), ["grid"]);
+    assert_eq!(create(server.address, "grid", 9, persistent()).status, 409);
+    server.kill();
+
+    let mut server = Process::start(&flags);
+    assert_eq!(first_entry(server.address, "grid"), 7.0);
+    assert_eq!(delete(server.address, "grid"), 204);
+    server.kill();
+    let server = Process::start(&flags);
+    assert_eq!((delete(server.address, "grid"), list_names(server.address, 10).len()), (404, 0));
+}
+
+#[test]
+fn persistent_sessions_are_limited_and_need_a_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = folder.path().to_str().unwrap();
+    let server = Process::start(&["--store", store, "--max-persistent-sessions", "2"]);
+    let unnamed = r#"{"persistent": true, "matrix": [[1]], "vector": [1]}"#;
+    let first = post_json(server.address, "/api/v1/sessions", unnamed).json();
+    assert_eq!(create(server.address, "a", 0, persistent()).status, 201);
+    let problem = create(server.address, "b", 0, persistent()).json();
+    assert_eq!(problem_code(&problem), "too-many-persistent-sessions");
+    assert_eq!(list_names(server.address, 10).len(), 2, "the rejected session is gone");
+    assert_eq!(create(server.address, "a", 0, persistent()).status, 200);
+    assert_eq!(delete(server.address, first["session_id"].as_str().unwrap()), 204);
+    assert_eq!(create(server.address, "b", 0, persistent()).status, 201);
+    let conflicting = json!({"persistent": true, "time_budget_ms": 1000});
+    assert_eq!(create(server.address, "c", 0, conflicting).status, 422);
+
+    let server = Process::start(&["--store", "none"]);
+    assert_eq!(create(server.address, "a", 0, persistent()).status, 422);
+}

@@ -1,0 +1,96 @@
+//! Session names and persistent sessions in a cluster.
+
+use std::sync::Barrier;
+
+use serde_json::json;
+
+use crate::http::names::{add, create, delete, first_entry, list_names, persistent};
+use crate::http::swarm::node::{Node, eventually};
+use crate::storage::Redis;
+
+fn cluster<const N: usize>(redis: &Redis, flags: &str) -> [Node; N] {
+    let nodes = [flags; N].map(|flags| Node::start(redis, flags));
+    nodes.iter().for_each(|node| drop(node.await_nodes(N)));
+    nodes
+}
+
+#[test]
+fn nodes_that_create_one_name_at_once_produce_one_session() {
+    let redis = Redis::start();
+    let nodes: [Node; 2] = cluster(&redis, "--durability sync");
+    let names: Vec<String> = (0..30).map(|round| format!("s{round:02}")).collect();
+    for (round, name) in names.iter().enumerate() {
+        // In every other round the two systems differ.
+        let (barrier, firsts) = (Barrier::new(2), [0, round as i64 % 2]);
+        let race = |index: usize| {
+            barrier.wait();
+            let send = || create(nodes[index].address, name, firsts[index], persistent());
+            let response = nodes[index].retry_on_503(send);
+            (response.status, firsts[index], response.json()["internal_id"].clone())
+        };
+        let mut outcomes = std::thread::scope(|scope| {
+            [0, 1].map(|index| scope.spawn(move || race(index))).map(|it| it.join().unwrap())
+        });
+        outcomes.sort_by_key(|outcome| outcome.0 != 201);
+        let [(created, first, winner), (other, _, loser)] = outcomes;
+        assert_eq!((created, other), (201, [200, 409][round % 2]));
+        assert!(other == 409 || winner == loser);
+        nodes.iter().for_each(|node| assert_eq!(first_entry(node.address, name), first as f64));
+    }
+    assert_eq!(list_names(nodes[0].address, 7), names);
+}
+
+#[test]
+fn name_follows_deletion_and_recreation_through_another_node() {
+    let redis = Redis::start();
+    let nodes: [Node; 3] = cluster(&redis, "--max-persistent-sessions 1");
+    for round in 0..6 {
+        let [creator, reader, deleter] = [0, 1, 2].map(|role| nodes[(round + role) % 3].address);
+        assert_eq!(create(creator, "grid", round as i64, persistent()).status, 201);
+        assert_eq!(create(reader, "other", 0, persistent()).status, 409, "the limit is shared");
+        assert_eq!(add(reader, "grid").status, 200);
+        assert_eq!(first_entry(deleter, "grid"), round as f64 + 1.0);
+        assert_eq!(delete(deleter, "grid"), 204);
+        assert_eq!(add(reader, "grid").status, 404);
+    }
+    assert_eq!(redis.command(&["KEYS", "weir:names:*"]).trim(), "");
+}
+
+#[test]
+fn persistent_session_never_expires_and_survives_failover_while_evicted() {
+    let redis = Redis::start();
+    let flags = "--durability sync --lease 1s --max-session-duration 300ms --max-idle 200ms \
+                 --evictable-after 50ms";
+    let [mut owner, other] = cluster(&redis, flags);
+    let created = owner.retry_on_503(|| create(owner.address, "grid", 5, persistent())).json();
+    assert_eq!(other.retry_on_503(|| add(other.address, "grid")).status, 200);
+    eventually("the idle session is evicted", || {
+        (other.get("/api/v1/sessions/grid").json()["state"] == "evicted").then_some(())
+    });
+    let key = format!("weir:session:{}", created["internal_id"].as_str().unwrap());
+    assert_eq!(redis.command(&["PTTL", &key]).trim(), "-1");
+    owner.kill();
+    assert_eq!(list_names(other.address, 10), ["grid"]);
+    assert_eq!(other.solution("/api/v1/sessions/grid"), [6.0, 1.0]);
+}
+
+#[test]
+fn name_is_bound_again_after_redis_loses_its_data() {
+    let redis = Redis::start();
+    let [owner, other] = cluster(&redis, "--durability sync --lease 2s");
+    assert_eq!(owner.retry_on_503(|| create(owner.address, "grid", 5, persistent())).status, 201);
+    redis.command(&["FLUSHALL"]);
+    assert_eq!(other.retry_on_503(|| create(other.address, "grid", 6, persistent())).status, 409);
+    assert_eq!(other.solution("/api/v1/sessions/grid"), [5.0, 1.0]);
+}
+
+#[test]
+fn name_of_a_session_that_was_lost_with_its_node_is_free() {
+    let redis = Redis::start();
+    let [mut owner, other] = cluster(&redis, "--lease 1s");
+    assert_eq!(owner.retry_on_503(|| create(owner.address, "once", 5, json!({}))).status, 201);
+    assert_eq!(other.solution("/api/v1/sessions/once"), [5.0, 1.0]);
+    owner.kill();
+    assert_eq!(other.retry_on_503(|| create(other.address, "once", 6, json!({}))).status, 201);
+    assert_eq!(other.solution("/api/v1/sessions/once"), [6.0, 1.0]);
+}
