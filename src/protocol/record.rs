@@ -612,6 +612,7 @@ mod tests {
             UpdateSource { node: "meter".to_owned(), key: UpdateKey::Sequence(4), sent_at: None };
         accepted.insert(source, AppliedUpdate::new(&Update::default(), SystemVersion(2)));
         SessionRecord {
+            last_activity: Timestamp { unix_microseconds: 77 },
             session: SessionId::from_random_bits(7),
             tenant: Tenant::new("grid"),
             opened_at: Timestamp { unix_microseconds: 1_700_000_000_000_001 },

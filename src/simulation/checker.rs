@@ -336,6 +336,7 @@ mod tests {
 
     fn accepted(number: u64, skipped: u64) -> Frame {
         Frame {
+            name: None,
             session_id: SessionId::from_random_bits(1),
             sequence: FrameSequence(number),
             timestamp: Timestamp { unix_microseconds: 0 },

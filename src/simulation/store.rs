@@ -754,7 +754,12 @@ mod tests {
     fn storage_write(number: u64) -> StorageWrite {
         let session = SessionId::from_random_bits(1);
         match number {
-            0 => StorageWrite::Checkpoint { session, epoch: 0, record: vec![0] },
+            0 => StorageWrite::Checkpoint {
+                session,
+                epoch: 0,
+                is_persistent: false,
+                record: vec![0],
+            },
             _ => StorageWrite::Updates { session, number, record: vec![number as u8] },
         }
     }

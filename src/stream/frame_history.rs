@@ -99,6 +99,7 @@ mod tests {
 
     fn heartbeat(sequence: u64) -> Arc<Frame> {
         Arc::new(Frame {
+            name: None,
             session_id: SessionId::from_random_bits(1),
             sequence: FrameSequence(sequence),
             timestamp: Timestamp::default(),

@@ -300,6 +300,7 @@ mod tests {
 
     fn frame(sequence: u64, body: FrameBody) -> Arc<Frame> {
         Arc::new(Frame {
+            name: None,
             session_id: SessionId::from_random_bits(1),
             sequence: FrameSequence(sequence),
             timestamp: Timestamp::default(),

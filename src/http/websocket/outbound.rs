@@ -390,6 +390,7 @@ mod tests {
         for session in [broken, other] {
             let (sender, frames) = frame_channel(&socket);
             let frame = Frame {
+                name: None,
                 session_id: session,
                 sequence: FrameSequence(7),
                 timestamp: Timestamp::default(),

@@ -317,7 +317,7 @@ mod tests {
     use crate::protocol::costs::read_line;
 
     fn session() -> SessionName {
-        "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11".parse().unwrap()
+        SessionName::new("4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11").unwrap()
     }
 
     /// The specification's example update, with a valid session ID.

@@ -393,7 +393,7 @@ mod tests {
         ) -> LocalBoxFuture<'static, BatchResult> {
             let Target::Session(session) = target else { panic!("these tests use no feeds") };
             let (sender, receiver) = oneshot::channel();
-            self.requests.push((session.bits(), updates.len(), sender));
+            self.requests.push((session.as_str().parse().unwrap(), updates.len(), sender));
             receiver
                 .map(|receiver| BatchResult::Session(receiver.expect("the test sends a reply")))
                 .boxed_local()
@@ -418,7 +418,7 @@ mod tests {
     }
 
     fn push(pending: &mut PendingUpdates, line: u64, session: u128) {
-        let session = Some(crate::ids::SessionId::from_bits(session).into());
+        let session = SessionName::new(&session.to_string());
         let text = br#"{"delta_costs":{"indices":[0],"values":[1]}}"#;
         pending.push(Some(line), read_line(text, session));
     }
