@@ -13,6 +13,7 @@ mod drift_detector;
 mod failover_supervisor;
 mod feeds;
 pub mod messages;
+mod name_registry;
 mod names;
 mod queries;
 pub mod recorder;
@@ -47,7 +48,7 @@ use crate::node::messages::{
     GetEvictedStatus, GetNodeStatus, ListStored, OpenSession, RegisterEvicted, ReleaseSession,
     RestoreError, RestoreFailed, SessionLookup,
 };
-use crate::node::names::Names;
+use crate::node::name_registry::Names;
 use crate::node::recorder::{Totals, recorder};
 use crate::node::relay::Relay;
 pub use crate::node::relay::SessionList;
@@ -330,7 +331,7 @@ impl Node {
             let session_store = store.clone();
             let shared = store.as_ref().filter(|store| store.is_shared);
             let release_all = shared.map(|store| store.address.clone().recipient());
-            let shared = shared.map(|store| store.address.clone());
+            let shared = shared.map(|store| store.address.clone().recipient());
             let names = Arc::clone(names.insert(Arc::new(Names::new(shared))));
             let delete_stored = store.as_ref().map(|store| store.address.clone().recipient());
             let dependencies = SessionDependencies {

@@ -1,23 +1,19 @@
-//! The registry that maps session names to internal IDs.
-//!
-//! A standalone node holds the names in memory, and rebuilds them from its sessions' records at
-//! startup. In a cluster they are in the shared store, and each node caches them. A name is released
-//! only when its session is gone, so a cached binding is current while that session is resident.
+//! Resolving, listing and deleting sessions by name.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
 
 use crate::ids::{SessionId, SessionName};
 use crate::node::messages::{CanReportMissing, ListPersistent, SyncName};
+use crate::node::name_registry::{Names, lock};
 use crate::node::session_store::SessionStore;
 use crate::node::{Node, NodeError, POLL_INTERVAL, TAKEOVER_TIMEOUT};
-use crate::policy::access::{Permission, Tenant};
-use crate::policy::names::{Binding, NameChange, NameError, NameKey, NameTable};
+use crate::policy::access::Permission;
+use crate::policy::names::{Binding, NameChange, NameError, NameKey};
 use crate::protocol::status::{SessionState, StoredSessionStatus};
-use crate::protocol::stream_options::StreamOptions;
+
 use crate::runtime::storage::StorageError;
 
 /// Maximum number of names that a cluster node caches. Each takes about 150 bytes.
@@ -25,58 +21,7 @@ const MAX_CACHED_NAMES: usize = 1 << 16;
 /// Time after which a request stops waiting for the store, and uses a cached name if it has one.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node's view of the session names.
-#[derive(Debug)]
-pub struct Names {
-    /// All names, or a cache of them if there is a `shared` store.
-    table: Mutex<NameTable>,
-    /// The names of the sessions that this node owns, including evicted ones.
-    owned: Mutex<BTreeMap<SessionId, (NameKey, Binding)>>,
-    shared: Option<Addr<SessionStore>>,
-}
-
 impl Names {
-    pub fn new(shared: Option<Addr<SessionStore>>) -> Self {
-        Self { table: Mutex::default(), owned: Mutex::default(), shared }
-    }
-
-    /// Records that this node owns `session`. Returns the name and binding that the session needs,
-    /// if any.
-    pub fn adopt(
-        &self,
-        session: SessionId,
-        tenant: &Tenant,
-        stream: &StreamOptions,
-    ) -> Option<(NameKey, Binding)> {
-        let name = stream.name.or(stream.persistent.then(|| session.into()))?;
-        let (request_digest, is_persistent) = (stream.request_digest, stream.persistent);
-        let key = NameKey { tenant: tenant.clone(), name };
-        let entry = (key, Binding { session, request_digest, is_persistent });
-        lock(&self.owned).insert(session, entry.clone());
-        Some(entry)
-    }
-
-    /// Returns whether `session` is one of this node's persistent sessions.
-    pub fn is_persistent(&self, session: SessionId) -> bool {
-        lock(&self.owned).get(&session).is_some_and(|(_, binding)| binding.is_persistent)
-    }
-
-    /// Records that `session` has left this node. Its name stays bound.
-    pub fn disown(&self, session: SessionId) {
-        lock(&self.owned).remove(&session);
-    }
-
-    /// Frees the name of a session that this node has removed. A shared store is updated in the
-    /// background. If that fails, the next client that creates or deletes the name frees it.
-    pub fn release(&self, session: SessionId) {
-        let Some((key, _)) = lock(&self.owned).remove(&session) else { return };
-        let change = Some(NameChange::Release(session));
-        lock(&self.table).apply(&key, change);
-        if let Some(store) = &self.shared {
-            store.do_send(SyncName { key, change });
-        }
-    }
-
     /// Applies `change`, if any, and returns the name's binding afterward.
     pub(super) async fn apply(
         &self,
@@ -161,7 +106,7 @@ impl Node {
         let names = &self.inner.names;
         let cached = lock(&names.table).apply(key, None);
         let is_resident = cached.is_some_and(|it| self.inner.index.get(it.session).is_some());
-        let Some(store) = names.shared.as_ref().filter(|_| !is_resident) else { return Ok(cached) };
+        let Some(store) = self.shared_store().filter(|_| !is_resident) else { return Ok(cached) };
         let timeout = if cached.is_some() { STORE_TIMEOUT } else { TAKEOVER_TIMEOUT };
         match Box::pin(self.within(timeout, self.read_binding(store, key))).await {
             Ok(None) => {
@@ -195,7 +140,7 @@ impl Node {
     /// loaded them: the persistent ones in a cluster, and all named ones otherwise.
     pub(super) async fn list_bound(&self) -> Result<Vec<StoredSessionStatus>, NodeError> {
         let (names, tenant) = (&self.inner.names, &self.caller.tenant);
-        let mut bound = match &names.shared {
+        let mut bound = match self.shared_store() {
             Some(store) => {
                 let listed = async { Ok(store.send(ListPersistent(tenant.clone())).await??) };
                 self.within(STORE_TIMEOUT, listed).await?
@@ -232,6 +177,10 @@ impl Node {
         deleted
     }
 
+    fn shared_store(&self) -> Option<&Addr<SessionStore>> {
+        self.inner.store.as_ref().filter(|store| store.is_shared).map(|store| &store.address)
+    }
+
     async fn within<T>(
         &self,
         timeout: Duration,
@@ -240,8 +189,4 @@ impl Node {
         let response = self.inner.environment.clock.timeout(timeout, request).await;
         response.unwrap_or_else(|| Err(StorageError::new("timed out reading session names").into()))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

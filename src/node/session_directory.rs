@@ -25,7 +25,7 @@ use crate::node::messages::{
     DeleteOutcome, DeleteSession, Drain, FindSession, GetCapacity, GetNodeStatus, ListSessions,
     ReleaseAll, SessionLookup,
 };
-use crate::node::names::Names;
+use crate::node::name_registry::Names;
 use crate::policy::admission::{self, Capacity, FreeCapacity, GrowthDecision, Load};
 use crate::protocol::frame::EndReason;
 use crate::protocol::status::NodeStatus;

@@ -1,10 +1,9 @@
-//! The part of `x` that a subscriber follows, and the frames that it receives as a result.
+//! The part of `x` that a subscriber follows.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
 use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
 
 /// Maximum number of entries that a subscriber can list.
@@ -79,45 +78,4 @@ impl Follow {
         let Self::Entries(indices) = self else { return None };
         indices.last().map(|index| *index as usize)
     }
-
-    /// Returns `frame` as this subscriber receives it, or `None` if it does not. O(k log n) for k
-    /// selected entries.
-    pub fn select(&self, frame: &Arc<Frame>) -> Option<Arc<Frame>> {
-        let body = match (&frame.body, self) {
-            (FrameBody::IterationUpdate(update), _) => self.select_changes(update),
-            (FrameBody::Solution(_) | FrameBody::Snapshot(_), _) if !self.includes_solution() => {
-                return None;
-            }
-            (FrameBody::Solution(solution), Self::Entries(indices)) => {
-                Some(FrameBody::Solution(select_entries(solution, indices)))
-            }
-            (FrameBody::Snapshot(solution), Self::Entries(indices)) => {
-                Some(FrameBody::Snapshot(select_entries(solution, indices)))
-            }
-            _ => None,
-        };
-        Some(body.map_or_else(|| Arc::clone(frame), |body| Arc::new(Frame { body, ..**frame })))
-    }
-
-    /// Returns the selected part of an iteration update, or `None` if that is all of it.
-    fn select_changes(&self, update: &IterationUpdate) -> Option<FrameBody> {
-        let changes = &update.x_partial;
-        let x_partial = match self {
-            Self::All => return None,
-            Self::Entries(indices) => changes.select(indices),
-            Self::Largest { .. } => {
-                XPartial { truncated: true, ..changes.select(changes.largest.as_ref()?) }
-            }
-            Self::Progress => XPartial::default(),
-        };
-        Some(FrameBody::IterationUpdate(Box::new(IterationUpdate { x_partial, ..*update })))
-    }
-}
-
-/// Returns the entries of `solution` at `indices`. Those beyond its end, which a replacement of the
-/// system can cause, are left out.
-fn select_entries(solution: &Solution, indices: &[u32]) -> Solution {
-    let indices = &indices[..indices.partition_point(|index| *index < solution.unknowns)];
-    let x = Arc::new(indices.iter().map(|&index| solution.x[index as usize]).collect());
-    Solution { indices: Some(indices.into()), x, accuracy: solution.accuracy.clone(), ..*solution }
 }

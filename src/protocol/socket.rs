@@ -369,7 +369,7 @@ mod tests {
         assert_eq!(cancel.warnings[0].pointer, "/from_sequence");
         let error = read(subscribe, r#", "from_sequence": -1"#).unwrap_err();
         assert_eq!(error.errors[0].pointer, "/from_sequence");
-        for text in ["{}", r#"{"session_id": "x"}"#, r#"{"session_id": 3}"#] {
+        for text in ["{}", r#"{"session_id": "x y"}"#, r#"{"session_id": 3}"#] {
             let error = SessionRequest::read(subscribe, text).unwrap_err();
             assert_eq!(error.errors[0].pointer, "/session_id", "{text}");
         }

@@ -371,7 +371,7 @@ mod tests {
         let missing = VerifyRequest::from_json(b"{}").unwrap_err();
         assert_eq!(pointer(missing), "/session_id");
         assert_eq!(pointer(VerifyRequest::from_json(b"[]").unwrap_err()), "");
-        let invalid = VerifyRequest::from_json(br#"{"session_id": "x"}"#).unwrap_err();
+        let invalid = VerifyRequest::from_json(br#"{"session_id": "x y"}"#).unwrap_err();
         assert_eq!(pointer(invalid), "/session_id");
     }
 }

@@ -22,6 +22,7 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::stream::frame_channel::FrameSender;
 use crate::stream::frame_history::FrameHistory;
 use crate::stream::latest_state::LatestState;
+use crate::stream::selection::select_frame;
 
 /// Maximum number of frames retained for late subscribers. A single solve has few setups and method
 /// changes, but a live session can have any number, so the oldest are dropped.
@@ -238,7 +239,8 @@ fn select(batch: &[Arc<PublishedFrames>], follow: &Follow) -> Vec<Arc<PublishedF
         return batch.to_vec();
     }
     let select_group = |published: &Arc<PublishedFrames>| {
-        let frames: Vec<_> = published.frames().iter().filter_map(|it| follow.select(it)).collect();
+        let frames: Vec<_> =
+            published.frames().iter().filter_map(|it| select_frame(it, follow)).collect();
         match frames.iter().map(Arc::as_ptr).eq(published.frames().iter().map(Arc::as_ptr)) {
             true => vec![Arc::clone(published)],
             false => PublishedFrames::batches(&frames).collect(),

@@ -152,12 +152,13 @@ fn node_actors_do_not_import_each_other() {
         // `mod.rs` wires the actors together. These other modules are parts of `Node` itself, not
         // actors.
         let is_actor = |module: &String| {
-            !["agents", "consistency", "feeds", "queries", "relay"].contains(&module.as_str())
+            !["agents", "consistency", "creation", "feeds", "names", "queries", "relay"]
+                .contains(&module.as_str())
         };
         let Some(module) = source.module().filter(is_actor) else { continue };
         for (number, line) in source.lines() {
             for import in names_after(line, "crate::node::") {
-                if import != module && import != "messages" {
+                if import != module && !["messages", "name_registry"].contains(&import) {
                     violations.push(source.violation(number, &format!("imports `{import}`")));
                 }
             }

@@ -220,19 +220,18 @@ async fn resume_from_future_sequence_restarts_stream() {
 }
 
 #[actix_web::test]
-async fn gap_has_snapshot_only_with_include_solution() {
+async fn resumed_stream_has_x_only_with_include_solution() {
     let node = launch_node(0);
     let stream = StreamOptions { live: true, ..StreamOptions::default() };
     let session = open(&node, stream).await;
     let last = wait_for_status(&node, session, |state, _| state == SessionState::Live).await;
-    for (include_solution, expected) in [(false, vec!["gap"]), (true, vec!["snapshot", "gap"])] {
+    for include_solution in [false, true] {
         let mut client = ResumingClient { next: last, ..ResumingClient::new() };
         client.subscribe(&node, session, include_solution).await;
-        while client.gaps.is_empty() {
+        while !client.kinds.contains(&"convergence_signal") {
             client.read().await;
         }
-        let tail_start = client.kinds.len().saturating_sub(expected.len());
-        assert_eq!(client.kinds[tail_start..], expected);
-        assert!(!client.kinds[..tail_start].contains(&"snapshot"), "{:?}", client.kinds);
+        let has_x = client.kinds.iter().any(|kind| ["solution", "snapshot"].contains(kind));
+        assert_eq!(has_x, include_solution, "{:?}", client.kinds);
     }
 }

@@ -98,7 +98,7 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
             )
             .header(200, "weir-system-version", "The version of the system.", version)
             .problems(&[InvalidQuery, UnknownSession, UnknownIndex, SolutionNotReady])
-            .problems(&[NotAcceptable, TooManySessions, InsufficientMemory])
+            .problems(&[NotAcceptable, SessionEnded, TooManySessions, InsufficientMemory])
     },
 };
 

@@ -110,7 +110,7 @@ fn invalid_query_media_type_and_method_are_rejected() {
     let server = TestServer::start();
     let update = r#"{"matrix_updates": []}"#;
     for (query, pointer) in [
-        ("session_id=7", "?session_id"),
+        ("session_id=a*b", "?session_id"),
         ("acknowledge=none", "?acknowledge"),
         ("color=red", "?color"),
     ] {

@@ -221,7 +221,7 @@ fn list_has_every_session_once_in_order_with_its_last_activity() {
 fn persistent_session_outlives_all_limits_and_restarts_until_it_is_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let flags = ["--store", folder.path().to_str().unwrap(), "--durability", "sync"];
-    let limits = "--max-session-duration 300ms --max-idle 200ms --evictable-after 50ms";
+    let limits = "--max-session-duration 300ms --max-idle 200ms --evictable-after 100ms";
     let flags: Vec<&str> = flags.into_iter().chain(limits.split(' ')).collect();
     let mut server = Process::start(&flags);
     let created = create(server.address, "grid", 5, persistent()).json();

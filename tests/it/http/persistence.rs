@@ -371,7 +371,7 @@ fn sessions_and_streams_resume_after_graceful_restart() {
     let resumed = request(server.address, &format!("GET {stream}"), &[("last-event-id", &id)], b"");
     let mut frames = resumed.frames();
     let mut read: Vec<Value> = vec![];
-    while read.last().is_none_or(|frame| frame["type"] != "gap") {
+    while ["gap", "solution"].iter().any(|name| read.iter().all(|frame| frame["type"] != *name)) {
         read.push(frames.next().unwrap());
     }
     let find = |name: &str| read.iter().find(|frame| frame["type"] == name).unwrap();
@@ -379,11 +379,10 @@ fn sessions_and_streams_resume_after_graceful_restart() {
     assert_eq!(find("restored")["durable_version"], 5);
     assert_eq!(find("restored")["epoch"], 1);
     assert_eq!(find("gap")["from_sequence"], seen + 1);
-    // The snapshot may have been taken before the restored session converged.
-    let snapshot = find("snapshot");
+    let solution = find("solution");
     let x: Vec<f64> =
-        snapshot["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();
-    let reported = snapshot["relative_residual"].as_f64().unwrap();
+        solution["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();
+    let reported = solution["relative_residual"].as_f64().unwrap();
     assert!((reference.relative_residual(&x) - reported).abs() <= 0.01 * reported.max(TOLERANCE));
     check_solution(server.address, &session, &reference);
     await_live(server.address, &session);

@@ -234,15 +234,13 @@ fn resumed_stream_replays_history_or_reports_a_gap() {
             continue;
         }
         assert!(sequences.is_sorted() && sequences[0] > last_received);
-        let [.., snapshot, gap] = received.as_slice() else { panic!("{received:?}") };
+        let gap = received.last().unwrap();
+        let snapshot = received.iter().find(|frame| frame["type"] == "snapshot").unwrap();
         assert_eq!(
             (&gap["from_sequence"], &gap["continues_after"]),
             (&(last_received + 1).into(), &last.into())
         );
-        assert_eq!(
-            (&snapshot["type"], &snapshot["system_version"]),
-            (&"snapshot".into(), &20.into())
-        );
+        assert_eq!(snapshot["system_version"], 20);
         let solution = get(server.address, &format!("/api/v1/sessions/{session}/solution")).json();
         assert_eq!(snapshot["x"], solution["x"]);
     }

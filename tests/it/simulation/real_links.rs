@@ -92,7 +92,7 @@ async fn read_until(frames: &mut FrameReceiver, last: &str) -> Vec<Value> {
             write_frame(&mut text, frame);
             let mut fields: serde_json::Map<_, _> = serde_json::from_slice(&text).unwrap();
             fields.retain(|name, _| {
-                !["session_id", "timestamp", "_ms", "performance"]
+                !["session_id", "internal_id", "timestamp", "_ms", "performance"]
                     .iter()
                     .any(|suffix| name.ends_with(suffix))
             });

@@ -522,7 +522,7 @@ fn sse_event_has_name_id_and_data() {
         let line = line(&frame(7, body.clone()));
         let event = String::from_utf8(encode(body, StreamFormat::Sse, 100)).unwrap();
         let expected = format!(
-            "event: {name}\nid: 01234567-89ab-4def-8123-456789abcdef:7\ndata: {}\n",
+            "event: {name}\nid: 01234567-89ab-8def-8123-456789abcdef:7\ndata: {}\n",
             std::str::from_utf8(&line).unwrap()
         );
         assert_eq!(event, expected);

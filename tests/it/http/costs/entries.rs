@@ -88,7 +88,7 @@ fn invalid_session_entry_queries_are_rejected() {
     let problem = post_rejected(
         &server,
         path,
-        r#"{"session_id": "7", "entries": []}"#,
+        r#"{"session_id": "a/b", "entries": []}"#,
         422,
         "invalid-request",
     );

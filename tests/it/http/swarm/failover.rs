@@ -13,7 +13,7 @@ use crate::storage::Redis;
 fn subscribe(node: &Node, session: &str) -> impl Iterator<Item = Value> + use<> {
     node.solution(session);
     let mut frames = node.get(&format!("{session}/stream")).frames();
-    assert!(frames.any(|frame| frame["type"] == "solution"));
+    assert!(frames.any(|frame| frame["type"] == "convergence_signal"));
     frames
 }
 

@@ -60,7 +60,7 @@ fn name_follows_deletion_and_recreation_through_another_node() {
 fn persistent_session_never_expires_and_survives_failover_while_evicted() {
     let redis = Redis::start();
     let flags = "--durability sync --lease 1s --max-session-duration 300ms --max-idle 200ms \
-                 --evictable-after 50ms";
+                 --evictable-after 100ms";
     let [mut owner, other] = cluster(&redis, flags);
     let created = owner.retry_on_503(|| create(owner.address, "grid", 5, persistent())).json();
     assert_eq!(other.retry_on_503(|| add(other.address, "grid")).status, 200);

@@ -1,0 +1,73 @@
+//! The registry that maps session names to internal IDs.
+//!
+//! A standalone node holds the names in memory, and rebuilds them from its sessions' records at
+//! startup. In a cluster they are in the shared store, and each node caches them. A name is released
+//! only when its session is gone, so a cached binding is current while that session is resident.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use actix::Recipient;
+
+use crate::ids::SessionId;
+use crate::node::messages::SyncName;
+use crate::policy::access::Tenant;
+use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
+use crate::protocol::stream_options::StreamOptions;
+
+/// A node's view of the session names.
+#[derive(Debug)]
+pub struct Names {
+    /// All names, or a cache of them if there is a `shared` store.
+    pub(super) table: Mutex<NameTable>,
+    /// The names of the sessions that this node owns, including evicted ones.
+    pub(super) owned: Mutex<BTreeMap<SessionId, (NameKey, Binding)>>,
+    pub(super) shared: Option<Recipient<SyncName>>,
+}
+
+impl Names {
+    pub fn new(shared: Option<Recipient<SyncName>>) -> Self {
+        Self { table: Mutex::default(), owned: Mutex::default(), shared }
+    }
+
+    /// Records that this node owns `session`. Returns the name and binding that the session needs,
+    /// if any.
+    pub fn adopt(
+        &self,
+        session: SessionId,
+        tenant: &Tenant,
+        stream: &StreamOptions,
+    ) -> Option<(NameKey, Binding)> {
+        let name = stream.name.or(stream.persistent.then(|| session.into()))?;
+        let (request_digest, is_persistent) = (stream.request_digest, stream.persistent);
+        let key = NameKey { tenant: tenant.clone(), name };
+        let entry = (key, Binding { session, request_digest, is_persistent });
+        lock(&self.owned).insert(session, entry.clone());
+        Some(entry)
+    }
+
+    /// Returns whether `session` is one of this node's persistent sessions.
+    pub fn is_persistent(&self, session: SessionId) -> bool {
+        lock(&self.owned).get(&session).is_some_and(|(_, binding)| binding.is_persistent)
+    }
+
+    /// Records that `session` has left this node. Its name stays bound.
+    pub fn disown(&self, session: SessionId) {
+        lock(&self.owned).remove(&session);
+    }
+
+    /// Frees the name of a session that this node has removed. A shared store is updated in the
+    /// background. If that fails, the next client that creates or deletes the name frees it.
+    pub fn release(&self, session: SessionId) {
+        let Some((key, _)) = lock(&self.owned).remove(&session) else { return };
+        let change = Some(NameChange::Release(session));
+        lock(&self.table).apply(&key, change);
+        if let Some(store) = &self.shared {
+            store.do_send(SyncName { key, change });
+        }
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,47 @@
+//! Restricts frames to the part of `x` that a subscriber follows.
+
+use std::sync::Arc;
+
+use crate::protocol::follow::Follow;
+use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
+
+/// Returns `frame` as a subscriber receives it, or `None` if it does not. O(k log n) for k selected
+/// entries.
+pub fn select_frame(frame: &Arc<Frame>, follow: &Follow) -> Option<Arc<Frame>> {
+    let body = match (&frame.body, follow) {
+        (FrameBody::IterationUpdate(update), _) => select_changes(update, follow),
+        (FrameBody::Solution(_) | FrameBody::Snapshot(_), _) if !follow.includes_solution() => {
+            return None;
+        }
+        (FrameBody::Solution(solution), Follow::Entries(indices)) => {
+            Some(FrameBody::Solution(select_entries(solution, indices)))
+        }
+        (FrameBody::Snapshot(solution), Follow::Entries(indices)) => {
+            Some(FrameBody::Snapshot(select_entries(solution, indices)))
+        }
+        _ => None,
+    };
+    Some(body.map_or_else(|| Arc::clone(frame), |body| Arc::new(Frame { body, ..**frame })))
+}
+
+/// Returns the selected part of an iteration update, or `None` if that is all of it.
+fn select_changes(update: &IterationUpdate, follow: &Follow) -> Option<FrameBody> {
+    let changes = &update.x_partial;
+    let x_partial = match follow {
+        Follow::All => return None,
+        Follow::Entries(indices) => changes.select(indices),
+        Follow::Largest { .. } => {
+            XPartial { truncated: true, ..changes.select(changes.largest.as_ref()?) }
+        }
+        Follow::Progress => XPartial::default(),
+    };
+    Some(FrameBody::IterationUpdate(Box::new(IterationUpdate { x_partial, ..*update })))
+}
+
+/// Returns the entries of `solution` at `indices`. Those beyond its end, which a replacement of the
+/// system can cause, are left out.
+fn select_entries(solution: &Solution, indices: &[u32]) -> Solution {
+    let indices = &indices[..indices.partition_point(|index| *index < solution.unknowns)];
+    let x = Arc::new(indices.iter().map(|&index| solution.x[index as usize]).collect());
+    Solution { indices: Some(indices.into()), x, accuracy: solution.accuracy.clone(), ..*solution }
+}
