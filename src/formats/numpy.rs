@@ -19,7 +19,7 @@ use weir_solver::advanced::MatrixArrays;
 use crate::matrix_market::{RawMatrix, ReadLimits};
 pub use archive::Archive;
 pub use array::{Array, to_indices, to_values};
-pub use write::write_vector;
+pub use write::{write_system, write_vector};
 
 /// The magic bytes of an `.npy` file.
 pub const ARRAY_MAGIC: &[u8] = b"\x93NUMPY";
@@ -59,7 +59,7 @@ pub fn is_numpy(file: &[u8]) -> bool {
 }
 
 /// Reads a sparse matrix from an `.npz` archive, or a dense matrix from an `.npy` file, in linear
-/// time.
+/// time. An array `b` in the archive is the right-hand side.
 ///
 /// # Errors
 /// Fails if the file is malformed or unsupported, does not contain a matrix, or exceeds `limits`.
@@ -89,7 +89,11 @@ pub fn read_rhs(file: &[u8], order: usize) -> Result<Vec<f64>, NumpyError> {
                  sparse",
         });
     }
-    let array = Array::read("", file)?;
+    to_vector(Array::read("", file)?, order)
+}
+
+/// Converts a row or column vector of length `order`.
+fn to_vector(array: Array<'_>, order: usize) -> Result<Vec<f64>, NumpyError> {
     let is_vector = array.shape().iter().filter(|&&length| length != 1).count() <= 1;
     if !is_vector || array.len() != order {
         return Err(array.shape_error(&format!("a vector of length {order}")));
@@ -116,10 +120,11 @@ pub fn declared_entries(file: &[u8]) -> Option<u64> {
 /// This is the larger of its decompressed size and 8 bytes per entry, because narrow types are
 /// widened to `f64`.
 pub fn inflated_bytes(file: &[u8]) -> Option<u64> {
-    let value_bytes = declared_entries(file)?.saturating_mul(8);
+    let entries = declared_entries(file)?;
     // An unreadable archive counts as empty here; the error is reported when it is read.
-    let declared = Archive::open(file).map_or(0, |archive| archive.declared_bytes());
-    Some(value_bytes.max(declared))
+    let (declared, rhs_len) = Archive::open(file)
+        .map_or((0, 0), |archive| (archive.declared_bytes(), archive.array_len("b").unwrap_or(0)));
+    Some(entries.saturating_add(rhs_len).saturating_mul(8).max(declared))
 }
 
 impl ReadLimits {

@@ -16,6 +16,7 @@ use crate::policy::epochs::VersionError;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::FeedError;
 use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
+use crate::session::solve::ReplacementError;
 
 /// `Retry-After` for requests that are rejected because the server is overloaded or temporarily
 /// unavailable.
@@ -193,8 +194,10 @@ impl From<SessionError> for Problem {
             SessionError::LeaseExpired => Self::new(ProblemKind::LeaseExpired, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))
                 .with_hint("retry on another node, or when Redis is reachable again"),
-            SessionError::TooManyPending { .. } => Self::new(ProblemKind::TooManyUpdates, detail)
-                .with_retry_after(std::time::Duration::from_secs(1)),
+            SessionError::TooManyPending { .. } | SessionError::ReplacementPending => {
+                Self::new(ProblemKind::TooManyUpdates, detail)
+                    .with_retry_after(std::time::Duration::from_secs(1))
+            }
             SessionError::Stopped | SessionError::Draining => {
                 Self::new(ProblemKind::Draining, detail).with_retry_after(OVERLOAD_RETRY_AFTER)
             }
@@ -224,6 +227,18 @@ impl From<QueryError> for Problem {
             QueryError::TooManyWaiting { .. } => Self::new(ProblemKind::Busy, error.to_string())
                 .with_retry_after(std::time::Duration::from_secs(1)),
         }
+    }
+}
+
+impl From<ReplacementError> for Problem {
+    fn from(error: ReplacementError) -> Self {
+        match error {
+ReplacementError::Unsuitable(detail) => Self::new(ProblemKind::UnsuitableMethod, detail)
+.with_hint("a session keeps its method and preconditioner; create a new session for this system"),
+ReplacementError::Unsupported(detail) => Self::new(ProblemKind::InvalidSystem, detail)
+.with_hint("scale the system, or solve it once in a session that is not live"),
+ReplacementError::Memory(overload) => SessionError::Rejected(overload.into()).into(),
+}
     }
 }
 

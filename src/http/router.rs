@@ -31,6 +31,8 @@ static ENDPOINTS: &[Endpoint] = &[
     certificate::GET_CERTIFICATE,
     sessions::GET_STATUS,
     sessions::GET_RESIDUALS,
+    system::GET_SYSTEM,
+    system::REPLACE_SYSTEM,
     picture::GET_PICTURE,
     sessions::CREATE_LINK,
     sessions::DELETE_SESSION,

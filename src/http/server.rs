@@ -21,6 +21,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{Semaphore, watch};
 
 use crate::http::access::{self, AccessControl, Authenticator, TrustedProxy};
+use crate::http::api::system::MAX_DOWNLOADS;
 use crate::http::middleware::cors::{self, AllowedOrigins};
 use crate::http::middleware::final_newline;
 use crate::http::middleware::hosts::{self, AllowedHosts};
@@ -182,6 +183,7 @@ pub fn serve_on_socket(
     let state = Data::new(AppState {
         decoder,
         clock,
+        download_slots: Arc::new(Semaphore::new(MAX_DOWNLOADS)),
         max_subscriptions: config.max_subscriptions,
         ping_interval: config.ping_interval,
         idle_timeout: config.keep_alive,

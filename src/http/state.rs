@@ -1,8 +1,9 @@
 //! State shared by all handlers. It excludes the node, which handlers reach only through `access`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::http::request::decoder::RequestDecoder;
 use crate::runtime::clock::Clock;
@@ -12,6 +13,8 @@ use crate::runtime::clock::Clock;
 pub struct AppState {
     pub(super) decoder: RequestDecoder,
     pub(super) clock: Clock,
+    /// Limits the copies of whole systems that are being sent to clients.
+    pub(super) download_slots: Arc<Semaphore>,
     pub(super) max_subscriptions: usize,
     pub(super) ping_interval: Duration,
     pub(super) idle_timeout: Duration,

@@ -12,7 +12,7 @@ use weir_solver::Solver;
 
 use crate::ids::{SessionId, WorkerId};
 use crate::policy::access::Tenant;
-use crate::policy::admission::{FreeCapacity, Overload};
+use crate::policy::admission::{FreeCapacity, MemoryAllowance, Overload};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::policy::scheduling::Lane;
 use crate::protocol::record::Checkpoint;
@@ -58,6 +58,11 @@ pub struct OpenFailure {
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "FreeCapacity")]
 pub struct GetCapacity;
+
+/// Node → SessionDirectory: requests the memory that a session can use if its system is replaced.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "MemoryAllowance")]
+pub struct GetMemoryAllowance(pub SessionId);
 
 /// Node → SessionDirectory: looks up a session by ID.
 #[derive(Debug, Clone, Copy, Message)]

@@ -882,11 +882,11 @@ fn session_factory(
             updates: address.clone().recipient(),
             entries: address.clone().recipient(),
             probes: address.clone().recipient(),
-            matrix: address.clone().recipient(),
+            system: address.clone().recipient(),
             certificate: address.clone().recipient(),
             residuals: detector.clone().recipient(),
             clear_residuals: detector.clone().recipient(),
-            unknowns: order,
+
             feeds: progress,
             evict: address.clone().recipient(),
             stop: address.recipient(),

@@ -11,6 +11,7 @@ use crate::node::Node;
 use crate::policy::residuals::ResidualHistory;
 use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::status::SessionStatus;
+use crate::protocol::system::SystemSnapshot;
 use crate::session::messages::{
     Challenge, QueryError, ReadResult, SessionError, SolutionError, SolutionState, UpdateVerdicts,
     Verification,
@@ -167,6 +168,14 @@ impl Node {
     /// Fails if the session does not exist, no longer has its matrix, or is in a long setup.
     pub async fn picture(&self, session: SessionId) -> Result<SessionPicture, QueryError> {
         Ok(*response!(self, session, Query::Picture => Picture))
+    }
+
+    /// Returns a copy of a session's `A` and `b` that includes all updates accepted so far.
+    ///
+    /// # Errors
+    /// Fails if the session does not exist, no longer has its system, or is in a long setup.
+    pub async fn system(&self, session: SessionId) -> Result<SystemSnapshot, NodeError> {
+        Ok(*response!(self, session, Query::System => System))
     }
 
     /// Stops a session if it is running, and deletes it.

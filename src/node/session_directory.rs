@@ -22,10 +22,12 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::ids::SessionId;
 use crate::node::messages::{
-    DeleteOutcome, DeleteSession, Drain, FindSession, GetCapacity, GetNodeStatus, ListSessions,
-    ReleaseAll, SessionLookup,
+    DeleteOutcome, DeleteSession, Drain, FindSession, GetCapacity, GetMemoryAllowance,
+    GetNodeStatus, ListSessions, ReleaseAll, SessionLookup,
 };
-use crate::policy::admission::{self, Capacity, FreeCapacity, GrowthDecision, Load};
+use crate::policy::admission::{
+    self, Capacity, FreeCapacity, GrowthDecision, Load, MemoryAllowance,
+};
 use crate::protocol::frame::EndReason;
 use crate::protocol::status::NodeStatus;
 use crate::runtime::config::NodeConfig;
@@ -431,6 +433,22 @@ impl Handler<GetCapacity> for SessionDirectory {
         MessageResult(FreeCapacity {
             sessions: self.capacity.max_running_sessions.saturating_sub(active) as u64,
             bytes: self.capacity.max_memory_bytes.saturating_sub(self.unreclaimable_bytes()),
+        })
+    }
+}
+
+impl Handler<GetMemoryAllowance> for SessionDirectory {
+    type Result = MessageResult<GetMemoryAllowance>;
+
+    fn handle(&mut self, message: GetMemoryAllowance, _: &mut Self::Context) -> Self::Result {
+        // The memory of an idle session already counts as reclaimable.
+        let is_active = |entry: &&Entry| !entry.is_evictable() && entry.eviction_waiters.is_none();
+        let own = self.sessions.get(&message.0).filter(is_active).map_or(0, |it| it.memory_bytes);
+        let others = self.unreclaimable_bytes().saturating_sub(own);
+        let limit_bytes = self.capacity.max_memory_bytes;
+        MessageResult(MemoryAllowance {
+            free_bytes: limit_bytes.saturating_sub(others),
+            limit_bytes,
         })
     }
 }

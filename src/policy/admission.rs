@@ -7,6 +7,10 @@
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::ByteSize;
 
+/// Number of length-n vectors that a session may hold besides the system, `x` and the residual: the
+/// subscribers' view, the published state, the best state and a pending change in `x`.
+pub const SESSION_VECTORS: u64 = 4;
+
 /// A node's session counts and memory usage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
@@ -100,6 +104,30 @@ impl FreeCapacity {
             Overload::Sessions { .. } | Overload::Streams { .. } => (self.sessions, self.bytes),
             Overload::Memory { .. } => (self.bytes, self.sessions),
         }
+    }
+}
+
+/// The memory that one session can use, including what it uses now and what its node can reclaim
+/// from other sessions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MemoryAllowance {
+    pub free_bytes: u64,
+    /// The node's memory limit.
+    pub limit_bytes: u64,
+}
+
+impl MemoryAllowance {
+    /// Returns the number of bytes that remain after `needed_bytes`.
+    ///
+    /// # Errors
+    /// [`Overload::Memory`] if `needed_bytes` exceeds the allowance.
+    pub fn remaining_after(self, needed_bytes: u64) -> Result<u64, Overload> {
+        let Self { free_bytes, limit_bytes } = self;
+        free_bytes.checked_sub(needed_bytes).ok_or(Overload::Memory {
+            needed_bytes,
+            free_bytes,
+            limit_bytes,
+        })
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::Edit;
+use weir_solver::advanced::{Edit, LinearSystem};
 use weir_solver::{Change, Update};
 
 use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
@@ -108,23 +108,48 @@ pub enum KeyStatus {
 impl AppliedUpdate {
     /// Creates the record by which a retry of `update` is recognized: a digest of its content and
     /// the `version` that it produced. O(edits).
-    pub fn new(update: &Update, version: SystemVersion) -> Self {
-        Self { version, content_digest: digest(update) }
+    pub fn new(update: &impl Content, version: SystemVersion) -> Self {
+        Self { version, content_digest: update.digest() }
     }
 }
 
-/// Returns a platform-independent digest of the content of `update`.
-pub fn digest(update: &Update) -> u64 {
-    let mut hasher = blake3::Hasher::new();
-    for Edit { position, change, old_value } in update.rhs() {
-        hasher.update(b"b").update(&(position.row as u64).to_le_bytes());
-        hash_values(&mut hasher, *change, *old_value);
+/// What an idempotency key stands for: an update, or the system in a replacement.
+pub trait Content {
+    /// Returns a platform-independent digest of the content.
+    fn digest(&self) -> u64;
+}
+
+impl Content for Update {
+    fn digest(&self) -> u64 {
+        let mut hasher = blake3::Hasher::new();
+        for Edit { position, change, old_value } in self.rhs() {
+            hasher.update(b"b").update(&(position.row as u64).to_le_bytes());
+            hash_values(&mut hasher, *change, *old_value);
+        }
+        for Edit { position, change, old_value } in self.entries() {
+            hasher.update(b"A").update(&(position.row as u64).to_le_bytes());
+            hasher.update(&(position.col as u64).to_le_bytes());
+            hash_values(&mut hasher, *change, *old_value);
+        }
+        short_digest(&hasher)
     }
-    for Edit { position, change, old_value } in update.entries() {
-        hasher.update(b"A").update(&(position.row as u64).to_le_bytes());
-        hasher.update(&(position.col as u64).to_le_bytes());
-        hash_values(&mut hasher, *change, *old_value);
+}
+
+impl Content for LinearSystem {
+    fn digest(&self) -> u64 {
+        let (mut hasher, rows) = (blake3::Hasher::new(), self.rows());
+        hasher.update(b"S").update(&(self.order() as u64).to_le_bytes());
+        for indices in rows.pointers.chunks(1_024).chain(rows.indices.chunks(1_024)) {
+            hasher.update(Vec::from_iter(indices.iter().map(|it| it.to_le_bytes())).as_flattened());
+        }
+        for values in rows.values.chunks(1_024).chain(self.rhs().chunks(1_024)) {
+            hasher.update(Vec::from_iter(values.iter().map(|it| it.to_le_bytes())).as_flattened());
+        }
+        short_digest(&hasher)
     }
+}
+
+fn short_digest(hasher: &blake3::Hasher) -> u64 {
     let mut digest = [0; 8];
     hasher.finalize_xof().fill(&mut digest);
     u64::from_le_bytes(digest)
@@ -162,7 +187,7 @@ pub fn id_digest(node: &str, id: &str) -> u128 {
 
 impl IdempotencyTable {
     /// Looks up the idempotency key of `update`. O(edits + log(table size)).
-    pub fn lookup(&self, source: &UpdateSource, update: &Update) -> KeyStatus {
+    pub fn lookup(&self, source: &UpdateSource, update: &impl Content) -> KeyStatus {
         let UpdateSource { node, key, sent_at } = source;
         let sender = self.senders.get(node.as_str());
         let watermark = match sender {
@@ -182,7 +207,9 @@ impl IdempotencyTable {
             ),
         };
         match applied {
-            Some(AppliedUpdate { version, content_digest }) if content_digest == digest(update) => {
+            Some(AppliedUpdate { version, content_digest })
+                if content_digest == update.digest() =>
+            {
                 KeyStatus::Duplicate(version)
             }
             Some(AppliedUpdate { version, .. }) => KeyStatus::Conflict(version),

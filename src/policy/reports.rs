@@ -300,6 +300,13 @@ impl Reports {
         changed
     }
 
+    /// Discards all reported values. Each agent's latest timestamp is retained, so that a replayed
+    /// report cannot restore its values.
+    pub fn clear_values(&mut self) {
+        self.rows.clear();
+        self.slots.clear();
+    }
+
     /// Returns an update that sets `rows` of `b` to their aggregated values. Rows with no remaining
     /// reports are left unchanged. O(rows · agents log agents).
     pub fn merged(&self, rows: BTreeSet<usize>, aggregation: CostAggregation) -> Update {

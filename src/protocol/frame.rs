@@ -68,6 +68,9 @@ pub enum FrameBody {
     IterationUpdate(Box<IterationUpdate>),
     /// Cost updates have been applied, up to the frame's `system_version`.
     CostsAccepted(CostsAccepted),
+    /// `A` and `b` were replaced. A subscriber truncates its copy of `x` to `unknowns` entries, or
+    /// pads it with zeros. Later iteration updates are changes to that copy.
+    SystemReplaced(SystemReplaced),
     MethodChanged(MethodChanged),
     /// A correction was applied after drift or corruption was detected.
     Correction(Box<CorrectionApplied>),
@@ -116,6 +119,7 @@ impl FrameBody {
             Self::Prepared(_) => "prepared",
             Self::IterationUpdate(_) => "iteration_update",
             Self::CostsAccepted(_) => "costs_accepted",
+            Self::SystemReplaced(_) => "system_replaced",
             Self::MethodChanged(_) => "method_changed",
             Self::Correction(_) => "correction",
             Self::ConvergenceSignal(_) => "convergence_signal",
@@ -130,6 +134,15 @@ impl FrameBody {
             Self::End(_) => "end",
         }
     }
+}
+
+/// The size of the system that has replaced a session's previous one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SystemReplaced {
+    /// Number of unknowns, which is the new length of `x`.
+    pub unknowns: usize,
+    /// Number of stored entries of `A`.
+    pub nonzeros: usize,
 }
 
 /// Tells subscribers that the session was reloaded from the store: the last persisted version, from

@@ -33,6 +33,7 @@ pub mod sse;
 pub mod status;
 pub mod stream_format;
 pub mod stream_options;
+pub mod system;
 pub mod timestamp;
 pub mod upload;
 pub mod validators;

@@ -38,6 +38,7 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
             object.array("x", solution.x.iter(), |out, &value| write_f64(out, value))
         }
         FrameBody::Gap(gap) => object.fields(gap),
+        FrameBody::SystemReplaced(replaced) => object.fields(replaced),
         FrameBody::Restored(restored) => object.fields(restored),
         FrameBody::Durability(changed) => object.fields(changed),
         FrameBody::Heartbeat(heartbeat) => object.fields(heartbeat),

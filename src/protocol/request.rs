@@ -15,4 +15,4 @@ mod tests;
 pub use costs::{CostReport, CostRequest, CostUpdate, JoinRequest};
 pub use queries::{EntriesRequest, EntriesUpload, VerifyRequest};
 pub use socket::SocketRequest;
-pub use solve::{Options, SolveRequest, SystemUpload};
+pub use solve::{Options, SolveRequest, System, SystemUpload};

@@ -13,8 +13,17 @@ use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 
 /// The known fields of a solve request, including those that are accepted but ignored.
-pub(super) const FIELDS: [&str; 8] =
-    ["type", "session_id", "matrix", "vector", "method", "options", "initial_guess", "flow_nexus"];
+pub(super) const FIELDS: [&str; 9] = [
+    "type",
+    "session_id",
+    "matrix",
+    "vector",
+    "method",
+    "options",
+    "initial_guess",
+    "system_version",
+    "flow_nexus",
+];
 
 /// The fields of the compatibility object `flow_nexus`, and the values of the two that select
 /// nothing.
@@ -192,6 +201,8 @@ impl Fields {
             }
             "initial_guess" if reader.null()? => {}
             "initial_guess" => self.initial_guess = reader.numbers()?,
+            "system_version" if reader.null()? => {}
+            "system_version" => _ = reader.integer(0..=u64::MAX)?,
             "method" | "feeds" | "cost_aggregation" => self.options.read(reader, name)?,
             "options" => self.options.read_all(reader)?,
             "type" => {

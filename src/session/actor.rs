@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use crate::ids::{FrameSequence, SessionId};
 use crate::policy::durability::{self, Durability, StoreActivity};
 use crate::policy::scheduling::Lane;
+use crate::protocol::system::SystemSnapshot;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
@@ -25,11 +26,11 @@ use crate::session::inline_dispatcher::InlineDispatcher;
 use crate::session::messages::{
     ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, FromCoordinator, GetSessionStatus,
     Observe, Outdated, Persist, PersistDone, ProbeRows, QuantumDone, QueryEntries, QueryError,
-    QueryMatrix, ReadSolution, RequestCertificate, RunQuantum, RunSetup, SessionEnded,
+    QuerySystem, ReadSolution, RequestCertificate, RunQuantum, RunSetup, SessionEnded,
     SessionError, SessionIdleChanged, SessionMemoryChanged, SessionSeed, SetupDone, SolutionError,
     StopSession, Subscribe, SubscriberGone, ToCoordinator, Verify,
 };
-use crate::session::query::{EntriesResult, MatrixSnapshot, ProbeResult, Query, QueryResult};
+use crate::session::query::{EntriesResult, ProbeResult, Query, QueryResult};
 use crate::session::seeded_bugs::SeededBugs;
 use crate::session::state::{SessionContext, State};
 use crate::session::timer::run_later;
@@ -204,9 +205,8 @@ impl Session {
                     store.delete.do_send(DeleteStored(session));
                 }
             }
-            Effect::Verify { challenge: request, unknowns } => {
-                let verify =
-                    Verify { probes: ctx.address().recipient(), unknowns, challenge: request };
+            Effect::Verify(challenge) => {
+                let verify = Verify { probes: ctx.address().recipient(), challenge };
                 let verification = self.links.verify.send(verify).into_actor(self);
                 ctx.spawn(verification.map(|reply, session, ctx| {
                     session.dispatch(Input::Verified(reply.ok().and_then(Result::ok)), ctx);
@@ -269,7 +269,7 @@ impl Session {
         None
     }
 
-    /// Submits a query for entries of `x`, a row check or a copy of `A` to the session, and returns
+    /// Submits a query for entries of `x`, a row check or the system to the session, and returns
     /// its future result. `extract` selects the expected variant of `QueryResult`.
     fn query<T: 'static>(
         &mut self,
@@ -316,7 +316,7 @@ impl Handler<QueryEntries> for Session {
     fn handle(&mut self, request: QueryEntries, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
             QueryResult::Entries(entries) => Some(entries),
-            QueryResult::Probes(_) | QueryResult::Matrix(_) => None,
+            QueryResult::Probes(_) | QueryResult::System(_) => None,
         };
         self.query(Query::Entries(request.0), extract, ctx)
     }
@@ -328,21 +328,21 @@ impl Handler<ProbeRows> for Session {
     fn handle(&mut self, request: ProbeRows, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
             QueryResult::Probes(probes) => Some(probes),
-            QueryResult::Entries(_) | QueryResult::Matrix(_) => None,
+            QueryResult::Entries(_) | QueryResult::System(_) => None,
         };
         self.query(Query::Probes(request.0), extract, ctx)
     }
 }
 
-impl Handler<QueryMatrix> for Session {
-    type Result = Cancellable<Result<MatrixSnapshot, QueryError>>;
+impl Handler<QuerySystem> for Session {
+    type Result = Cancellable<Result<SystemSnapshot, QueryError>>;
 
-    fn handle(&mut self, _: QueryMatrix, ctx: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, _: QuerySystem, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
-            QueryResult::Matrix(matrix) => Some(matrix),
+            QueryResult::System(system) => Some(system),
             QueryResult::Entries(_) | QueryResult::Probes(_) => None,
         };
-        self.query(Query::Matrix, extract, ctx)
+        self.query(Query::System, extract, ctx)
     }
 }
 

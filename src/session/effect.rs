@@ -126,10 +126,7 @@ pub enum Effect {
     DeleteStored,
     /// Requests a check of the session's current `x` against sampled or all rows of `A x = b`.
     /// [`Input::Verified`] follows.
-    Verify {
-        challenge: Challenge,
-        unknowns: usize,
-    },
+    Verify(Challenge),
     /// Sends the latest residual norms to the drift detector, which watches for a rising or wrongly
     /// tracked residual.
     Observe(ResidualSamples),
@@ -163,7 +160,7 @@ pub enum Effect {
 /// A session's reply to a batch of updates: whether each was applied and whether they are durable,
 /// or why the whole batch failed.
 pub type UpdateReply = Result<UpdateVerdicts, SessionError>;
-/// The reply to a query for entries, row probes or the matrix.
+/// The reply to a query for entries, row probes or the system.
 pub type QueryReply = Result<QueryResult, QueryError>;
 /// A session's reply to a request for its solution: its status and `x`, or why they cannot be read.
 pub type ReadReply = Result<ReadResult, SolutionError>;

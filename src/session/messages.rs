@@ -28,13 +28,14 @@ use crate::protocol::frame::{ConvergenceSignal, EndReason};
 use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
 use crate::protocol::status::SessionStatus;
 use crate::protocol::stream_options::StreamOptions;
+use crate::protocol::system::SystemSnapshot;
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 use crate::runtime::event::LeaveReason;
 use crate::runtime::feed_log::FeedId;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{NodeAddress, StorageError};
-use crate::session::query::{EntriesQuery, EntriesResult, MatrixSnapshot, ProbeResult, RowSample};
+use crate::session::query::{EntriesQuery, EntriesResult, ProbeResult, RowSample};
 use crate::session::solve::{
     FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, UpdateVerdict, WorkerFailure,
 };
@@ -88,12 +89,11 @@ pub struct SessionHandle {
     pub updates: Recipient<ApplyUpdates>,
     pub entries: Recipient<QueryEntries>,
     pub probes: Recipient<ProbeRows>,
-    pub matrix: Recipient<QueryMatrix>,
+    pub system: Recipient<QuerySystem>,
     pub certificate: Recipient<RequestCertificate>,
     pub residuals: Recipient<GetResiduals>,
     pub clear_residuals: Recipient<ClearResiduals>,
-    /// The number of unknowns n in the session's system `A x = b`.
-    pub unknowns: usize,
+
     pub stop: Recipient<StopSession>,
     pub evict: Recipient<Evict>,
     /// How far the session has processed each feed (shared log of updates) that it follows; `None`
@@ -284,11 +284,11 @@ pub struct QueryEntries(pub EntriesQuery);
 #[rtype(result = "Result<ProbeResult, QueryError>")]
 pub struct ProbeRows(pub RowSample);
 
-/// Node → Session: copies `A`. Runs in the first quantum after all earlier updates have been
-/// applied.
+/// Node → Session: copies `A` and `b`. Runs in the first quantum after all earlier updates have
+/// been applied.
 #[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<MatrixSnapshot, QueryError>")]
-pub struct QueryMatrix;
+#[rtype(result = "Result<SystemSnapshot, QueryError>")]
+pub struct QuerySystem;
 
 /// Node → Verifier: verifies a session's state on random or specified rows, and escalates to all
 /// rows if that sample looks suspicious.
@@ -296,7 +296,6 @@ pub struct QueryMatrix;
 #[rtype(result = "Result<Verification, QueryError>")]
 pub struct Verify {
     pub probes: Recipient<ProbeRows>,
-    pub unknowns: usize,
     pub challenge: Challenge,
 }
 
@@ -391,6 +390,8 @@ pub enum SessionError {
          acknowledgements, then retry"
     )]
     TooManyPending { pending: usize, max_pending: usize },
+    #[error("another replacement of this session's system is waiting to be applied; retry later")]
+    ReplacementPending,
     #[error(
         "the request was interrupted by a server shutdown or an internal failure; retry later or \
          use another server"
@@ -525,6 +526,9 @@ pub enum ToCoordinator {
     /// Gives the consensus coordinator the updates that the session has applied, each of which
     /// produced one system version.
     Accepted(Vec<Update>),
+    /// Gives the consensus coordinator the session's `A` and `b` after a replacement, and their
+    /// version.
+    Replaced(SystemVersion, Replica),
     /// Gives the consensus coordinator an `x` that solves the current system version, for the
     /// validators to certify, and the signal that awaits their vote.
     Settled(Arc<Vec<f64>>, ConvergenceSignal),

@@ -3,21 +3,35 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::CsrMatrix;
+
 use weir_solver::advanced::entries::EntryResult;
 
 use crate::ids::SystemVersion;
 use crate::layout::picture::Picture;
 use crate::policy::verification::{Claim, Verdict};
 use crate::protocol::entries::EntriesOptions;
+use crate::protocol::system::SystemSnapshot;
 
-/// A request to a session for selected entries of `x`, a check of sampled rows, or a copy of `A`.
+/// A request to a session for selected entries of `x`, a check of sampled rows, or its system.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Query {
     Entries(EntriesQuery),
     Probes(RowSample),
-    /// Requests a copy of the session's current matrix `A`.
-    Matrix,
+    /// Requests a copy of the session's current `A` and `b`.
+    System,
+}
+
+impl Query {
+    /// Returns whether every index in the query is less than `unknowns`.
+    pub fn is_in_range(&self, unknowns: usize) -> bool {
+        match self {
+            Self::Entries(request) => request.entries.iter().all(|entry| *entry < unknowns),
+            Self::Probes(RowSample::Rows(rows)) => {
+                rows.iter().all(|row| (*row as usize) < unknowns)
+            }
+            Self::Probes(RowSample::Random { .. } | RowSample::All) | Self::System => true,
+        }
+    }
 }
 
 /// A request for selected entries of the solution, with the required accuracy and a work limit.
@@ -27,23 +41,28 @@ pub struct EntriesQuery {
     pub options: EntriesOptions,
 }
 
-/// The rows of `A x = b` whose residuals are recomputed to verify a solution: lists of sampled
-/// rows, or all rows.
+/// The rows of `A x = b` whose residuals are recomputed to verify a solution: random samples,
+/// given rows, or all rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowSample {
-    /// The sampled rows to verify the solution against, as one list of distinct row indices per
-    /// sample (probe).
-    Probes(Vec<Vec<u32>>),
+    /// `probes` samples of rows, drawn from `seed` when the query runs, because a replacement can
+    /// change the number of rows until then.
+    Random {
+        probes: usize,
+        seed: u64,
+    },
+    /// These distinct rows.
+    Rows(Vec<u32>),
     All,
 }
 
 /// A session's reply to a [`Query`], in the matching variant: entries of `x`, the result of a row
-/// check, or a copy of `A`.
+/// check, or a copy of the system.
 #[derive(Debug, Clone, PartialEq)]
 pub enum QueryResult {
     Entries(EntriesResult),
     Probes(ProbeResult),
-    Matrix(MatrixSnapshot),
+    System(SystemSnapshot),
 }
 
 /// Selected entries of a live session's solution, all for one system version.
@@ -58,13 +77,6 @@ pub struct EntriesResult {
     pub entries: Vec<(EntryResult, Duration)>,
     pub touched_entries: u64,
     pub elapsed: Duration,
-}
-
-/// A copy of `A` at one system version.
-#[derive(Debug, Clone, PartialEq)]
-pub struct MatrixSnapshot {
-    pub system_version: SystemVersion,
-    pub matrix: CsrMatrix,
 }
 
 /// The result of checking a session's `x` against sampled or all rows of `A x = b`, with the system

@@ -7,6 +7,7 @@ mod correction;
 mod publish;
 mod quantum;
 mod queries;
+mod replacement;
 mod report;
 mod updates;
 
@@ -16,13 +17,14 @@ use weir_solver::advanced::{
     ChangeTracker, Mode, Outcome, PartialXLimit, SetupJob, SolverExt, StepReport, StrategyError,
     Work,
 };
-use weir_solver::{Accuracy, CancelToken, Error, Solver};
+use weir_solver::{Accuracy, CancelToken, Error, Options, Solver};
 
 use crate::ids::SystemVersion;
 use crate::policy::idempotency::IdempotencyTable;
 use crate::policy::publish_interval::{SincePublished, UpdateEvery};
 use crate::policy::reports::Reports;
 use crate::policy::scheduling::{self, Lane, QuantumBudget};
+use crate::protocol::frame::SystemReplaced;
 use crate::protocol::record::Checkpoint;
 use crate::runtime::stopwatch::Stopwatch;
 
@@ -30,12 +32,16 @@ pub use quantum::{
     FinishedSetup, Quantum, QuantumInput, RecordOptions, SourcedUpdate, UpdateVerdict,
     WorkerFailure,
 };
+pub use replacement::{Replacement, ReplacementError};
 use report::LastPublished;
 pub use report::{LiveReport, QuantumReport, Report, StateReport};
+use updates::AppliedBatch;
 
 /// A session's solver, together with a record of what has been published to subscribers.
 pub struct Solve {
     solver: Solver,
+    /// The solver options without this node's memory limit, for the solver of a replacement.
+    requested_options: Options,
     /// The idempotency keys of the updates that have been applied.
     accepted: IdempotencyTable,
     reports: Reports,
@@ -87,6 +93,7 @@ impl Solve {
     pub fn new(mut solver: Solver, x_partial: PartialXLimit, update_every: UpdateEvery) -> Self {
         let initial_x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
         Self {
+            requested_options: solver.options().clone(),
             solver,
             accepted: IdempotencyTable::default(),
             reports: Reports::default(),
@@ -217,7 +224,8 @@ impl Solve {
     /// Stepping stops when `budget` is exhausted, no work remains, the next step belongs in another
     /// lane, `MAX_REPORTS` is reached, a background setup is ready to dispatch, or `cancel` is
     /// triggered. At least one step is taken, unless there is none, it is too long for this lane,
-    /// or the setup or correction has ended the solve.
+    /// or the setup or correction has ended the solve. A quantum that replaces the system only
+    /// publishes its first state.
     pub fn run(
         &mut self,
         input: QuantumInput,
@@ -241,12 +249,28 @@ impl Solve {
         }
         let lane = self.lane();
         let mut records = recording.updates.then(Vec::new);
-        let (verdicts, accepted) =
+        let AppliedBatch { verdicts, accepted, is_replaced } =
             self.apply_updates(updates, aggregation, records.as_mut(), now, stopwatch);
         let records = records.unwrap_or_default();
-        let checkpoint = recording.checkpoint.then(|| Box::new(self.checkpoint()));
+        let needs_checkpoint = recording.checkpoint || is_replaced && recording.updates;
+        let checkpoint = needs_checkpoint.then(|| Box::new(self.checkpoint()));
         if checkpoint.is_some() {
             stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
+        }
+        if is_replaced {
+            // The setup and the correction were for the old system, and are dropped.
+            let (unknowns, nonzeros) = (self.solver.order(), self.solver.nonzeros());
+            reports.push(Report::Replaced(SystemReplaced { unknowns, nonzeros }));
+            self.publish(None, stopwatch, &mut reports);
+            let elapsed = stopwatch.elapsed();
+            return QuantumReport {
+                verdicts,
+                accepted,
+                checkpoint,
+                reports,
+                elapsed,
+                ..Default::default()
+            };
         }
         let ended = setup.and_then(|it| self.install_setup(it, stopwatch, &mut reports));
         let corrected = correction.and_then(|it| self.correct(it, stopwatch, &mut reports));

@@ -14,6 +14,7 @@ mod frames;
 mod lifecycle;
 mod queries;
 mod reads;
+mod replacement;
 mod setup;
 mod subscribers;
 mod summary;
@@ -33,7 +34,7 @@ use crate::policy::access::Tenant;
 use crate::policy::convergence::ConvergenceTracker;
 use crate::policy::durability::{self, Durability, StoreActivity};
 use crate::policy::epochs::EpochHistory;
-use crate::policy::scheduling::{INLINE_QUANTUM, Lane, RunCostEstimator, Workload};
+use crate::policy::scheduling::{self, INLINE_QUANTUM, Lane, RunCostEstimator, Workload};
 use crate::protocol::frame::{EndReason, FrameBody};
 use crate::protocol::record::Checkpoint;
 use crate::protocol::stream_options::StreamOptions;
@@ -43,7 +44,7 @@ use crate::runtime::config::NodeConfig;
 use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
 use crate::session::effect::{Effect, Input, LateJoiner, Timer};
-use crate::session::messages::{RestoredState, SessionSeed, Subscribe};
+use crate::session::messages::{RestoredState, SessionSeed, Subscribe, ToCoordinator};
 use crate::session::solve::{
     Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, WorkerFailure,
 };
@@ -188,7 +189,7 @@ impl State {
         let SessionSeed {
             session,
             tenant,
-            mut solver,
+            solver,
             stream,
             warnings,
             subscriber,
@@ -199,14 +200,13 @@ impl State {
         let durability = durability.filter(|_| stream.live);
         let log = UpdateLog::new(durability, store_activity, solver.options().clone());
         let log = if restored.is_some() { log.restored() } else { log };
-        // The log has already copied the options, so this limit is not persisted: the next owner
-        // may have more memory.
-        solver.limit_memory(max_solver_bytes);
-        let summary = Summary::new(&solver);
-        let mut solver = *solver;
+        let mut solve = Solve::new(*solver, stream.max_x_partial_entries, stream.update_every);
+        // The log and the solve have already copied the options, so this limit applies neither to
+        // the next owner nor to a replacement.
+        solve.solver_mut().limit_memory(max_solver_bytes);
+        let summary = Summary::new(solve.solver());
         let cancel = CancelToken::new();
-        solver.set_cancel_token(cancel.clone());
-        let solve = Solve::new(solver, stream.max_x_partial_entries, stream.update_every);
+        solve.solver_mut().set_cancel_token(cancel.clone());
         let mut solve = if stream.verification_enabled { solve.with_verification() } else { solve };
         let (age, is_attached, opened_at) = match &restored {
             Some(restored) => (restored.age, restored.is_attached, restored.opened_at),
@@ -330,7 +330,7 @@ impl State {
         }
         self.publish_opened(warnings);
         if let Some(checkpoint) = checkpoint {
-            self.start_certification(&checkpoint);
+            self.send_replica(&checkpoint, ToCoordinator::Opened);
             self.persist_checkpoint(*checkpoint);
         }
         if let Some(restored) = restored {
@@ -403,13 +403,16 @@ impl State {
         mut report: QuantumReport,
         is_ending: bool,
     ) {
+        if report.is_replaced() {
+            self.on_replaced(&mut solve, &report);
+        }
         if let Some(job) = solve.take_setup_job() {
             self.start_setup(job);
         }
         self.forward_to_coordinator(&report.updates);
         self.persist(&mut report);
-        self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
         self.summary.refresh(&solve);
+        self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
         self.convergence.set_threshold(self.summary.residual_threshold);
         self.published.system_version = solve.system_version();
         self.progress.iteration = solve.solver().iteration();
@@ -449,18 +452,33 @@ impl State {
                 solve.memory_bytes() + solve.solver().next_step_bytes() + self.auxiliary_bytes(),
             );
         }
-        let updates = match solve.solver().should_defer(self.log.pending_edits()) {
+        // Queries that arrived before a replacement must see the old system.
+        let must_wait = solve.solver().should_defer(self.log.pending_edits())
+            || self.log.is_replacement_next()
+                && self.queries.has_ready(self.log.batches_dispatched());
+        let mut updates = if must_wait { vec![] } else { self.log.dispatch() };
+        let mut lane = solve.lane();
+        for replacement in updates.iter_mut().flat_map(|update| &mut update.replacement) {
+            self.budget_replacement(replacement);
+            lane = lane.max(scheduling::lane_for_step(replacement.work()));
+        }
+        // The indices of later queries can be checked only once the replacement has its verdict.
+        let has_replacement = updates.iter().any(SourcedUpdate::is_replacement);
+        let queries = match has_replacement {
             true => vec![],
-            false => self.log.dispatch(),
+            false => self.queries.take(
+                self.log.batches_dispatched(),
+                self.summary.unknowns,
+                &mut self.effects,
+            ),
         };
-        let queries = self.queries.take(self.log.batches_dispatched());
         let correction = self.corrections.take(&solve, self.uptime());
-        let lane = solve.lane().max(solve.query_lane(&queries));
+        let lane = lane.max(solve.query_lane(&queries));
         let (setup, mut recording) = (self.setup.take_finished(), self.log.recording());
         recording.updates |= self.certification.is_some();
         let has_other_work =
             !queries.is_empty() || setup.is_some() || correction.is_some() || recording.checkpoint;
-        let workload = match self.stream.live && !has_other_work {
+        let workload = match self.stream.live && !has_other_work && !has_replacement {
             true => update_workload(&solve, &updates),
             false => Workload::Other,
         };
@@ -531,7 +549,8 @@ impl State {
     /// Returns the memory used apart from the solve: setups, checkpoints in flight and the
     /// coordinator's replica.
     fn auxiliary_bytes(&self) -> u64 {
-        self.setup.bytes() + self.log.memory_bytes() + self.coordinator_bytes()
+        let replica_bytes = self.coordinator_bytes(self.summary.unknowns, self.summary.nonzeros);
+        self.setup.bytes() + self.log.memory_bytes() + replica_bytes
     }
 
     /// Reports memory usage to the directory, before an allocation and after a release. Small

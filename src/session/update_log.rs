@@ -9,6 +9,9 @@
 //! 3. It returns with a **verdict**. An accepted update is sent to the store under a ticket.
 //! 4. It is **acknowledged**: immediately, or with `sync` durability once it is persisted.
 //!
+//! A replacement of the whole system goes through the same stages, in a quantum of its own, and is
+//! sent to the store as a checkpoint.
+//!
 //! After a failure the store has missed records, so it is sent a full checkpoint. If another node
 //! could take over the session in the meantime, acknowledgements wait for that checkpoint, for a few
 //! seconds at most.
@@ -74,6 +77,7 @@ pub struct UpdateLog {
 struct Batch {
     updates: Vec<SourcedUpdate>,
     edits: usize,
+    has_replacement: bool,
     reply_to: oneshot::Sender<UpdateReply>,
     received_at: Moment,
 }
@@ -123,6 +127,8 @@ struct StoreState {
 struct PendingWrite {
     ticket: u64,
     edits: usize,
+    /// Estimated size of the checkpoint in this write; 0 for other writes.
+    checkpoint_bytes: u64,
     since: Moment,
 }
 
@@ -193,8 +199,8 @@ impl UpdateLog {
         self.dispatched
     }
 
-    /// Queues a batch of updates. If too many edits are pending, rejects the batch and returns
-    /// `false`.
+    /// Queues a batch of updates. If too many edits are pending, or it has a replacement and
+    /// another one is pending, rejects the batch and returns `false`.
     pub fn enqueue(
         &mut self,
         updates: Vec<SourcedUpdate>,
@@ -210,23 +216,35 @@ impl UpdateLog {
             effects.push(Effect::ReplyToUpdates(reply_to, Err(full)));
             return false;
         }
+        let has_replacement = updates.iter().any(SourcedUpdate::is_replacement);
+        if has_replacement && self.pending.iter().any(|batch| batch.has_replacement) {
+            effects.push(Effect::ReplyToUpdates(reply_to, Err(SessionError::ReplacementPending)));
+            return false;
+        }
         self.pending_edits += edits;
         self.pending_edits_gauge.set(self.pending_edits);
         self.received += 1;
-        self.pending.push_back(Batch { updates, edits, reply_to, received_at });
+        self.pending.push_back(Batch { updates, edits, has_replacement, reply_to, received_at });
         true
     }
 
-    /// Takes the updates for the next quantum: whole batches, up to `MAX_QUANTUM_EDITS`.
+    /// Returns whether the next batch to be dispatched has a replacement.
+    pub fn is_replacement_next(&self) -> bool {
+        self.pending.front().is_some_and(|batch| batch.has_replacement)
+    }
+
+    /// Takes the updates for the next quantum: whole batches, up to `MAX_QUANTUM_EDITS`. A batch
+    /// with a replacement is taken alone.
     pub fn dispatch(&mut self) -> Vec<SourcedUpdate> {
         let mut taken = vec![];
-        let mut edits = 0;
+        let (mut edits, is_replacement) = (0, self.is_replacement_next());
         while let Some(batch) = self.pending.front() {
-            if edits > 0 && edits + batch.edits > MAX_QUANTUM_EDITS {
+            let is_full = edits > 0 && (is_replacement || edits + batch.edits > MAX_QUANTUM_EDITS);
+            if is_full || batch.has_replacement && !is_replacement {
                 break;
             }
             let Some(batch) = self.pending.pop_front() else { break };
-            let Batch { updates, edits: batch_edits, reply_to, received_at } = batch;
+            let Batch { updates, edits: batch_edits, reply_to, received_at, .. } = batch;
             if self.in_flight.is_empty() {
                 self.in_flight_since = received_at;
             }
@@ -389,17 +407,18 @@ impl UpdateLog {
     ) {
         let store = &mut self.store;
         let Checkpoint { matrix, rhs, reports, .. } = &record.checkpoint;
-        store.checkpoint_bytes =
-            12 * matrix.nnz() as u64 + 20 * rhs.len() as u64 + reports.memory_bytes();
+        store.checkpoint_bytes = checkpoint_bytes(rhs.len(), matrix.nnz()) + reports.memory_bytes();
         (store.logged_bytes, store.wants_checkpoint) = (0, false);
-        store.bytes_in_flight += store.checkpoint_bytes;
-        let ticket = store.next_ticket(0, now);
+        // A checkpoint that is queued behind another, as replacements can be, counts as edits. This
+        // defers the replies if the store falls behind.
+        let edits = if store.bytes_in_flight > 0 { matrix.nnz() + rhs.len() } else { 0 };
+        let ticket = store.next_ticket(edits, store.checkpoint_bytes, now);
         store.checkpoint_ticket = Some(ticket);
         if !record.stream.feeds.is_empty() {
             store.cursor_ticket = ticket;
         }
-        // In-flight writes are bounded: one checkpoint at a time, and deferred replies apply
-        // backpressure to updates.
+        // In-flight writes are bounded: one periodic checkpoint at a time, and deferred replies
+        // apply backpressure to updates and replacements.
         effects.push(Effect::Persist { ticket, record: StoreWrite::Checkpoint(Box::new(record)) });
     }
 
@@ -427,7 +446,7 @@ impl UpdateLog {
             durability::needs_checkpoint(store.logged_bytes, store.checkpoint_bytes);
         // Wait until the previous checkpoint has been written.
         store.wants_checkpoint |= is_checkpoint_due && store.bytes_in_flight == 0;
-        let ticket = store.next_ticket(edits, now);
+        let ticket = store.next_ticket(edits, 0, now);
         if !cursors.is_empty() {
             store.cursor_ticket = ticket;
         }
@@ -439,7 +458,7 @@ impl UpdateLog {
     /// checkpoint.
     pub fn persist_close(&mut self, last: FrameSequence, now: Moment, effects: &mut Vec<Effect>) {
         if self.store.checkpoint_ticket.is_some() {
-            let ticket = self.store.next_ticket(0, now);
+            let ticket = self.store.next_ticket(0, 0, now);
             effects.push(Effect::Persist { ticket, record: StoreWrite::Close(last) });
         }
     }
@@ -485,14 +504,13 @@ impl UpdateLog {
         store.acked_ticket = store.acked_ticket.max(ticket);
         while let Some(write) = store.in_flight.pop_front_if(|write| write.ticket <= ticket) {
             store.unpersisted_edits -= write.edits;
+            store.bytes_in_flight -= write.checkpoint_bytes;
         }
         // A result for a ticket before the latest checkpoint concerns records that the checkpoint
         // supersedes.
         let is_current =
             store.checkpoint_ticket.is_some_and(|checkpoint_ticket| checkpoint_ticket <= ticket);
-        if is_current {
-            store.bytes_in_flight = 0;
-        }
+
         let error = match result {
             Ok(()) => {
                 store.has_checkpoint |= is_current;
@@ -611,12 +629,23 @@ impl StoreState {
         self.failures == 0 && !is_slow && !self.in_flight.front().is_some_and(is_overdue)
     }
 
-    fn next_ticket(&mut self, edits: usize, now: Moment) -> u64 {
+    fn next_ticket(&mut self, edits: usize, checkpoint_bytes: u64, now: Moment) -> u64 {
         self.sent_ticket += 1;
         self.unpersisted_edits += edits;
-        self.in_flight.push_back(PendingWrite { ticket: self.sent_ticket, edits, since: now });
+        self.bytes_in_flight += checkpoint_bytes;
+        self.in_flight.push_back(PendingWrite {
+            ticket: self.sent_ticket,
+            edits,
+            checkpoint_bytes,
+            since: now,
+        });
         self.sent_ticket
     }
+}
+
+/// Estimates the size of a checkpoint's `A`, `b` and `x`.
+pub fn checkpoint_bytes(unknowns: usize, nonzeros: usize) -> u64 {
+    12 * nonzeros as u64 + 20 * unknowns as u64
 }
 
 fn reply(

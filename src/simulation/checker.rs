@@ -16,6 +16,7 @@ use crate::protocol::certificate::Digest;
 use crate::protocol::frame::{EndReason, Frame, FrameBody};
 use crate::protocol::keys::Hex;
 use crate::session::messages::SolutionState;
+use crate::session::solve::SourcedUpdate;
 use crate::simulation::findings::CheckFailure;
 
 /// Largest number of unknowns n for which error bounds are checked with a dense solve (n³ / 3
@@ -44,6 +45,28 @@ impl ReferenceModel {
             entries.extend(positions.zip(values.iter().copied()));
         }
         Self { entries, rhs: system.rhs().to_vec(), tolerance }
+    }
+
+    /// Returns the number of unknowns.
+    pub fn order(&self) -> usize {
+        self.rhs.len()
+    }
+
+    /// Applies an update or a replacement. Returns `false`, and changes nothing, if an index is out
+    /// of range, as it can be after a replacement was lost.
+    pub fn apply_sent(&mut self, sent: &SourcedUpdate) -> bool {
+        if let Some(replacement) = &sent.replacement {
+            *self = Self::new(&replacement.system, self.tolerance);
+            return true;
+        }
+        let rows = sent.update.rhs().iter().map(|edit| edit.position.row);
+        let entries =
+            sent.update.entries().iter().map(|edit| edit.position.row.max(edit.position.col));
+        let is_in_range = rows.chain(entries).all(|index| index < self.order());
+        if is_in_range {
+            self.apply(&sent.update);
+        }
+        is_in_range
     }
 
     /// Applies an accepted update's set and add operations to this reference copy of `A` and `b`.

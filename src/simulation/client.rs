@@ -191,7 +191,6 @@ impl Client {
             trace: self.trace.clone(),
             machines,
             session,
-            order,
             reconnects_after: self.plan.client.reconnects_after.map(|after| after.0),
             initial: model.clone(),
             model: model.clone(),

@@ -3,6 +3,7 @@
 //! were applied.
 
 mod final_check;
+mod replacements;
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use weir_solver::{Change, Update};
 
-use crate::ids::{SessionId, UpdateKey, UpdateSource};
+use crate::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
 use crate::policy::durability::{Persistence, epoch_of};
 use crate::policy::invariants::Invariant;
 use crate::protocol::frame::{Frame, FrameBody};
@@ -39,8 +40,7 @@ pub struct CostSender {
     pub trace: Trace,
     pub machines: MachinePool,
     pub session: SessionId,
-    /// Number of unknowns.
-    pub order: usize,
+
     /// Delay before retrying after a broken connection, or `None` to give up.
     pub reconnects_after: Option<Duration>,
     /// The system as it was when the session was opened.
@@ -61,7 +61,9 @@ pub struct CostSender {
 /// An update to `A` or `b` that a simulated client has sent, with whether it is known to be durable
 /// and the epoch in which it was last confirmed as applied.
 pub struct SentUpdate {
-    update: Update,
+    update: SourcedUpdate,
+    /// The version in the latest response, unless that was a rejection.
+    version: Option<SystemVersion>,
     /// The epoch in which the final check last confirmed that the update was applied.
     confirmed_epoch: Option<u64>,
     /// Whether the update was acknowledged as durable.
@@ -94,12 +96,21 @@ impl CostSender {
         let now = self.clock.now().since(Default::default());
         self.clock.sleep(plan.starts_at.0.saturating_sub(now)).await;
         for index in 0..plan.updates as usize {
-            let update = self.random_update(plan);
-            self.model.apply(&update);
+            let is_nth = |every: u32| every > 0 && (index + 1).is_multiple_of(every as usize);
+            let update = match is_nth(plan.replace_every) {
+                true => SourcedUpdate::from_system(self.random_system(), None),
+                false => SourcedUpdate::new(self.random_update(plan), None),
+            };
+            self.model.apply_sent(&update);
             if let Some(client) = &self.certificates {
                 client.auditor.with_history(self.session, |history| history.record_sent(&update));
             }
-            self.sent.push(SentUpdate { update, confirmed_epoch: None, is_durable: false });
+            self.sent.push(SentUpdate {
+                update,
+                version: None,
+                confirmed_epoch: None,
+                is_durable: false,
+            });
             match self.deliver(index).await {
                 Ok(()) => {}
                 Err(SendError::SessionGone) if self.reconnects_after.is_some() => {
@@ -109,7 +120,6 @@ impl CostSender {
                 Err(SendError::Rejected(reason)) => self.log(index, &reason),
             }
             self.certificates.iter().for_each(|client| client.after_update(index));
-            let is_nth = |every: u32| every > 0 && (index + 1).is_multiple_of(every as usize);
             if is_nth(plan.stale_every) {
                 self.send_stale_update().await;
             }
@@ -134,7 +144,11 @@ impl CostSender {
     /// response is only traced: if the update is applied, later states differ from the model.
     async fn send_stale_update(&mut self) {
         let mut update = Update::default();
-        update.edit_rhs(self.rng.random_range(0..self.order), Change::Add(1.0), Some(f64::MAX));
+        update.edit_rhs(
+            self.rng.random_range(0..self.model.order()),
+            Change::Add(1.0),
+            Some(f64::MAX),
+        );
         self.send_once("stale update", update).await;
     }
 
@@ -181,7 +195,7 @@ impl CostSender {
     async fn try_send(&mut self, index: usize, process: &Process) -> Option<Result<(), SendError>> {
         let key = UpdateKey::Sequence(index as u64 + 1);
         let source = Some(UpdateSource { node: self.label.clone(), key, sent_at: None });
-        let sourced = SourcedUpdate::new(self.sent[index].update.clone(), source);
+        let sourced = SourcedUpdate { source, ..self.sent[index].update.clone() };
         let sent_at = self.clock.now();
         self.latest_epoch =
             self.latest_epoch.max(self.machines.stored_epoch(self.session).unwrap_or_default());
@@ -223,7 +237,8 @@ impl CostSender {
                 | SessionError::LeaseExpired
                 | SessionError::InDoubt
                 | SessionError::Unreachable(_)
-                | SessionError::TooManyPending { .. },
+                | SessionError::TooManyPending { .. }
+                | SessionError::ReplacementPending,
             ) if self.reconnects_after.is_some() => return None,
             Err(rejection) => {
                 return Some(Err(SendError::Rejected(format!("failed: {rejection}"))));
@@ -307,17 +322,26 @@ impl CostSender {
     }
 
     fn track_verdicts(&mut self, index: usize, response: &UpdateVerdicts) {
-        let is_applied = response.verdicts.iter().all(|verdict| {
-            matches!(verdict, UpdateVerdict::Accepted { .. } | UpdateVerdict::Duplicate { .. })
-        });
-        self.sent[index].is_durable =
-            is_applied && response.persistence == Some(Persistence::Durable);
-        if let Some(client) = &self.certificates
-            && let [
+        let version = match response.verdicts[..] {
+            [
                 UpdateVerdict::Accepted { system_version }
                 | UpdateVerdict::Duplicate { system_version },
-            ] = response.verdicts[..]
-        {
+            ] => Some(system_version),
+            _ => None,
+        };
+        let SentUpdate { version: previous, is_durable, .. } = self.sent[index];
+        if is_durable && !self.may_have_lost() {
+            let failure = (version != previous).then(|| {
+                let detail =
+                    format!("update {} was lost after it was acknowledged as durable", index + 1);
+                (Invariant::AcknowledgedUpdatesSurvive, detail)
+            });
+            self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
+        }
+        self.sent[index].version = version;
+        self.sent[index].is_durable =
+            version.is_some() && response.persistence == Some(Persistence::Durable);
+        if let Some((client, system_version)) = self.certificates.as_ref().zip(version) {
             client.auditor.with_history(self.session, |history| {
                 history.record_applied(index, system_version)
             });
@@ -378,8 +402,8 @@ impl CostSender {
         let is_hot = plan.hot_rows > 0 && self.rng.random_bool(0.9);
         match is_hot {
             // The hot rows are the first rows, which are neighbors in most systems.
-            true => self.rng.random_range(0..self.order.min(plan.hot_rows as usize)),
-            false => self.rng.random_range(0..self.order),
+            true => self.rng.random_range(0..self.model.order().min(plan.hot_rows as usize)),
+            false => self.rng.random_range(0..self.model.order()),
         }
     }
 }
@@ -403,6 +427,7 @@ fn describe(verdict: &UpdateVerdict) -> String {
         }
         UpdateVerdict::TooOld(_) => "rejected: too old to deduplicate".to_owned(),
         UpdateVerdict::Report(rejection) => format!("rejected: {rejection:?}"),
+        UpdateVerdict::Replacement(rejection) => format!("rejected: {rejection:?}"),
         UpdateVerdict::TooManyIds => "rejected: too many recent update IDs".to_owned(),
     }
 }

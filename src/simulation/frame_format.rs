@@ -41,6 +41,10 @@ pub fn describe(frame: &Frame) -> String {
             "{} updates up to version {}: {} costs, {} entries",
             accepted.updates, frame.system_version.0, accepted.costs, accepted.entries
         ),
+        FrameBody::SystemReplaced(replaced) => format!(
+            "version {}: {} unknowns, {} nonzeros",
+            frame.system_version.0, replaced.unknowns, replaced.nonzeros
+        ),
         FrameBody::MethodChanged(changed) => format!("{} to {}", changed.from, changed.to),
         FrameBody::Restored(restored) => {
             format!("version {} epoch {}", restored.durable_version.0, restored.epoch)

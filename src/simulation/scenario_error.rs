@@ -41,8 +41,9 @@ pub enum ScenarioError {
     #[error("`max_nodes` must be {min} to {limit} (at least `nodes`), found {found}")]
     MaxNodes { found: u16, min: u16, limit: u16 },
     #[error(
-        "session `{session}`: `subscriber_node`, `sender_node`, `load_balanced` and \
-         `unkeyed_every` require a client that reconnects; set `client.reconnects_after`"
+        "session `{session}`: `subscriber_node`, `sender_node`, `load_balanced`, \
+         `unkeyed_every` and `replace_every` require a client that reconnects; set \
+         `client.reconnects_after`"
     )]
     NeedsReconnect { session: String },
     #[error("`{field}.max_count` must be 1 to {limit}, found {found}")]

@@ -140,6 +140,10 @@ pub struct CostsPlan {
     /// never retried.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unkeyed_every: u32,
+    /// Makes every `replace_every`-th update a replacement of the whole system, by a resistor grid
+    /// with between 3 and about twice as many unknowns as the initial system.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replace_every: u32,
     /// Whether the seed randomizes `every`, `burst`, `hot_rows`, `decades` and `stale_every`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub randomized: bool,
@@ -217,8 +221,9 @@ impl SessionPlan {
         let ClientPlan { subscriber_node, sender_node, load_balanced, reconnects_after, .. } =
             self.client;
         let changes_node = load_balanced || subscriber_node.or(sender_node).is_some();
-        let sends_unkeyed = self.costs.is_some_and(|costs| costs.unkeyed_every > 0);
-        match (changes_node || sends_unkeyed) && reconnects_after.is_none() {
+        let needs_final_check =
+            self.costs.is_some_and(|costs| costs.unkeyed_every > 0 || costs.replace_every > 0);
+        match (changes_node || needs_final_check) && reconnects_after.is_none() {
             true => Err(ScenarioError::NeedsReconnect { session: self.name.clone() }),
             false => Ok(()),
         }
@@ -266,6 +271,12 @@ impl SessionPlan {
             }
             () if !(0.0..=MAX_DECADES).contains(&costs.decades) => {
                 invalid("decades", "0 to 100", costs.decades.to_string())
+            }
+            () if costs.replace_every > 0
+                && (costs.unkeyed_every > 0 || !self.memory_faults.is_empty()) =>
+            {
+                let expected = "0 in a session with `unkeyed_every` or `memory_faults`";
+                invalid("replace_every", expected, costs.replace_every.to_string())
             }
             () if costs.burst == 0 => invalid("burst", "at least 1", costs.burst.to_string()),
             () => Ok(()),

@@ -49,6 +49,8 @@ pub(crate) struct Phases {
     pub mode: Mode,
     /// The version of the system before its first update.
     pub initial_version: u64,
+    /// The iterations that the solvers of earlier, replaced systems completed.
+    pub earlier_iterations: u64,
 }
 
 impl Phases {
@@ -74,7 +76,12 @@ impl Phases {
     }
 
     pub fn from_cold(cold: ColdSolve, mode: Mode) -> Self {
-        Self { current: Some(Phase::Cold(Box::new(cold))), mode, initial_version: 0 }
+        Self {
+            current: Some(Phase::Cold(Box::new(cold))),
+            mode,
+            initial_version: 0,
+            earlier_iterations: 0,
+        }
     }
 
     pub fn get(&self) -> &Phase {
@@ -216,10 +223,11 @@ impl Phases {
     }
 
     pub fn iteration(&self) -> u64 {
-        match self.get() {
+        let own = match self.get() {
             Phase::Cold(cold) => cold.iteration(),
             Phase::Live(live) => live.state().iteration(),
-        }
+        };
+        self.earlier_iterations + own
     }
 }
 

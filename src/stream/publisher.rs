@@ -303,6 +303,10 @@ fn without_solutions(batch: &[Arc<PublishedFrames>]) -> Vec<Arc<PublishedFrames>
 }
 
 fn retain_frame(retained: &mut Vec<Arc<Frame>>, frame: Arc<Frame>) {
+    let is_replacement = |frame: &Frame| matches!(frame.body, FrameBody::SystemReplaced(_));
+    if is_replacement(&frame) {
+        retained.retain(|earlier| !is_replacement(earlier));
+    }
     if retained.len() >= MAX_RETAINED_FRAMES {
         let oldest = retained.iter().position(|frame| is_transient(&frame.body));
         retained.remove(oldest.unwrap_or(0));
@@ -330,6 +334,7 @@ fn is_retained(body: &FrameBody) -> bool {
         | FrameBody::Prepared(_)
         | FrameBody::MethodChanged(_)
         | FrameBody::Correction(_)
+        | FrameBody::SystemReplaced(_)
         | FrameBody::Restored(_)
         | FrameBody::Durability(_)
         | FrameBody::Solution(_)

@@ -212,6 +212,15 @@ impl ConsensusCoordinator {
         }
     }
 
+    /// Continues with a new system. A validator finds that its replica is outdated at the next
+    /// update or proposal, and is then sent the whole system.
+    fn replace_system(&mut self, version: SystemVersion, replica: Replica) {
+        if self.replica.is_some() {
+            self.flush_batch();
+            (self.version, self.replica) = (version, Some(replica));
+        }
+    }
+
     fn flush_batch(&mut self) {
         let (updates, edits) =
             (std::mem::take(&mut self.batch), std::mem::take(&mut self.batch_edits));
@@ -508,6 +517,7 @@ impl Handler<ToCoordinator> for ConsensusCoordinator {
         match message {
             ToCoordinator::Opened(version, replica) => self.start_replication(version, replica),
             ToCoordinator::Accepted(updates) => self.apply_updates(updates, ctx),
+            ToCoordinator::Replaced(version, replica) => self.replace_system(version, replica),
             ToCoordinator::Settled(x, signal) => self.propose(x, signal, ctx),
             ToCoordinator::Request(message, token) => self.add_client(message, token, ctx),
             ToCoordinator::Ended(reason) => self.end(reason, ctx),

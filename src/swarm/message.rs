@@ -20,6 +20,7 @@ use crate::protocol::certificate::ValidatorSignature;
 use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::frame::Frame;
 use crate::protocol::status::SessionStatus;
+use crate::protocol::system::SystemSnapshot;
 use crate::protocol::warning::Warning;
 use crate::session::messages::{Challenge, ReadResult, UpdateVerdicts, Verification};
 use crate::session::query::{EntriesQuery, EntriesResult, SessionPicture};
@@ -29,7 +30,7 @@ use crate::swarm::node_error::NodeError;
 use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
 /// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
 /// above the depth of any valid message.
 const MAX_DEPTH: usize = 32;
@@ -130,6 +131,7 @@ pub enum Query {
     Verify(Challenge),
     Certificate(CertificateRequest),
     Picture,
+    System,
     Delete,
 }
 
@@ -146,6 +148,7 @@ pub enum Response {
     Entries(EntriesResult),
     Verification(Box<Verification>),
     Picture(Box<SessionPicture>),
+    System(Box<SystemSnapshot>),
     Deleted,
     /// Confirms that the responding node has this session.
     Session(SessionId),
@@ -203,7 +206,8 @@ impl Query {
             | Self::Entries(_)
             | Self::Verify(_)
             | Self::Certificate(_)
-            | Self::Picture => Permission::Read,
+            | Self::Picture
+            | Self::System => Permission::Read,
         }
     }
 
@@ -216,13 +220,16 @@ impl Query {
             | Self::Residuals
             | Self::Entries(_)
             | Self::Verify(_)
-            | Self::Picture => true,
+            | Self::Picture
+            | Self::System => true,
             Self::Read { .. } | Self::Certificate(_) | Self::Update(_) | Self::Delete => false,
         }
     }
 
     fn protocol_version(&self) -> u32 {
         match self {
+            Self::System => 3,
+            Self::Update(updates) if updates.iter().any(SourcedUpdate::is_replacement) => 3,
             Self::CatchUp => 2,
             Self::Update(updates) if updates.iter().any(|it| it.report.is_some()) => 2,
             Self::Status
@@ -243,11 +250,14 @@ impl Query {
             Self::Certificate(request) => !request.include_solution,
             Self::Update(updates) => {
                 updates.iter().map(|it| 1 + it.edits()).sum::<usize>() <= MAX_SHORT_ITEMS
+                    && !updates.iter().any(SourcedUpdate::is_replacement)
             }
             Self::Read { indices, .. } => {
                 indices.as_ref().is_some_and(|it| it.len() <= MAX_SHORT_ITEMS)
             }
-            Self::Residuals | Self::Entries(_) | Self::Verify(_) | Self::Picture => false,
+            Self::Residuals | Self::Entries(_) | Self::Verify(_) | Self::Picture | Self::System => {
+                false
+            }
         }
     }
 }

@@ -95,29 +95,15 @@ mod packed {
 
 /// Encodes a replica as CSR arrays and `b`. Decoding validates them like any other input system.
 mod csr_arrays {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-    use weir_solver::CsrMatrix;
-    use weir_solver::advanced::{LinearSystem, Rows};
+    use serde::{Serialize, Serializer};
+    use weir_solver::advanced::Rows;
 
     use super::Replica;
+    pub use crate::protocol::system::system_arrays::deserialize;
 
     pub fn serialize<S: Serializer>(replica: &Replica, serializer: S) -> Result<S::Ok, S::Error> {
         let mut merged = replica.clone();
         let rows = Rows::from_matrix(merged.matrix());
         (rows.pointers, rows.indices, rows.values, replica.rhs()).serialize(serializer)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Replica, D::Error> {
-        let (pointers, indices, values, rhs): (Vec<u32>, _, _, Vec<f64>) =
-            Deserialize::deserialize(deserializer)?;
-        let system = || {
-            pointers.first().filter(|first| **first == 0)?;
-            let matrix =
-                CsrMatrix::try_new((rhs.len(), rhs.len()), pointers, indices, values).ok()?;
-            LinearSystem::new(matrix, rhs).ok()
-        };
-        system()
-            .map(Replica::from)
-            .ok_or_else(|| de::Error::custom("the replica's arrays are not a valid linear system"))
     }
 }

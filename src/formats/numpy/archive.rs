@@ -25,7 +25,7 @@ struct Member {
     declared_bytes: u64,
 }
 
-/// Maximum number of arrays in an archive. A sparse matrix has at most six.
+/// Maximum number of arrays in an archive. A linear system has at most eight.
 const MAX_MEMBERS: usize = 64;
 
 /// Number of bytes decompressed to read an array header. Ample even for long headers.

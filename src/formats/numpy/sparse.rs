@@ -41,7 +41,8 @@ pub fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatrix, Nump
             });
         }
     };
-    Ok(RawMatrix { rows, cols, arrays, rhs: None })
+    let rhs = archive.array("b")?.map(|array| super::to_vector(array, rows)).transpose()?;
+    Ok(RawMatrix { rows, cols, arrays, rhs })
 }
 
 fn required(archive: &Archive<'_>, name: &'static str) -> Result<Array<'static>, NumpyError> {

@@ -16,7 +16,9 @@ use actix_web::{HttpRequest, HttpResponse};
 use futures_util::future::{Either, join_all, select};
 use serde_json::json;
 
-pub use crate::http::api::costs::pending_updates::PendingUpdates;
+pub use crate::http::api::costs::pending_updates::{
+    PendingUpdates, apply_with_retry, session_outcome,
+};
 
 use weir_formats::numpy::inflated_bytes;
 
@@ -36,8 +38,8 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
 use crate::protocol::costs::{
-    CostBody, CostOutcome, CostResponse, CostStreamLine, CostUpdate, MAX_EDITS, MAX_NAME_BYTES,
-    ParsedUpdate, Receipt, read_body, write_acknowledgement, write_acknowledgements,
+    CostBody, CostOutcome, CostResponse, CostStreamLine, CostUpdate, MAX_EDITS, ParsedUpdate,
+    Receipt, read_body, write_acknowledgement, write_acknowledgements,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{self, CostRequest};
@@ -84,11 +86,11 @@ pub const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
 fn describe(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
     const NPZ_DESCRIPTION: &str = "An archive written by `numpy.savez`: `delta_indices` and `delta_values` add to entries \
-         of `b`, `rhs_indices` and `rhs_values` set entries of `b`, and `matrix_rows`, \
+         of `b`, `rhs_indices` and `rhs_values` set entries of `b`, `delta_matrix_rows`, \
+         `delta_matrix_cols` and `delta_matrix_values` add to entries of `A`, and `matrix_rows`, \
          `matrix_cols` and `matrix_values` set entries of `A`. Each group is optional.";
     const NDJSON_DESCRIPTION: &str = "One `CostUpdate` or `CostReport` per line.";
-    let name = json!({ "type": "string", "minLength": 1, "maxLength": MAX_NAME_BYTES });
-    let sequence = json!({ "type": "integer", "minimum": 0 });
+
     let acknowledge = json!({ "type": "string", "enum": ["each", "rejected"], "default": "each" });
     let arrays = json!({ "type": "string", "format": "binary", "description": NPZ_DESCRIPTION });
     operation
@@ -97,8 +99,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
              separately. With NDJSON, the request stays open and each line is acknowledged as \
              soon as it is applied.",
         )
-        .query("source_node", "The sender's name. Only for NumPy archives.", name)
-        .query("sequence", "The sender's sequence number, which makes retries idempotent. Only for NumPy archives.", sequence)
+        .idempotency_key(" Only for NumPy archives.")
         .at_least(
             "Set this to the version of your previous update to keep updates in order across a \
              failover.",
@@ -110,14 +111,26 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
         )
         .typed_body::<CostRequest>("application/json")
         .body_example("application/json", request::CostUpdate::example())
-        .body("application/x-ndjson", json!({ "type": "string", "description": NDJSON_DESCRIPTION }))
+        .body(
+            "application/x-ndjson",
+            json!({ "type": "string", "description": NDJSON_DESCRIPTION }),
+        )
         .body_example("application/x-ndjson", format!("{}\n", request::CostUpdate::example()))
         .body("application/x-npz", arrays)
-        .json::<CostResponse>(200, "The acknowledgement of a single update, or one per update for an array or a stream")
+        .json::<CostResponse>(
+            200,
+            "The acknowledgement of a single update, or one per update for an array or a stream",
+        )
         .typed_content::<CostStreamLine>(200, "application/x-ndjson")
         .problems(&[InvalidQuery, UnknownSession, InvalidCosts, StaleCosts, IdempotencyConflict])
         .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
-        .problems(&[InsufficientMemory, OutcomeUnknown, ReportedCosts, UnknownAgent, InvalidSignature])
+        .problems(&[
+            InsufficientMemory,
+            OutcomeUnknown,
+            ReportedCosts,
+            UnknownAgent,
+            InvalidSignature,
+        ])
         .problems(&[AgentConflict, TooManyAgents])
 }
 
@@ -157,8 +170,8 @@ async fn handle_updates(
         return handle_npz(&request, payload, &access, params).await;
     }
     if params.source.is_some() {
-        let detail = "the query parameters `source_node` and `sequence` apply only to NumPy archives; with \
-             JSON, set them in the update itself";
+        let detail = "the query parameters `source_node`, `sequence` and `update_id` apply only to NumPy \
+             archives; with JSON, set them in the update itself";
         return Err(Problem::new(ProblemKind::InvalidQuery, detail).into());
     }
     if kind == BodyKind::Ndjson {
@@ -279,11 +292,7 @@ async fn wait_until_settled(
         *max_version = version.max(*max_version);
     }
     let settled = latest.into_iter().map(|(key @ (session, _), version)| async move {
-        // If the session can no longer be read, its updates are reported as not settled.
-        let node = access.node.at_least(Some(version));
-        let result = node.read_solved(session, version, wait, Some(&[])).await.ok();
-        let result = result.filter(|result| result.state.is_some());
-        (key, result.and_then(|result| result.status.settled_version))
+        (key, await_settled_version(access, session, version, wait).await)
     });
     let settled: BTreeMap<_, _> = join_all(settled).await.into_iter().collect();
     for outcome in outcomes {
@@ -296,6 +305,19 @@ async fn wait_until_settled(
         let Some((session, version)) = accepted(outcome) else { continue };
         outcome.0.settled = Some(settled[&key(session, version)] >= Some(version));
     }
+}
+
+/// Waits at most `wait` for `version` to be solved, and returns the latest solved version. Returns
+/// `None` if there is none or the session can no longer be read.
+pub async fn await_settled_version(
+    access: &Access,
+    session: SessionId,
+    version: SystemVersion,
+    wait: Duration,
+) -> Option<SystemVersion> {
+    let node = access.node.at_least(Some(version));
+    let result = node.read_solved(session, version, wait, Some(&[])).await.ok()?;
+    result.state.and(result.status.settled_version)
 }
 
 /// Applies an array of updates in order, in batches. Each update has its own acknowledgement, so
@@ -324,7 +346,7 @@ async fn handle_array(
     Ok(json_response(body))
 }
 
-fn json_response(body: Vec<u8>) -> HttpResponse {
+pub fn json_response(body: Vec<u8>) -> HttpResponse {
     HttpResponse::Ok()
         .content_type("application/json")
         .insert_header(("cache-control", "no-store"))

@@ -17,4 +17,5 @@ pub(super) mod solve_stream;
 pub(super) mod stream_body;
 pub(super) mod subscribe;
 pub(super) mod swarm;
+pub(super) mod system;
 pub(super) mod verify;

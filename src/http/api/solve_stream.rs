@@ -49,18 +49,28 @@ pub const SOLVE: Endpoint = Endpoint {
 /// Adds the body, options and problems of a request that creates a session to an OpenAPI operation.
 pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
-    let file = json!({ "type": "string", "description": "A square matrix; `b` is all ones." });
-    let parts = json!({ "matrix": SystemUpload::EXAMPLE_MATRIX, "vector": "1\n2\n3\n" });
-    operation
+    describe_files(operation)
         .query_fields::<Options>(|_| true)
         .typed_body::<SolveRequest>("application/json")
         .body_example("application/json", SolveRequest::example())
-        .body("text/x-matrix-market", file)
-        .body_example("text/x-matrix-market", SystemUpload::EXAMPLE_MATRIX)
-        .typed_body::<SystemUpload>("multipart/form-data")
-        .body_example("multipart/form-data", parts)
         .problems(&[InvalidQuery, InvalidSystem, UnsuitableMethod, TooManySessions])
         .problems(&[InsufficientMemory, TooManyFeeds])
+}
+
+/// Adds the bodies that upload a system as files to an OpenAPI operation.
+pub fn describe_files(operation: Operation<'_>) -> Operation<'_> {
+    let file = json!({ "type": "string", "description": "A square matrix; `b` is all ones." });
+    let parts = json!({ "matrix": SystemUpload::EXAMPLE_MATRIX, "vector": "1\n2\n3\n" });
+    let archive = json!({
+        "type": "string", "format": "binary",
+        "description": "A matrix written by `scipy.sparse.save_npz`, optionally with an array `b`.",
+    });
+    operation
+        .body("text/x-matrix-market", file)
+        .body_example("text/x-matrix-market", SystemUpload::EXAMPLE_MATRIX)
+        .body("application/x-npz", archive)
+        .typed_body::<SystemUpload>("multipart/form-data")
+        .body_example("multipart/form-data", parts)
 }
 
 async fn solve_stream(

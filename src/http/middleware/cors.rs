@@ -70,7 +70,7 @@ pub fn cors(origins: &AllowedOrigins) -> Cors {
     let origins = origins.clone();
     Cors::default()
         .allowed_origin_fn(move |origin, head| origins.allows(origin, request_authority(head)))
-        .allowed_methods(["GET", "HEAD", "POST", "DELETE"])
+        .allowed_methods(["GET", "HEAD", "POST", "PUT", "DELETE"])
         .allow_any_header()
         .expose_any_header()
         .supports_credentials()

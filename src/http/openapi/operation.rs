@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::http::access::AccessRule;
 use crate::http::request::params::MAX_WAIT;
+use crate::protocol::costs::MAX_NAME_BYTES;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::schema::Components;
 
@@ -171,6 +172,19 @@ impl<'c> Operation<'c> {
             UpdateLost,
             VersionNotReached,
         ])
+    }
+
+    /// Documents the query parameters that form an idempotency key. `note` is appended to their
+    /// descriptions.
+    pub fn idempotency_key(self, note: &str) -> Self {
+        let name = json!({ "type": "string", "minLength": 1, "maxLength": MAX_NAME_BYTES });
+        let number = json!({ "type": "integer", "minimum": 0 });
+        let sequence =
+            format!("The sender's sequence number, which makes retries idempotent.{note}");
+        let id = format!("An ID that is unique for the sender, instead of `sequence`.{note}");
+        self.query("source_node", &format!("The sender's name.{note}"), name.clone())
+            .query("sequence", &sequence, number)
+            .query("update_id", &id, name)
     }
 
     /// Adds the query parameter `at_least` for a read that fails instead of waiting if the session

@@ -18,6 +18,7 @@ use crate::http::request::form::{Form, inflate_if_gzip};
 use crate::http::request::raw::RawRequest;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::system::ReplacementRequest;
 use crate::session::prepared::PreparedSession;
 
 /// Maximum size of an uncompressed body or message that may be decoded on the HTTP thread. Up to
@@ -90,23 +91,53 @@ impl RequestDecoder {
         payload: Payload,
         pairs: &[(String, String)],
     ) -> Result<PreparedSession, Problem> {
-        let (kind, encoding) = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
+        let format = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
         let pairs = pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let options = RequestOptions::from_query(pairs)?;
+        Ok(self.read_system(request, payload, format, options, prepare_session).await?.0)
+    }
+
+    /// Reads the request body as a system that replaces a session's. Hold the reservation until the
+    /// session has applied or rejected it.
+    ///
+    /// # Errors
+    /// Fails if the body is invalid or a limit is exceeded.
+    pub async fn read_replacement(
+        &self,
+        request: &HttpRequest,
+        payload: Payload,
+    ) -> Result<(ReplacementRequest, MemoryReservation), Problem> {
+        let format = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
+        let prepare = |raw| match raw {
+            RawRequest::Json(text, _) => ReplacementRequest::from_json(&text),
+            files => Ok(ReplacementRequest::from_upload(files.decode()?.assemble()?)),
+        };
+        self.read_system(request, payload, format, RequestOptions::default(), prepare).await
+    }
+
+    /// Reads a body that holds a system in any format, and runs `prepare` on the blocking pool.
+    async fn read_system<T: Send + 'static>(
+        &self,
+        request: &HttpRequest,
+        payload: Payload,
+        (kind, encoding): (BodyKind, BodyEncoding),
+        options: RequestOptions,
+        prepare: fn(RawRequest) -> Result<T, Problem>,
+    ) -> Result<(T, MemoryReservation), Problem> {
         let mut meter = BodyMeter::new(request, &self.limits)?;
         let max_bytes = self.limits.max_bytes;
         match kind {
             // NDJSON cannot occur here: `content_format` has rejected it.
             BodyKind::Json | BodyKind::Ndjson => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
-                self.decode_session(meter, move || {
+                self.decode_system(meter, prepare, move || {
                     Ok(RawRequest::Json(decompress(bytes, encoding, max_bytes)?, options))
                 })
                 .await
             }
             BodyKind::MatrixMarket | BodyKind::Numpy => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
-                self.decode_session(meter, move || {
+                self.decode_system(meter, prepare, move || {
                     let matrix =
                         inflate_if_gzip(decompress(bytes, encoding, max_bytes)?, max_bytes)?;
                     Ok(RawRequest::Files { matrix, vector: None, options })
@@ -115,7 +146,10 @@ impl RequestDecoder {
             }
             BodyKind::Form => {
                 let form = Form::read(request, payload, &mut meter, &self.limits).await?;
-                self.decode_session(meter, move || form.into_raw_request(options, max_bytes)).await
+                self.decode_system(meter, prepare, move || {
+                    form.into_raw_request(options, max_bytes)
+                })
+                .await
             }
         }
     }
@@ -178,7 +212,8 @@ impl RequestDecoder {
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<PreparedSession, Problem> {
         let options = RequestOptions::default();
-        self.decode_session(permit, move || Ok(RawRequest::Json(text.into_bytes(), options))).await
+        let unpack = move || Ok(RawRequest::Json(text.into_bytes(), options));
+        Ok(self.decode_system(permit, prepare_session, unpack).await?.0)
     }
 
     /// Returns the maximum size of one body or message, in bytes.
@@ -206,15 +241,15 @@ impl RequestDecoder {
         Ok((queue_permit, slot.expect("this semaphore is never closed")))
     }
 
-    /// Runs `unpack` and prepares the session on the blocking pool. `guard`, the body's memory
-    /// reservation, is held until that is done.
-    async fn decode_session<H: Send + 'static>(
+    /// Runs `unpack` and `prepare` on the blocking pool. `guard`, the body's memory reservation, is
+    /// held until that is done.
+    async fn decode_system<H: Send + 'static, T: Send + 'static>(
         &self,
         guard: H,
+        prepare: fn(RawRequest) -> Result<T, Problem>,
         unpack: impl FnOnce() -> Result<RawRequest, Problem> + Send + 'static,
-    ) -> Result<PreparedSession, Problem> {
-        let prepare = |raw: RawRequest| raw.decode()?.assemble()?.try_into();
-        Ok(self.decode_with(guard, unpack, RawRequest::max_decoded_bytes, prepare).await?.0)
+    ) -> Result<(T, MemoryReservation), Problem> {
+        self.decode_with(guard, unpack, RawRequest::max_decoded_bytes, prepare).await
     }
 
     /// Runs `unpack` and then `prepare` on the blocking pool, and reserves `estimate_bytes` of
@@ -246,7 +281,7 @@ impl RequestDecoder {
 /// Memory set aside for the arrays decoded from one request body. It returns to the server's shared
 /// budget when dropped.
 #[derive(Debug)]
-struct MemoryReservation {
+pub struct MemoryReservation {
     bytes: u64,
     _permit: OwnedSemaphorePermit,
 }
@@ -257,6 +292,10 @@ impl MemoryReservation {
     fn new(bytes: u64, permit: OwnedSemaphorePermit) -> Self {
         Self { bytes: bytes.min(1_024 * permit.num_permits() as u64), _permit: permit }
     }
+}
+
+fn prepare_session(raw: RawRequest) -> Result<PreparedSession, Problem> {
+    raw.decode()?.assemble()?.try_into()
 }
 
 async fn run_blocking<T: Send + 'static>(

@@ -7,7 +7,8 @@ use actix_web::web::Query;
 
 use crate::http::error::HttpProblem;
 use crate::http::transport::connection::Connection;
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
+use crate::protocol::costs::MAX_NAME_BYTES;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
@@ -55,6 +56,45 @@ pub fn parse_at_least(value: &str, errors: &mut FieldErrors) -> Option<SystemVer
         ));
     }
     version
+}
+
+/// The query parameters that form the idempotency key of a body that has no field for one.
+#[derive(Debug, Default)]
+pub struct KeyParams {
+    node: Option<String>,
+    key: Option<UpdateKey>,
+}
+
+impl KeyParams {
+    /// Reads the parameter `source_node`, `sequence` or `update_id`, or adds to `errors` why it is
+    /// invalid.
+    pub fn read(&mut self, name: &str, value: &str, errors: &mut FieldErrors) {
+        let mut add_error =
+            |expected: &str| errors.push(FieldError::invalid_parameter(name, expected, value));
+        match name {
+            "sequence" | "update_id" if self.key.is_some() => {
+                add_error("only one `sequence` or `update_id`")
+            }
+            "sequence" => match value.parse() {
+                Ok(number) => self.key = Some(UpdateKey::Sequence(number)),
+                Err(_) => add_error("a non-negative integer"),
+            },
+            _ if !(1..=MAX_NAME_BYTES).contains(&value.len()) => {
+                add_error(&format!("a name of 1 to {MAX_NAME_BYTES} bytes"))
+            }
+            "update_id" => self.key = Some(UpdateKey::Id(value.into())),
+            _ => self.node = Some(value.to_owned()),
+        }
+    }
+
+    /// Returns the idempotency key, if any. Adds an error if it has no sender.
+    pub fn finish(self, errors: &mut FieldErrors) -> Option<UpdateSource> {
+        if self.key.is_some() && self.node.is_none() {
+            let expected = "the sender's name, which `sequence` and `update_id` require";
+            errors.push(FieldError::missing_parameter("source_node", expected));
+        }
+        self.node.zip(self.key).map(|(node, key)| UpdateSource { node, key, sent_at: None })
+    }
 }
 
 /// Returns the server's base URL as the client sees it, such as `https://weir.example`.

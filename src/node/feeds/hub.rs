@@ -216,7 +216,7 @@ impl Log {
     ) -> Result<AppendResult, FeedError> {
         let entries = updates.iter().map(|update| NewEntry {
             key: update.source.as_ref().map_or_else(|| self.key_rng.random(), idempotency_key),
-            content_digest: idempotency::digest(&update.update),
+            content_digest: idempotency::Content::digest(&update.update),
             record: feed_update_to_bytes(&update.update, update.source.as_ref()),
         });
         let mut appended = self.entries.append(feed, entries.collect())?;

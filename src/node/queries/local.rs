@@ -11,25 +11,26 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::layout::picture::{self, Picture};
 use crate::node::Node;
 use crate::node::messages::{
-    DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus, ListSessions,
+    DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus, GetMemoryAllowance, ListSessions,
 };
 use crate::policy::access::Permission;
 use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
 use crate::protocol::status::SessionStatus;
+use crate::protocol::system::SystemSnapshot;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::StorageError;
 use crate::session::messages::{
     ApplyUpdates, DeleteStored, GetResiduals, GetSessionStatus, OpenError, QueryEntries,
-    QueryError, QueryMatrix, ReadResult, ReadSolution, RequestCertificate, SessionError,
+    QueryError, QuerySystem, ReadResult, ReadSolution, RequestCertificate, SessionError,
     SessionHandle, SolutionError, Verify,
 };
-use crate::session::query::{MatrixSnapshot, SessionPicture};
+use crate::session::query::SessionPicture;
 use crate::swarm::message::{Query, Reply, Response};
 use crate::swarm::node_error::NodeError;
 
-/// Timeout for obtaining a session's matrix for a picture. It limits how long one session can block
-/// other picture requests.
-const MATRIX_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for obtaining a copy of a session's system. A node makes few copies at a time, so this
+/// limits how long one session can block the requests for others.
+const COPY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
     pub(in crate::node) async fn query_local(&self, session: SessionId, query: Query) -> Reply {
@@ -55,6 +56,10 @@ impl Node {
                     updates = Box::pin(self.authenticate_reports(session, updates)).await?;
                 }
                 let handle = self.find_consistent(Permission::Change, session).await?;
+                for replacement in updates.iter_mut().flat_map(|update| &mut update.replacement) {
+                    replacement.allowance =
+                        self.inner.directory.send(GetMemoryAllowance(session)).await?;
+                }
                 Response::Verdicts(ApplyUpdates::send(updates, &handle.updates).await?)
             }
             Query::Entries(request) => {
@@ -64,12 +69,8 @@ impl Node {
             }
             Query::Verify(request) => {
                 let send = |handle: &SessionHandle| {
-                    let (probes, unknowns) = (handle.probes.clone(), handle.unknowns);
-                    self.inner.verifier.send(Verify {
-                        probes,
-                        unknowns,
-                        challenge: request.clone(),
-                    })
+                    let probes = handle.probes.clone();
+                    self.inner.verifier.send(Verify { probes, challenge: request.clone() })
                 };
                 Response::Verification(Box::new(self.call_session(session, send).await?))
             }
@@ -78,6 +79,9 @@ impl Node {
             )),
             Query::Picture => {
                 Response::Picture(Box::new(Box::pin(self.picture_local(session)).await?))
+            }
+            Query::System => {
+                Response::System(Box::new(Box::pin(self.system_local(session)).await?))
             }
             Query::Delete => self.delete_local(session).await.map(|()| Response::Deleted)?,
         })
@@ -194,6 +198,12 @@ impl Node {
         self.call_session(session, send).await
     }
 
+    async fn system_local(&self, session: SessionId) -> Result<SystemSnapshot, NodeError> {
+        let response = self.call_session(session, |handle| handle.system.send(QuerySystem));
+        let response = self.inner.environment.clock.timeout(COPY_TIMEOUT, response).await;
+        response.ok_or(QueryError::InSetup)?
+    }
+
     async fn picture_local(&self, session: SessionId) -> Result<SessionPicture, NodeError> {
         let SessionStatus { system_version, unknowns, nonzeros, .. } =
             self.status_local(session).await?;
@@ -202,9 +212,8 @@ impl Node {
         }
         let environment = &self.inner.environment;
         let _permit = self.inner.picture_permit.acquire().await.map_err(|_| NodeError::Stopped)?;
-        let response = self.call_session(session, |handle| handle.matrix.send(QueryMatrix));
-        let response = environment.clock.timeout(MATRIX_TIMEOUT, response).await;
-        let MatrixSnapshot { system_version, matrix } = response.ok_or(QueryError::InSetup)??;
+        let SystemSnapshot { system_version, matrix, .. } = self.system_local(session).await?;
+        let unknowns = matrix.rows();
         let picture = environment.spawn_blocking(move || Picture::from_matrix(&matrix)).await;
         Ok(SessionPicture {
             system_version,

@@ -14,7 +14,7 @@ use weir_solver::advanced::SolverExt;
 use crate::ids::SessionId;
 use crate::node::messages::{OpenFailure, OpenSession};
 use crate::node::session_directory::{Entry, SessionDirectory};
-use crate::policy::admission::{self, Admission, Overload};
+use crate::policy::admission::{self, Admission, Overload, SESSION_VECTORS};
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::event::Event;
 use crate::runtime::seeded_bug::SeededBug;
@@ -26,9 +26,6 @@ const MAX_QUEUED: usize = 16;
 /// Maximum time for which a new session waits for idle sessions to be evicted before it is
 /// rejected. An eviction takes one write of the session, limited by the speed of the storage.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Number of length-n vectors that a session may hold besides the system, `x` and the residual: the
-/// subscribers' view, the published state, the best state and a pending change in `x`.
-const SESSION_VECTORS: u64 = 4;
 
 type OpenResult = Result<SessionId, OpenFailure>;
 

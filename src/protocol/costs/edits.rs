@@ -1,5 +1,5 @@
-//! Parsing of the edits in a cost update. Regardless of the field order in the JSON, additions to
-//! `b` come first, then assignments to `b`, then assignments to entries of `A`.
+//! Parsing of the edits in a cost update. Regardless of the field order in the JSON, the additions
+//! to `b` or to `A` precede the assignments to it.
 
 use weir_solver::{Change, Update};
 
@@ -9,6 +9,7 @@ use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::warning::Warning;
 
 pub const DELTA_FIELDS: [&str; 2] = ["indices", "values"];
+pub const DELTA_MATRIX_FIELDS: [&str; 3] = ["rows", "cols", "values"];
 pub const RHS_FIELDS: [&str; 3] = ["index", "old_value", "new_value"];
 pub const ENTRY_FIELDS: [&str; 4] = ["row", "col", "old_value", "new_value"];
 
@@ -20,8 +21,7 @@ const MAX_INDEX: u64 = u32::MAX as u64;
 
 const NUMBER_EXPECTED: &str = "a number";
 
-/// Collects the additions to `b`, assignments to `b` and assignments to `A` while a client's update
-/// is being parsed.
+/// Collects the additions and assignments to `b` and `A` while a client's update is being parsed.
 #[derive(Default)]
 pub struct Edits {
     present: bool,
@@ -29,24 +29,33 @@ pub struct Edits {
     indices: Vec<u32>,
     values: Vec<f64>,
     assignments: Vec<(usize, f64, Option<f64>)>,
-    /// Assignments to entries of `A`. The edits of `b` are merged in by `into_delta`.
+    /// Additions to entries of `A`. The other edits are appended by `into_delta`.
     delta: Update,
+    entry_assignments: Vec<(usize, usize, f64, Option<f64>)>,
 }
 
 impl Edits {
-    /// Returns `true` if the update's JSON had `delta_costs`, `rhs_updates` or `matrix_updates` (or
-    /// a report's had `local_costs`), even if empty.
+    /// Returns `true` if the update's JSON had a field with edits (or a report's had
+    /// `local_costs`), even if empty.
     pub fn is_present(&self) -> bool {
         self.present
     }
 
     pub fn len(&self) -> usize {
-        self.indices.len() + self.assignments.len() + self.delta.len()
+        self.indices.len()
+            + self.assignments.len()
+            + self.delta.len()
+            + self.entry_assignments.len()
     }
 
     /// Returns the number of additions to `b`, which precede all other edits.
     pub fn additions(&self) -> usize {
         self.indices.len()
+    }
+
+    /// Returns the number of additions to `A`, which precede the assignments to `A`.
+    pub fn entry_additions(&self) -> usize {
+        self.delta.len()
     }
 
     /// Returns the `(row of b, value)` pairs parsed by [`read_additions`](Self::read_additions).
@@ -55,12 +64,15 @@ impl Edits {
     }
 
     pub fn into_delta(self) -> Update {
-        let Self { present: _, indices, values, assignments, mut delta } = self;
+        let Self { present: _, indices, values, assignments, mut delta, entry_assignments } = self;
         for (index, value) in indices.into_iter().zip(values) {
             delta.edit_rhs(index as usize, Change::Add(value), None);
         }
         for (row, value, old_value) in assignments {
             delta.edit_rhs(row, Change::Set(value), old_value);
+        }
+        for (row, col, value, old_value) in entry_assignments {
+            delta.edit_entry(row, col, Change::Set(value), old_value);
         }
         delta
     }
@@ -73,42 +85,22 @@ impl Edits {
         warnings: &mut Vec<Warning>,
     ) -> Result<(), SyntaxError> {
         self.present = true;
-        let (mut indices, mut values) = (None, None);
-        let (mut indices_seen, mut values_seen) = (false, false);
-        let is_object =
-            reader.object("an object with `indices` and `values`", |reader, name| {
-                match name {
-                    "indices" => {
-                        indices_seen = true;
-                        indices = reader.indices()?;
-                    }
-                    "values" => {
-                        values_seen = true;
-                        values = reader.numbers()?;
-                    }
-                    _ => skip_unknown_field(warnings, reader, name, &DELTA_FIELDS)?,
-                }
-                Ok(())
-            })?;
-        if is_object {
-            report_missing(
-                reader,
-                &[
-                    ("indices", !indices_seen, "an array of row indices"),
-                    ("values", !values_seen, "an array of numbers"),
-                ],
-            );
+        ([self.indices], self.values) = read_arrays(reader, warnings, &DELTA_FIELDS)?;
+        Ok(())
+    }
+
+    /// Reads `delta_matrix`, the additions to entries of `A`.
+    pub fn read_entry_additions(
+        &mut self,
+        reader: &mut JsonReader<'_>,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<(), SyntaxError> {
+        self.present = true;
+        let ([rows, cols], values) = read_arrays(reader, warnings, &DELTA_MATRIX_FIELDS)?;
+        // One edit beyond the limit is enough for the update to be rejected.
+        for ((row, col), value) in rows.into_iter().zip(cols).zip(values).take(MAX_EDITS + 1) {
+            self.delta.edit_entry(row as usize, col as usize, Change::Add(value), None);
         }
-        if let (Some(indices), Some(values)) = (&indices, &values)
-            && indices.len() != values.len()
-        {
-            let pointer = format!("{}/values", reader.pointer());
-            let expected = format!("length {} (one value per index)", indices.len());
-            let found = format!("length {}", values.len());
-            reader.errors.push(FieldError { pointer, expected, found });
-        }
-        self.indices = indices.unwrap_or_default();
-        self.values = values.unwrap_or_default();
         Ok(())
     }
 
@@ -152,7 +144,7 @@ impl Edits {
         warnings: &mut Vec<Warning>,
     ) -> Result<(), SyntaxError> {
         self.present = true;
-        let delta = &mut self.delta;
+        let assignments = &mut self.entry_assignments;
         read_edits(reader, |reader| {
             let (mut row, mut col, mut old, mut new) = (None, None, None, None);
             reader.object("an object with `row`, `col` and `new_value`", |reader, name| {
@@ -167,7 +159,7 @@ impl Edits {
             })?;
             match (row, col, new) {
                 (Some(row), Some(col), Some(new)) => {
-                    delta.edit_entry(row as usize, col as usize, Change::Set(new), old);
+                    assignments.push((row as usize, col as usize, new, old));
                 }
                 (row, col, new) => report_missing(
                     reader,
@@ -181,6 +173,47 @@ impl Edits {
             Ok(())
         })
     }
+}
+
+/// Reads an object with `N` arrays of indices and the array `values`, all of one length. `fields`
+/// has their names, with `values` last.
+fn read_arrays<const N: usize>(
+    reader: &mut JsonReader<'_>,
+    warnings: &mut Vec<Warning>,
+    fields: &[&'static str],
+) -> Result<([Vec<u32>; N], Vec<f64>), SyntaxError> {
+    let (mut indices, mut values) = ([const { None::<Vec<u32>> }; N], None);
+    let (mut indices_seen, mut values_seen) = ([false; N], false);
+    let expected = if N == 1 {
+        "an object with `indices` and `values`"
+    } else {
+        "an object with `rows`, `cols` and `values`"
+    };
+    let is_object = reader.object(expected, |reader, name| {
+        match fields.iter().position(|field| *field == name) {
+            Some(axis) if axis < N => {
+                (indices_seen[axis], indices[axis]) = (true, reader.indices()?)
+            }
+            Some(_) => (values_seen, values) = (true, reader.numbers()?),
+            None => skip_unknown_field(warnings, reader, name, fields)?,
+        }
+        Ok(())
+    })?;
+    if is_object {
+        for (name, is_seen) in fields.iter().zip(indices_seen) {
+            report_missing(reader, &[(name, !is_seen, "an array of indices")]);
+        }
+        report_missing(reader, &[("values", !values_seen, "an array of numbers")]);
+    }
+    if let Some(values) = &values
+        && let Some(other) = indices.iter().flatten().find(|it| it.len() != values.len())
+    {
+        let pointer = format!("{}/values", reader.pointer());
+        let expected = format!("length {} (one value per index)", other.len());
+        let found = format!("length {}", values.len());
+        reader.errors.push(FieldError { pointer, expected, found });
+    }
+    Ok((indices.map(Option::unwrap_or_default), values.unwrap_or_default()))
 }
 
 /// Skips an unknown field and adds a warning, up to `MAX_WARNINGS` in total.

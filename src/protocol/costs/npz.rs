@@ -10,11 +10,14 @@ use crate::protocol::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
-const ARRAY_NAMES: [&str; 7] = [
+const ARRAY_NAMES: [&str; 10] = [
     "delta_indices",
     "delta_values",
     "rhs_indices",
     "rhs_values",
+    "delta_matrix_rows",
+    "delta_matrix_cols",
+    "delta_matrix_values",
     "matrix_rows",
     "matrix_cols",
     "matrix_values",
@@ -22,8 +25,9 @@ const ARRAY_NAMES: [&str; 7] = [
 
 impl CostUpdate {
     /// Parses an update from an `.npz` archive with additions to `b` (`delta_indices`,
-    /// `delta_values`), assignments to `b` (`rhs_indices`, `rhs_values`) and assignments to entries
-    /// of `A` (`matrix_rows`, `matrix_cols`, `matrix_values`). Each group is optional.
+    /// `delta_values`), assignments to `b` (`rhs_indices`, `rhs_values`), additions to `A`
+    /// (`delta_matrix_rows`, `delta_matrix_cols`, `delta_matrix_values`) and assignments to `A`
+    /// (`matrix_rows`, `matrix_cols`, `matrix_values`). Each group is optional.
     ///
     /// # Errors
     /// Returns a problem if the archive is malformed or has invalid arrays, which are listed by
@@ -46,6 +50,13 @@ impl CostUpdate {
         for (index, value) in indices.into_iter().zip(arrays.read_values("rhs_values")) {
             delta.edit_rhs(index as usize, Change::Set(value), None);
         }
+        let [rows, cols] =
+            arrays.read_indices(["delta_matrix_rows", "delta_matrix_cols"], "delta_matrix_values");
+        let entry_additions = rows.len();
+        let entries = rows.into_iter().zip(cols).zip(arrays.read_values("delta_matrix_values"));
+        for ((row, col), value) in entries {
+            delta.edit_entry(row as usize, col as usize, Change::Add(value), None);
+        }
         let [rows, cols] = arrays.read_indices(["matrix_rows", "matrix_cols"], "matrix_values");
         let entries = rows.into_iter().zip(cols).zip(arrays.read_values("matrix_values"));
         for ((row, col), value) in entries {
@@ -55,7 +66,7 @@ impl CostUpdate {
             return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &arrays.errors));
         }
         let key = source.as_ref().map(|source| source.key.clone());
-        let receipt = Receipt { key, additions, ..Receipt::default() };
+        let receipt = Receipt { key, additions, entry_additions, ..Receipt::default() };
         Ok(Self {
             target: Target::Session(session),
             delta,

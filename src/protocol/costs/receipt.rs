@@ -30,6 +30,9 @@ pub struct Receipt {
     /// Number of leading edits of `b` that came from `delta_costs`. The rest came from
     /// `rhs_updates`.
     pub additions: usize,
+    /// Number of leading edits of `A` that came from `delta_matrix`. The rest came from
+    /// `matrix_updates`.
+    pub entry_additions: usize,
 }
 
 impl Receipt {
@@ -121,7 +124,12 @@ impl Receipt {
         let UpdateError { field, index, error } = error;
         let (index, additions) = (*index, self.additions);
         let (edit, is_addition) = match field {
-            UpdateField::Entries => (format!("/matrix_updates/{index}"), false),
+            UpdateField::Entries if index < self.entry_additions => {
+                ("/delta_matrix".to_owned(), true)
+            }
+            UpdateField::Entries => {
+                (format!("/matrix_updates/{}", index - self.entry_additions), false)
+            }
             UpdateField::Rhs if index < additions => ("/delta_costs".to_owned(), true),
             UpdateField::Rhs => (format!("/rhs_updates/{}", index - additions), false),
         };
@@ -130,6 +138,7 @@ impl Receipt {
             (false, "") => edit.clone(),
             (false, name) => format!("{edit}/{name}"),
             (true, "index") => format!("{edit}/indices/{index}"),
+            (true, "row" | "col") => format!("{edit}/{name}s/{index}"),
             (true, _) => format!("{edit}/values/{index}"),
         };
         let (pointer, expected, found) = match error {

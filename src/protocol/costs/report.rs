@@ -124,7 +124,7 @@ impl Fields {
                 }
             }
             "feed" => reader.type_mismatch("no `feed` (a report targets a single session)")?,
-            "delta_costs" | "rhs_updates" | "matrix_updates" => {
+            "delta_costs" | "rhs_updates" | "delta_matrix" | "matrix_updates" => {
                 reader.type_mismatch("no edits in a report (send them in a `cost_update`)")?
             }
             _ => skip_unknown_field(&mut self.warnings, reader, name, &FIELDS)?,

@@ -16,13 +16,14 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
 /// The JSON field names of a `cost_update` message. Any other field gets a warning.
-pub const FIELDS: [&str; 12] = [
+pub const FIELDS: [&str; 13] = [
     "type",
     "session_id",
     "feed",
     "timestamp",
     "delta_costs",
     "rhs_updates",
+    "delta_matrix",
     "matrix_updates",
     "source_node",
     "sequence",
@@ -37,7 +38,7 @@ const TYPE_EXPECTED: &str = "the string \"cost_update\" or \"cost_report\"";
 #[derive(Debug, Clone, PartialEq)]
 pub struct CostUpdate {
     pub target: Target,
-    /// The edits, in order: additions to `b`, assignments to `b`, and assignments to entries of
+    /// The edits, in order: additions and assignments to `b`, then additions and assignments to
     /// `A`.
     pub delta: Update,
     /// An agent's reported values for entries of `b`, if the message is a `cost_report`. In that
@@ -143,6 +144,7 @@ impl Fields {
             "feed" => (self.feed_seen, self.feed) = (true, read_feed(reader)?),
             "delta_costs" => self.edits.read_additions(reader, &mut self.warnings)?,
             "rhs_updates" => self.edits.read_rhs_updates(reader, &mut self.warnings)?,
+            "delta_matrix" => self.edits.read_entry_additions(reader, &mut self.warnings)?,
             "matrix_updates" => self.edits.read_matrix_updates(reader, &mut self.warnings)?,
             "source_node" => {
                 self.node_seen = true;
@@ -203,7 +205,11 @@ impl Fields {
             push_error("/session_id", "a session ID, in the body or in the URL", "nothing");
         }
         if !self.edits.is_present() {
-            push_error("", "`delta_costs`, `rhs_updates` or `matrix_updates`", "none of them");
+            push_error(
+                "",
+                "`delta_costs`, `rhs_updates`, `delta_matrix` or `matrix_updates`",
+                "none of them",
+            );
         }
         let is_keyed = self.sequence.is_some() || self.id.is_some();
         if self.sequence.is_some() && self.id.is_some() {
@@ -237,6 +243,7 @@ impl Fields {
             settled: None,
             pointer,
             additions: edits.additions(),
+            entry_additions: edits.entry_additions(),
         };
         let target =
             match url_session.or(body_session).map(Target::Session).or(self.feed.map(Target::Feed))

@@ -30,7 +30,8 @@ pub enum CostItem {
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
 #[schemars(extend("anyOf" = [
-    { "required": ["delta_costs"] }, { "required": ["rhs_updates"] }, { "required": ["matrix_updates"] },
+    { "required": ["delta_costs"] }, { "required": ["rhs_updates"] },
+    { "required": ["delta_matrix"] }, { "required": ["matrix_updates"] },
 ]))]
 pub struct CostUpdate {
     #[schemars(extend("enum" = ["cost_update", null]))]
@@ -43,11 +44,14 @@ pub struct CostUpdate {
     /// epoch. With `update_id`, it lets the server reject a duplicate that arrives after the ID has
     /// been forgotten.
     pub timestamp: Option<Time>,
-    /// Values to add to entries of `b`. They are applied before `rhs_updates` and `matrix_updates`.
+    /// Values to add to entries of `b`. They are applied before `rhs_updates`.
     pub delta_costs: Option<SparseVector>,
     /// New values for entries of `b`.
     #[schemars(length(max = MAX_EDITS))]
     pub rhs_updates: Option<Vec<RhsUpdate>>,
+    /// Values to add to entries of `A`, which need not be stored yet. They are applied before
+    /// `matrix_updates`.
+    pub delta_matrix: Option<SparseMatrix>,
     /// New values for entries of `A`, which need not be stored yet. A value of 0 removes the entry.
     #[schemars(length(max = MAX_EDITS))]
     pub matrix_updates: Option<Vec<MatrixUpdate>>,
@@ -88,6 +92,14 @@ pub enum Time {
 #[derive(JsonSchema)]
 pub struct SparseVector {
     pub indices: Vec<u32>,
+    pub values: Vec<f64>,
+}
+
+/// Positions in `A`, and one value for each.
+#[derive(JsonSchema)]
+pub struct SparseMatrix {
+    pub rows: Vec<u32>,
+    pub cols: Vec<u32>,
     pub values: Vec<f64>,
 }
 

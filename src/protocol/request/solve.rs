@@ -23,6 +23,9 @@ pub struct SolveRequest {
     pub method: Option<MethodName>,
     pub options: Option<Options>,
     pub initial_guess: Option<Vector>,
+    /// Has no effect. Accepted so that the response of `GET /api/v1/sessions/{id}/system` is a
+    /// valid request.
+    pub system_version: Option<u64>,
 }
 
 impl SolveRequest {
@@ -30,6 +33,23 @@ impl SolveRequest {
     pub fn example() -> Value {
         let options = json!({ "tolerance": 1e-8 });
         json!({ "matrix": Matrix::example(), "vector": [1, 2, 3], "method": "hybrid", "options": options })
+    }
+}
+
+/// A system `A x = b` that replaces the system of a session.
+#[derive(JsonSchema)]
+#[schemars(example = Self::example())]
+pub struct System {
+    /// Has no effect. Accepted so that the response of `GET` is a valid request.
+    pub system_version: Option<u64>,
+    pub matrix: Matrix,
+    pub vector: Vector,
+}
+
+impl System {
+    /// Returns the system of [`SolveRequest::example`].
+    pub fn example() -> Value {
+        json!({ "matrix": Matrix::example(), "vector": [1, 2, 3] })
     }
 }
 

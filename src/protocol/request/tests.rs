@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
-use super::costs::{MatrixUpdate, RhsUpdate, SparseVector};
+use super::costs::{MatrixUpdate, RhsUpdate, SparseMatrix, SparseVector};
 use super::queries::EntriesOptions;
 use super::solve::{MatrixArrays, MatrixObject};
 use super::*;
 use crate::protocol::problem::Problem;
 use crate::protocol::schema::Components;
 use crate::protocol::socket::{MessageKind, RequestEnvelope, SessionRequest, read_token};
-use crate::protocol::{agents, costs, entries, matrix, options, solve, verification};
+use crate::protocol::{agents, costs, entries, matrix, options, solve, system, verification};
 
 type Reader<'a> = &'a dyn Fn(&[u8]) -> Result<(), Problem>;
 
@@ -58,6 +58,8 @@ fn solve_schemas_match_their_readers() {
     check::<Options>(&options::OPTIONS, &request, "/options", &read);
     check::<MatrixObject>(&matrix::MATRIX_FIELDS, &request, "/matrix", &read);
     check::<MatrixArrays>(&matrix::ARRAY_FIELDS, &request, "/matrix/data", &read);
+    let read = |body: &[u8]| system::ReplacementRequest::from_json(body).map(drop);
+    check::<System>(&system::FIELDS, &System::example(), "", &read);
 }
 
 #[test]
@@ -66,8 +68,10 @@ fn cost_schemas_match_their_readers() {
     let read = |body: &[u8]| costs::read_body(body, Some(session)).map(drop);
     let mut update = CostUpdate::example();
     update["rhs_updates"] = json!([{ "index": 0, "new_value": 1 }]);
+    update["delta_matrix"] = json!({ "rows": [0], "cols": [1], "values": [1] });
     check::<CostUpdate>(&costs::update::FIELDS, &update, "", &read);
     check::<SparseVector>(&costs::edits::DELTA_FIELDS, &update, "/delta_costs", &read);
+    check::<SparseMatrix>(&costs::edits::DELTA_MATRIX_FIELDS, &update, "/delta_matrix", &read);
     check::<RhsUpdate>(&costs::edits::RHS_FIELDS, &update, "/rhs_updates/0", &read);
     check::<MatrixUpdate>(&costs::edits::ENTRY_FIELDS, &update, "/matrix_updates/0", &read);
     let report =

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{Correction, SetupResult, UpdateError};
+use weir_solver::advanced::{Correction, LinearSystem, SetupResult, UpdateError};
 use weir_solver::{CancelToken, Update};
 
 use crate::ids::{SessionId, SystemVersion, UpdateSource};
@@ -17,6 +17,7 @@ use crate::runtime::moment::Moment;
 use crate::runtime::storage::NodeAddress;
 use crate::session::query::Query;
 use crate::session::solve::Solve;
+use crate::session::solve::replacement::{Replacement, ReplacementError};
 
 /// A request to run a solve on a worker for one time slice. It carries the solve itself.
 ///
@@ -59,7 +60,7 @@ pub struct QuantumInput {
     pub recording: RecordOptions,
 }
 
-/// An update or an agent's report, with its sender and idempotency key.
+/// An update, an agent's report or a replacement, with its sender and idempotency key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SourcedUpdate {
     pub update: Update,
@@ -67,6 +68,9 @@ pub struct SourcedUpdate {
     /// it replaces `update` and `source`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Box<CostReport>>,
+    /// A system that replaces the session's. If present, `update` is empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replacement: Option<Box<Replacement>>,
     /// The sender and idempotency key. Without them, a retry cannot be distinguished from a new
     /// update.
     pub source: Option<UpdateSource>,
@@ -77,12 +81,22 @@ pub struct SourcedUpdate {
 impl SourcedUpdate {
     /// Creates an update that may be forwarded to the session's owner.
     pub fn new(update: Update, source: Option<UpdateSource>) -> Self {
-        Self { update, report: None, source, propagation: Propagation::ToOwner }
+        Self { update, report: None, replacement: None, source, propagation: Propagation::ToOwner }
     }
 
     /// Wraps an agent's report, which may be forwarded to the session's owner.
     pub fn from_report(report: CostReport) -> Self {
         Self { report: Some(Box::new(report)), ..Self::new(Update::default(), None) }
+    }
+
+    /// Wraps a replacement of the whole system, which may be forwarded to the session's owner.
+    pub fn from_system(system: LinearSystem, source: Option<UpdateSource>) -> Self {
+        let replacement = Some(Box::new(Replacement::new(system)));
+        Self { replacement, ..Self::new(Update::default(), source) }
+    }
+
+    pub fn is_replacement(&self) -> bool {
+        self.replacement.is_some()
     }
 
     /// Returns the number of edits in the update or report.
@@ -110,6 +124,8 @@ pub enum UpdateVerdict {
     TooManyIds,
     /// Not applied: an agent's report was rejected, or the update edits entries that agents report.
     Report(ReportError),
+    /// Not applied: the session cannot solve or hold the system in a replacement.
+    Replacement(ReplacementError),
     /// The update was forwarded to another node and the reply was lost. It may have been applied.
     OutcomeUnknown,
     /// Not applied: the session is owned by the given node, and the update may not be forwarded.

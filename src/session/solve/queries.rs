@@ -1,17 +1,21 @@
-//! Runs queries for entries, row probes and the matrix on the worker that holds the solve.
+//! Runs queries for entries, row probes and the system on the worker that holds the solve.
 //!
 //! A cold solve does not track the residuals of individual rows. Probing it therefore shows only
 //! how large the residuals are and whether any rows are corrupted.
 
+use rand::SeedableRng;
+use rand::seq::index;
+use rand_chacha::ChaCha8Rng;
 use weir_solver::CancelToken;
 use weir_solver::advanced::entries::Deadline;
 use weir_solver::advanced::{RowProbe, SolverExt, Work};
 
 use crate::policy::scheduling::{self, Lane};
-use crate::policy::verification::{Claim, Verdict};
+use crate::policy::verification::{Claim, PROBE_ROWS, Verdict};
+use crate::protocol::system::SystemSnapshot;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::query::{
-    EntriesQuery, EntriesResult, MatrixSnapshot, ProbeResult, Query, QueryResult, RowSample,
+    EntriesQuery, EntriesResult, ProbeResult, Query, QueryResult, RowSample,
 };
 use crate::session::solve::Solve;
 
@@ -21,16 +25,17 @@ impl Solve {
     pub fn query_lane(&self, queries: &[Query]) -> Lane {
         let entries = queries.iter().map(|query| match query {
             Query::Entries(request) => request.entries.len(),
-            Query::Probes(_) | Query::Matrix => 0,
+            Query::Probes(_) | Query::System => 0,
         });
         let entries: usize = entries.sum();
         let reads = queries.iter().map(|query| match query {
             Query::Entries(_) => 0,
             Query::Probes(RowSample::All) => probe_work(self.size().0, self.size()),
-            Query::Probes(RowSample::Probes(probes)) => {
-                probe_work(probes.iter().map(Vec::len).sum(), self.size())
+            Query::Probes(RowSample::Random { probes, .. }) => {
+                probe_work(probes * PROBE_ROWS.min(self.size().0), self.size())
             }
-            Query::Matrix => self.copy_work(),
+            Query::Probes(RowSample::Rows(rows)) => probe_work(rows.len(), self.size()),
+            Query::System => self.copy_work(),
         });
         let nonzeros = reads.sum();
         let entries_work =
@@ -51,7 +56,7 @@ impl Solve {
                 QueryResult::Entries(self.query_entries(&request, stopwatch, cancel))
             }
             Query::Probes(sample) => QueryResult::Probes(self.probe(&sample, stopwatch)),
-            Query::Matrix => QueryResult::Matrix(self.copy_matrix(stopwatch)),
+            Query::System => QueryResult::System(self.copy_system(stopwatch)),
         };
         queries.into_iter().map(run).collect()
     }
@@ -65,10 +70,10 @@ impl Solve {
         (self.solver.order() + self.solver.nonzeros()) as u64
     }
 
-    fn copy_matrix(&self, stopwatch: &mut Stopwatch) -> MatrixSnapshot {
-        let matrix = self.solver.matrix();
+    fn copy_system(&self, stopwatch: &mut Stopwatch) -> SystemSnapshot {
+        let (matrix, rhs) = (self.solver.matrix(), self.solver.rhs().to_vec());
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
-        MatrixSnapshot { system_version: self.system_version(), matrix }
+        SystemSnapshot { system_version: self.system_version(), matrix, rhs }
     }
 
     /// Recomputes the residuals of the sampled rows and checks the state against them.
@@ -138,12 +143,47 @@ fn evaluate_sample(
 ) -> Verdict {
     match sample {
         RowSample::All => Verdict::from_rows(claim, (0..claim.order).map(probe_row)),
-        RowSample::Probes(probes) => Verdict::from_probes(claim, probes, probe_row),
+        RowSample::Rows(rows) => Verdict::from_probes(claim, std::slice::from_ref(rows), probe_row),
+        &RowSample::Random { probes, seed } => {
+            Verdict::from_probes(claim, &sample_probes(probes, claim.order, seed), probe_row)
+        }
     }
+}
+
+/// Samples `probes` sets of up to `PROBE_ROWS` distinct rows from `0..order`, each sorted in
+/// ascending order.
+fn sample_probes(probes: usize, order: usize, seed: u64) -> Vec<Vec<u32>> {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let probe = |_| {
+        let sampled = index::sample(&mut rng, order, PROBE_ROWS.min(order));
+        let mut rows: Vec<u32> = sampled.iter().map(|row| row as u32).collect();
+        rows.sort_unstable();
+        rows
+    };
+    (0..probes).map(probe).collect()
 }
 
 /// Estimates the number of matrix entries read to probe `rows` rows. Each entry is read twice: for
 /// the product and for the digest.
 fn probe_work(rows: usize, (order, nonzeros): (usize, usize)) -> u64 {
     2 * (rows * (1 + nonzeros / order.max(1))) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn probe_rows_are_uniform_and_distinct() {
+        let mut counts = vec![0u32; 1_000];
+        for probe in sample_probes(2_000, 1_000, 3) {
+            assert_eq!(probe.len(), PROBE_ROWS);
+            assert!(probe.is_sorted_by(|a, b| a < b), "rows must be distinct and sorted");
+            probe.iter().for_each(|row| counts[*row as usize] += 1);
+        }
+        // Each count is binomial with mean 200 and standard deviation 13.4. Allow five standard
+        // deviations.
+        assert!(counts.iter().all(|count| (133..=267).contains(count)), "{counts:?}");
+        assert_eq!(sample_probes(2, 3, 3), [[0, 1, 2], [0, 1, 2]]);
+    }
 }

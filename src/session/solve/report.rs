@@ -8,6 +8,7 @@ use weir_solver::advanced::{
 };
 use weir_solver::{Error, ErrorBound, MethodName, PreconditionerName};
 
+use crate::protocol::frame::SystemReplaced;
 use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::session::query::{ProbeResult, QueryResult};
 use crate::session::solve::UpdateVerdict;
@@ -30,6 +31,8 @@ pub enum Report {
         elapsed: Duration,
     },
     State(StateReport),
+    /// The system was replaced. Later states have the new size.
+    Replaced(SystemReplaced),
     Switched {
         switch: MethodSwitch,
         preconditioner: PreconditionerName,
@@ -97,4 +100,11 @@ pub struct QuantumReport {
     /// recomputed `b − A x`.
     pub residual_gap: f64,
     pub elapsed: Duration,
+}
+
+impl QuantumReport {
+    /// Returns whether the quantum replaced the system.
+    pub fn is_replaced(&self) -> bool {
+        self.reports.iter().any(|report| matches!(report, Report::Replaced(_)))
+    }
 }

@@ -1,19 +1,29 @@
-//! The admission of updates and agent reports: idempotency, merging, and the record for the log.
+//! The admission of updates, agent reports and replacements: idempotency, merging, and the record
+//! for the log.
 
 use weir_solver::Update;
 use weir_solver::advanced::{Diagnosis, SolverExt, UpdateStats, Work};
 
 use crate::ids::{SystemVersion, UpdateSource};
 use crate::policy::cost_merge::CostAggregation;
-use crate::policy::idempotency::{AppliedUpdate, KeyStatus};
+use crate::policy::idempotency::{AppliedUpdate, Content, KeyStatus};
 use crate::policy::reports::CostReport;
 use crate::protocol::record::UpdateRecord;
 use crate::runtime::moment::Moment;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::solve::{Solve, SourcedUpdate, UpdateVerdict};
 
+/// The outcome of the updates in one quantum.
+#[derive(Default)]
+pub(super) struct AppliedBatch {
+    pub verdicts: Vec<UpdateVerdict>,
+    pub accepted: UpdateStats,
+    pub is_replaced: bool,
+}
+
 impl Solve {
-    /// Applies a batch of updates in order, and appends those that were accepted to `records`.
+    /// Applies a batch of updates in order, and appends those that were accepted to `records`. A
+    /// replacement has no record; it is persisted as a checkpoint.
     pub(super) fn apply_updates(
         &mut self,
         updates: Vec<SourcedUpdate>,
@@ -21,28 +31,38 @@ impl Solve {
         mut records: Option<&mut Vec<UpdateRecord>>,
         now: Moment,
         stopwatch: &mut Stopwatch,
-    ) -> (Vec<UpdateVerdict>, UpdateStats) {
+    ) -> AppliedBatch {
         if updates.is_empty() {
-            return Default::default();
+            return AppliedBatch::default();
         }
-        self.go_live();
         let edits: usize = updates.iter().map(SourcedUpdate::edits).sum();
-        let apply_one = |update| match self.apply_update(update, aggregation, now) {
-            Ok(record) => {
-                let system_version = record.version;
-                if let Some(records) = &mut records {
-                    records.push(record);
+        let mut work = Work { nonzeros: edits as u64, flops: 2 * edits as u64 };
+        let mut is_replaced = false;
+        let apply_one = |mut update: SourcedUpdate| {
+            let result = match update.replacement.take() {
+                Some(replacement) => {
+                    work += replacement.work();
+                    self.replace(*replacement, update.source, now).inspect(|_| is_replaced = true)
                 }
-                UpdateVerdict::Accepted { system_version }
-            }
-            Err(verdict) => verdict,
+                None => self.apply_update(update, aggregation, now).map(|record| {
+                    let version = record.version;
+                    if let Some(records) = &mut records {
+                        records.push(record);
+                    }
+                    version
+                }),
+            };
+            result.map_or_else(
+                |verdict| verdict,
+                |system_version| UpdateVerdict::Accepted { system_version },
+            )
         };
         let verdicts = updates.into_iter().map(apply_one).collect();
         let accepted = self.solver.take_update_stats();
         self.solver.replan();
         self.has_unpublished_state |= accepted.updates > 0;
-        stopwatch.lap(Work { nonzeros: edits as u64, flops: 2 * edits as u64 });
-        (verdicts, accepted)
+        stopwatch.lap(work);
+        AppliedBatch { verdicts, accepted, is_replaced }
     }
 
     /// Applies one update or agent report and returns its record for the log. If it is a duplicate
@@ -53,10 +73,15 @@ impl Solve {
         aggregation: CostAggregation,
         now: Moment,
     ) -> Result<UpdateRecord, UpdateVerdict> {
-        let SourcedUpdate { update, report, source, propagation: _ } = sourced;
+        self.go_live();
+        let SourcedUpdate { update, report, source, .. } = sourced;
         let update = match &report {
             Some(report) => self.merge_report(report, aggregation)?,
-            None => self.admit(&update, source.as_ref(), now).map(|()| update)?,
+            None => {
+                self.check_key(&update, source.as_ref(), now)?;
+                self.reports.check_update(&update).map_err(UpdateVerdict::Report)?;
+                update
+            }
         };
         let version = self.solver.apply(&update).map_err(|error| match error.diagnosis() {
             Diagnosis::Update(errors) if report.is_none() => {
@@ -71,11 +96,11 @@ impl Solve {
         Ok(UpdateRecord { delta: update, report, source, version })
     }
 
-    /// Checks that an update has not been applied before and edits no entry of `b` that agents
-    /// report. Also reserves capacity for its idempotency key.
-    fn admit(
+    /// Checks that an update has not been applied before, and reserves capacity for its idempotency
+    /// key.
+    pub(super) fn check_key(
         &mut self,
-        update: &Update,
+        update: &impl Content,
         source: Option<&UpdateSource>,
         now: Moment,
     ) -> Result<(), UpdateVerdict> {
@@ -85,7 +110,7 @@ impl Solve {
                 if source.is_some_and(|source| !self.accepted.try_reserve(source, now)) {
                     return Err(UpdateVerdict::TooManyIds);
                 }
-                self.reports.check_update(update).map_err(UpdateVerdict::Report)
+                Ok(())
             }
             KeyStatus::Duplicate(system_version) => {
                 Err(UpdateVerdict::Duplicate { system_version })

@@ -109,14 +109,17 @@ impl State {
         })
     }
 
-    pub(super) fn start_certification(
+    /// Sends the coordinator the whole system, as the `message` [`ToCoordinator::Opened`] or
+    /// [`ToCoordinator::Replaced`].
+    pub(super) fn send_replica(
         &mut self,
         Checkpoint { matrix, rhs, version, .. }: &Checkpoint,
+        message: fn(SystemVersion, Replica) -> ToCoordinator,
     ) {
         if self.certification.is_some() {
             let system = LinearSystem::new(matrix.clone(), rhs.clone())
                 .expect("the solver has already validated the system");
-            self.effects.push(Effect::Certify(ToCoordinator::Opened(*version, system.into())));
+            self.effects.push(Effect::Certify(message(*version, system.into())));
         }
     }
 
@@ -200,8 +203,7 @@ impl State {
 
     /// Estimates the coordinator's memory between ballots: a replica of the system and the
     /// certified `x`.
-    pub(super) fn coordinator_bytes(&self) -> u64 {
-        let (unknowns, nonzeros) = (self.summary.unknowns, self.summary.nonzeros);
+    pub(super) fn coordinator_bytes(&self, unknowns: usize, nonzeros: usize) -> u64 {
         self.certification
             .as_ref()
             .map_or(0, |_| Replica::estimate_bytes(unknowns, nonzeros) + 8 * unknowns as u64)

@@ -77,6 +77,7 @@ impl State {
                     residual_norm: state.residual_norm,
                 }),
                 Report::Prepared { .. }
+                | Report::Replaced(_)
                 | Report::Switched { .. }
                 | Report::Verified(_)
                 | Report::Corrected { .. }

@@ -130,6 +130,7 @@ fn rejection_reason(verdict: &UpdateVerdict) -> Option<String> {
             let problem = Receipt::default().report_problem(error.clone());
             problem.errors.into_iter().next().map_or(problem.detail, |first| first.detail)
         }
+        UpdateVerdict::Replacement(_) => unreachable!("a feed carries no replacements"),
         UpdateVerdict::TooManyIds => "update IDs are arriving too fast to be tracked".to_owned(),
         UpdateVerdict::OutcomeUnknown | UpdateVerdict::OwnedElsewhere(..) => {
             "the update did not reach the session".to_owned()

@@ -111,6 +111,7 @@ impl State {
                     residual_norm: self.convergence.residual_norm(),
                 })
             }
+            Report::Replaced(replaced) => FrameBody::SystemReplaced(replaced),
             Report::Verified(state) => self.verification_frame(state),
             Report::Corrected { correction, corrected, iteration } => {
                 self.correction_frame(correction, corrected, iteration)

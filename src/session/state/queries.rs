@@ -1,4 +1,4 @@
-//! Queueing of queries for entries, row probes and the matrix. A query waits until all earlier
+//! Queueing of queries for entries, row probes and the system. A query waits until all earlier
 //! updates have been dispatched, runs in the next quantum, and is answered when that completes.
 
 use std::collections::VecDeque;
@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use crate::protocol::frame::EndReason;
 use crate::session::effect::{Effect, QueryReply};
 use crate::session::messages::{QueryError, SessionError};
-use crate::session::query::{Query, QueryResult, RowSample};
+use crate::session::query::{Query, QueryResult};
 use crate::session::solve::{QuantumReport, Solve, WorkerFailure};
 use crate::session::state::State;
 use crate::session::state::lifecycle::{EndedSolve, Lifecycle};
@@ -16,7 +16,7 @@ use crate::session::state::lifecycle::{EndedSolve, Lifecycle};
 /// Maximum number of pending queries per session.
 const MAX_PENDING_QUERIES: usize = 64;
 
-/// One session's requests for entries of `x`, row checks or a copy of `A` that are waiting for a
+/// One session's requests for entries of `x`, row checks or the system that are waiting for a
 /// worker or running on one.
 #[derive(Default)]
 pub struct PendingQueries {
@@ -38,14 +38,25 @@ impl PendingQueries {
         self.waiting.is_empty()
     }
 
-    /// Takes the queries that can run in the next quantum, given the total number of update
-    /// `batches` dispatched so far.
-    pub fn take(&mut self, batches: u64) -> Vec<Query> {
+    /// Returns whether a query can run, given the total number of update `batches` dispatched so
+    /// far.
+    pub fn has_ready(&self, batches: u64) -> bool {
+        self.waiting.front().is_some_and(|waiting| waiting.after_batch <= batches)
+    }
+
+    /// Takes the queries that can run in the next quantum. Those with an index that is out of range
+    /// are rejected only now, because an earlier replacement may have changed `unknowns`.
+    pub fn take(&mut self, batches: u64, unknowns: usize, effects: &mut Vec<Effect>) -> Vec<Query> {
         let mut taken = Vec::new();
-        while self.waiting.front().is_some_and(|waiting| waiting.after_batch <= batches) {
+        while self.has_ready(batches) {
             let Some(PendingQuery { query, reply_to, .. }) = self.waiting.pop_front() else {
                 break;
             };
+            if !query.is_in_range(unknowns) {
+                effects
+                    .push(Effect::ReplyToQuery(reply_to, Err(QueryError::OutOfRange { unknowns })));
+                continue;
+            }
             // Skip queries whose caller has disconnected.
             if !reply_to.is_closed() {
                 taken.push(query);
@@ -137,7 +148,7 @@ impl State {
     fn query_rejection(&self, query: &Query) -> Option<QueryError> {
         let error = match (query, &self.lifecycle) {
             (Query::Entries(_), _) => self.update_rejection(),
-            (Query::Probes(_) | Query::Matrix, lifecycle) => match lifecycle {
+            (Query::Probes(_) | Query::System, lifecycle) => match lifecycle {
                 Lifecycle::Local(_) | Lifecycle::OnWorker(_) | Lifecycle::Lost => None,
                 Lifecycle::Ended { .. } if self.can_verify() => None,
                 Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
@@ -149,16 +160,7 @@ impl State {
         if let Some(error) = error {
             return Some(error.into());
         }
-        let unknowns = self.summary.unknowns;
-        let exceeds_order = |row: &u32| *row as usize >= unknowns;
-        let is_out_of_range = match query {
-            Query::Entries(request) => request.entries.iter().any(|entry| *entry >= unknowns),
-            Query::Probes(RowSample::Probes(probes)) => probes.iter().flatten().any(exceeds_order),
-            Query::Probes(RowSample::All) | Query::Matrix => false,
-        };
-        if is_out_of_range {
-            return Some(QueryError::OutOfRange { unknowns });
-        }
+
         let waiting = self.queries.waiting.len();
         (waiting >= MAX_PENDING_QUERIES).then_some(QueryError::TooManyWaiting { waiting })
     }

@@ -14,6 +14,13 @@ pub enum PendingSetup {
     Running {
         bytes: u64,
     },
+    /// The setup was for a system that has since been replaced. It has been cancelled, and its
+    /// result will be dropped.
+    Abandoned {
+        bytes: u64,
+        /// The new solver's setup, which starts when this one returns.
+        next: Option<Box<SetupJob>>,
+    },
     /// The setup has completed and will be installed in the next quantum.
     Finished {
         finished: Box<FinishedSetup>,
@@ -25,7 +32,9 @@ impl PendingSetup {
     pub fn bytes(&self) -> u64 {
         match self {
             Self::None => 0,
-            Self::Running { bytes } | Self::Finished { bytes, .. } => *bytes,
+            Self::Running { bytes }
+            | Self::Abandoned { bytes, .. }
+            | Self::Finished { bytes, .. } => *bytes,
         }
     }
 
@@ -34,14 +43,22 @@ impl PendingSetup {
     }
 
     pub fn is_running(&self) -> bool {
-        matches!(self, Self::Running { .. })
+        matches!(self, Self::Running { .. } | Self::Abandoned { .. })
+    }
+
+    /// Discards the setup, because the system has been replaced.
+    pub fn abandon(&mut self) {
+        *self = match self.is_running() {
+            true => Self::Abandoned { bytes: self.bytes(), next: None },
+            false => Self::None,
+        };
     }
 
     /// Takes a finished setup for installation. From then on its memory is charged to the solve.
     pub fn take_finished(&mut self) -> Option<FinishedSetup> {
         match std::mem::replace(self, Self::None) {
             Self::Finished { finished, .. } => Some(*finished),
-            other @ (Self::None | Self::Running { .. }) => {
+            other @ (Self::None | Self::Running { .. } | Self::Abandoned { .. }) => {
                 *self = other;
                 None
             }
@@ -51,6 +68,10 @@ impl PendingSetup {
 
 impl State {
     pub(super) fn start_setup(&mut self, job: Box<SetupJob>) {
+        if let PendingSetup::Abandoned { next, .. } = &mut self.setup {
+            *next = Some(job);
+            return;
+        }
         self.setup = PendingSetup::Running { bytes: job.peak_bytes() };
         // The queue stays bounded: a solve starts no setup until the previous one has returned.
         self.effects.push(Effect::RunSetup(job, self.cancel.clone()));
@@ -62,10 +83,13 @@ impl State {
             self.setup = PendingSetup::None;
             return self.report_freed_memory();
         }
-        self.setup = match finished {
-            Some(finished) => PendingSetup::Finished { finished: Box::new(finished), bytes },
-            None => PendingSetup::None,
-        };
+        match (std::mem::replace(&mut self.setup, PendingSetup::None), finished) {
+            (PendingSetup::Abandoned { next: Some(job), .. }, _) => self.start_setup(job),
+            (PendingSetup::Abandoned { next: None, .. }, _) | (_, None) => {}
+            (_, Some(finished)) => {
+                self.setup = PendingSetup::Finished { finished: Box::new(finished), bytes }
+            }
+        }
         // If the solve is on a worker, the setup goes with the next quantum.
         self.request_quantum();
     }

@@ -48,14 +48,15 @@ impl Summary {
         }
     }
 
-    /// Copies from the solver those cached properties of the system and method that an update or a
-    /// method switch can change.
+    /// Copies from the solver those cached properties of the system and method that an update, a
+    /// replacement or a method switch can change.
     pub fn refresh(&mut self, solve: &Solve) {
         self.method = solve.solver().selection().method;
         self.preconditioner = solve.solver().selection().preconditioner;
         self.rhs_norm = solve.solver().rhs_norm();
         self.residual_threshold = solve.solver().residual_threshold();
         self.nonzeros = solve.solver().nonzeros();
+        self.unknowns = solve.solver().order();
     }
 
     /// Returns `residual_norm / ‖b‖₂`, or `residual_norm` itself if `b = 0`.

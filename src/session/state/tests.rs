@@ -14,8 +14,9 @@ use crate::runtime::clock::Clock;
 use crate::runtime::environment::tests::environment;
 use crate::runtime::storage::StoredSession;
 use crate::session::effect::UpdateReply;
-use crate::session::messages::{SessionEnded, StoreWrite};
+use crate::session::messages::{QueryError, SessionEnded, StoreWrite};
 use crate::session::prepared::PreparedSession;
+use crate::session::query::{Query, QueryResult, RowSample};
 use crate::session::restore::{self, RestoredSession};
 use crate::session::solve::{FinishedSetup, UpdateVerdict};
 
@@ -125,6 +126,7 @@ impl TestSession {
                     Effect::Ended(ended) => self.ended = Some(ended),
                     Effect::MemoryChanged(bytes) => self.memory_reports.push(bytes),
                     Effect::ReplyToUpdates(reply_to, reply) => drop(reply_to.send(reply)),
+                    Effect::ReplyToQuery(reply_to, reply) => drop(reply_to.send(reply)),
                     Effect::Persist { ticket, record: write } => {
                         self.persist(write);
                         inputs.push_back(Input::PersistDone { ticket, result: Ok(()) });
@@ -290,6 +292,61 @@ fn ended_session_accounts_for_setup_memory_until_it_completes() {
     session.memory_reports.clear();
     session.finish_setup(false);
     assert_eq!(session.memory_reports, [0]);
+}
+
+fn replacement(system: LinearSystem, sequence: Option<u64>) -> SourcedUpdate {
+    let source = sequence.map(|sequence| UpdateSource {
+        node: "a".to_owned(),
+        key: UpdateKey::Sequence(sequence),
+        sent_at: None,
+    });
+    let mut update = SourcedUpdate::from_system(system, source);
+    update.replacement.as_mut().unwrap().allowance.free_bytes = MAX_SOLVER_BYTES;
+    update
+}
+
+#[test]
+fn replacement_discards_the_background_setup_of_the_old_system() {
+    let mut session = TestSession::with_system(grid(70), false);
+    session.apply(&[vec![replacement(grid(80), None)]]);
+    assert_eq!(session.setups.len(), 1, "the new setup waits until the old one has returned");
+    while !session.is_solved() {
+        session.finish_setup(false);
+    }
+    assert_eq!(session.state.status().unknowns, 6_400);
+}
+
+#[test]
+fn queries_see_the_system_that_was_current_when_they_arrived() {
+    let mut session = TestSession::with_system(grid(3), false);
+    let (mut inputs, mut replies, mut acknowledgements) = (vec![], vec![], vec![]);
+    // The first update sends the solve to a worker, so that everything else is queued.
+    for update in [cost_update(0), replacement(grid(2), None)] {
+        let (reply_to, acknowledgement) = oneshot::channel();
+        inputs.push(Input::Updates { updates: vec![update], reply_to });
+        acknowledgements.push(acknowledgement);
+        let (reply_to, reply) = oneshot::channel();
+        inputs.push(Input::Query { query: Query::Probes(RowSample::Rows(vec![8])), reply_to });
+        replies.push(reply);
+    }
+    session.dispatch(inputs);
+    let Ok(Ok(QueryResult::Probes(before))) = replies[0].try_recv() else {
+        panic!("the first query should succeed")
+    };
+    assert_eq!(before.system_version, SystemVersion(1));
+    assert_eq!(replies[1].try_recv(), Ok(Err(QueryError::OutOfRange { unknowns: 4 })));
+}
+
+#[test]
+fn replacement_and_its_idempotency_key_survive_eviction() {
+    let mut session = TestSession::with_system(grid(3), false);
+    session.apply(&[vec![replacement(grid(5), Some(1))], vec![cost_update(24)]]);
+    let mut session = session.evict();
+    let retry = session.apply(&[vec![replacement(grid(5), Some(1))]]).remove(0).unwrap();
+    assert_eq!(retry.verdicts, [UpdateVerdict::Duplicate { system_version: SystemVersion(1) }]);
+    let mut expected = grid(5).rhs().to_vec();
+    expected[24] += 1.0;
+    assert_eq!(session.system().1, Vec::from_iter(expected.into_iter().map(f64::to_bits)));
 }
 
 const UNKNOWNS: usize = 12;

@@ -116,7 +116,7 @@ impl State {
 
     fn verify(&mut self, challenge: Challenge) {
         self.verification.is_in_flight = true;
-        self.effects.push(Effect::Verify { challenge, unknowns: self.summary.unknowns });
+        self.effects.push(Effect::Verify(challenge));
     }
 
     /// Records and publishes a verification result. If there is none, because the session is ending

@@ -3,16 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use weir_solver::Update;
-
 use crate::ids::SystemVersion;
 use crate::policy::durability::{epoch_of, epoch_start};
+use crate::session::solve::SourcedUpdate;
 use crate::simulation::checker::ReferenceModel;
 
 #[derive(Debug)]
 pub struct SystemHistory {
     initial: ReferenceModel,
-    sent: Vec<Update>,
+    sent: Vec<SourcedUpdate>,
     /// Index in `sent` of the update that produced each version, for acknowledged updates.
     applied: BTreeMap<u64, usize>,
     /// For each restore of the session after a restart or failover, the durable system version that
@@ -25,7 +24,7 @@ impl SystemHistory {
         Self { initial, sent: vec![], applied: BTreeMap::new(), epoch_bases: BTreeMap::new() }
     }
 
-    pub fn record_sent(&mut self, update: &Update) {
+    pub fn record_sent(&mut self, update: &SourcedUpdate) {
         self.sent.push(update.clone());
     }
 
@@ -53,9 +52,7 @@ impl SystemHistory {
         };
         for step_version in epoch_start(epoch) + 1..=version.0 {
             match self.applied.get(&step_version) {
-                Some(index) => {
-                    systems.iter_mut().for_each(|system| system.apply(&self.sent[*index]))
-                }
+                Some(index) => systems.retain_mut(|system| system.apply_sent(&self.sent[*index])),
                 None => {
                     systems = systems.iter().flat_map(|system| self.successors(system)).collect()
                 }
@@ -65,10 +62,9 @@ impl SystemHistory {
     }
 
     fn successors(&self, system: &ReferenceModel) -> impl Iterator<Item = ReferenceModel> {
-        self.sent.iter().map(|update| {
+        self.sent.iter().filter_map(|update| {
             let mut changed = system.clone();
-            changed.apply(update);
-            changed
+            changed.apply_sent(update).then_some(changed)
         })
     }
 }

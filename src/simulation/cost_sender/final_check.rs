@@ -38,9 +38,11 @@ impl CostSender {
             Err(reason) => return Some(Err(reason)),
         };
         let may_be_lost = self.may_have_lost();
+        let has_replacements = self.has_replacements();
         for index in 0..self.sent.len() {
             self.sent[index].is_durable &= !may_be_lost;
-            if !self.sent[index].is_durable && self.sent[index].confirmed_epoch != Some(epoch) {
+            let must_confirm = has_replacements || !self.sent[index].is_durable;
+            if must_confirm && self.sent[index].confirmed_epoch != Some(epoch) {
                 match self.try_send(index, process).await? {
                     Ok(()) => self.sent[index].confirmed_epoch = Some(epoch),
                     Err(reason) => return Some(Err(reason)),
@@ -68,7 +70,10 @@ impl CostSender {
                 }
                 Ok(state) if state.converged => {
                     self.record_check(&[Invariant::StatesAreNotStale], None);
-                    let failure = self.check_final_state(&state, epoch);
+                    let failure = match has_replacements {
+                        true => self.check_replaced_system(process, &state).await?,
+                        false => self.check_final_state(&state, epoch),
+                    };
                     self.record_check(ReferenceModel::checked_invariants(&state), failure);
                     return Some(Ok(()));
                 }
@@ -111,14 +116,14 @@ impl CostSender {
     fn diagnose(&self, state: &SolutionState) -> Option<CheckFailure> {
         (0..self.sent.len()).find_map(|index| {
             let mut twice = self.model.clone();
-            twice.apply(&self.sent[index].update);
+            twice.apply_sent(&self.sent[index].update);
             if twice.check(state).is_none() {
                 let detail = format!("update {} was applied twice", index + 1);
                 return Some((Invariant::UpdatesApplyOnce, detail));
             }
             let mut without = self.initial.clone();
             let others = self.sent.iter().enumerate().filter(|(other, _)| *other != index);
-            others.for_each(|(_, sent)| without.apply(&sent.update));
+            others.for_each(|(_, sent)| _ = without.apply_sent(&sent.update));
             let detail = format!("update {} is missing", index + 1);
             without
                 .check(state)

@@ -57,6 +57,13 @@ impl ChangeTracker {
         Self { published, limit, candidates: Vec::new() }
     }
 
+    /// Truncates the published values to `order` entries, or pads them with zeros.
+    pub fn resize(&mut self, order: usize) {
+        if self.limit != PartialXLimit::AtMost(0) {
+            self.published.resize(order, 0.0);
+        }
+    }
+
     pub fn limit(&self) -> PartialXLimit {
         self.limit
     }

@@ -66,6 +66,14 @@ pub trait SolverExt: Sized {
         mode: Mode,
     ) -> Result<Self, Error>;
 
+    /// Creates a live solver for `system`, of any size and pattern, that continues this one: it has
+    /// the next version, goes on counting iterations, and starts from this `x`, truncated or padded
+    /// with zeros. This solver is unchanged. Analyzes the system, in O(nnz).
+    ///
+    /// # Errors
+    /// Same as [`Solver::new`].
+    fn successor(&mut self, system: LinearSystem, options: Options) -> Result<Self, Error>;
+
     /// Returns whether the solver was created for a single solve, for a system that will be
     /// updated, or to resume from a stored `x`.
     fn mode(&self) -> Mode;
@@ -255,6 +263,17 @@ impl SolverExt for Solver {
         mode: Mode,
     ) -> Result<Self, Error> {
         Self::from_analysis(system, analysis, initial_guess, options, mode)
+    }
+
+    fn successor(&mut self, system: LinearSystem, options: Options) -> Result<Self, Error> {
+        let mut x = self.x();
+        x.resize(system.order(), 0.0);
+        let analysis = Analysis::new(&system);
+        let mut next = Self::from_analysis(system, analysis, Some(x), options, Mode::Live)?;
+        next.phases.initial_version = self.version() + 1;
+        next.phases.earlier_iterations = self.iteration();
+        next.go_live()?;
+        Ok(next)
     }
 
     fn mode(&self) -> Mode {

@@ -12,7 +12,8 @@ use weir::protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionApplied, CorrectionCause,
     CorrectionEffect, CostsAccepted, DurabilityChanged, End, EndReason, Frame, FrameBody, Gap,
     Heartbeat, IterationUpdate, LastVerification, LiveStatus, MethodChanged, Performance, Prepared,
-    Restored, SessionOpened, SettledVersion, Solution, StrategyStats, StreamError, XPartial,
+    Restored, SessionOpened, SettledVersion, Solution, StrategyStats, StreamError, SystemReplaced,
+    XPartial,
 };
 use weir::protocol::frame_encoder::{FrameEncoder, shared_text};
 use weir::protocol::ndjson;
@@ -227,6 +228,7 @@ fn bodies() -> Vec<FrameBody> {
         FrameBody::Gap(Gap { from_sequence: FrameSequence(3), continues_after: FrameSequence(9) }),
         FrameBody::Restored(Restored { durable_version: SystemVersion(41), epoch: 1 }),
         FrameBody::Durability(DurabilityChanged { durable: true, detail: None }),
+        FrameBody::SystemReplaced(SystemReplaced { unknowns: 4, nonzeros: 10 }),
     ]
 }
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use actix_web::HttpRequest;
 
-use crate::http::request::params::{parse_at_least, parse_wait, query_pairs};
-use crate::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
-use crate::protocol::costs::MAX_NAME_BYTES;
+use crate::http::request::params::{KeyParams, parse_at_least, parse_wait, query_pairs};
+use crate::ids::{SessionId, SystemVersion, UpdateSource};
+
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
@@ -45,7 +45,7 @@ pub fn parse_params(
 ) -> Result<CostParams, Problem> {
     let mut parse_params = CostParams { session, ..CostParams::default() };
     let mut errors = FieldErrors::default();
-    let (mut node, mut sequence) = (None, None);
+    let mut key = KeyParams::default();
     for (name, value) in query_pairs(request) {
         let mut add_error =
             |expected: &str| errors.push(FieldError::invalid_parameter(&name, expected, &value));
@@ -62,32 +62,20 @@ pub fn parse_params(
             ("acknowledge", "each") => parse_params.acknowledge = AckMode::Each,
             ("acknowledge", "rejected") => parse_params.acknowledge = AckMode::Rejected,
             ("acknowledge", _) => add_error("`each` or `rejected`"),
-            ("source_node", name) if (1..=MAX_NAME_BYTES).contains(&name.len()) => {
-                node = Some(name.to_owned());
-            }
-            ("source_node", _) => add_error(&format!("a name of 1 to {MAX_NAME_BYTES} bytes")),
-            ("sequence", number) => match number.parse() {
-                Ok(number) => sequence = Some(UpdateKey::Sequence(number)),
-                Err(_) => add_error("a non-negative integer"),
-            },
+            ("source_node" | "sequence" | "update_id", _) => key.read(&name, &value, &mut errors),
             _ => {
-                let expected = "`session_id`, `source_node`, `sequence`, `at_least`, `acknowledge` or `wait_ms`";
+                let expected = "`session_id`, `source_node`, `sequence`, `update_id`, `at_least`, \
+                                `acknowledge` or `wait_ms`";
                 errors.push(FieldError::unknown_parameter(&name, expected));
             }
         }
     }
-    if sequence.is_some() && node.is_none() {
-        errors.push(FieldError::missing_parameter(
-            "source_node",
-            "the sender's name, which `sequence` requires",
-        ));
-    }
+    parse_params.source = key.finish(&mut errors);
     if parse_params.at_least.is_some() && parse_params.session.is_none() {
         let expected = "a session ID, which `at_least` requires";
         errors.push(FieldError::missing_parameter("session_id", expected));
     }
-    parse_params.source =
-        node.zip(sequence).map(|(node, key)| UpdateSource { node, key, sent_at: None });
+
     match errors.is_empty() {
         true => Ok(parse_params),
         false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),

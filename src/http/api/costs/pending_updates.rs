@@ -123,7 +123,8 @@ impl PendingUpdates {
         let number = self.first_number + self.slots.len() as u64;
         let (receipt, weight, outcome) = match parsed {
             Ok(CostUpdate { target, delta, report, source, propagation, receipt }) => {
-                let update = SourcedUpdate { update: delta, report, source, propagation };
+                let update =
+                    SourcedUpdate { update: delta, report, replacement: None, source, propagation };
                 let weight = update.edits();
                 let queue = self.queues.entry(target.clone()).or_default();
                 match (queue.updates.is_empty(), queue.is_in_flight) {
@@ -306,7 +307,7 @@ pub fn deliver(
 }
 
 /// Applies `updates` to `session`, retrying until `timeout` while the session's queue is full.
-async fn apply_with_retry(
+pub async fn apply_with_retry(
     access: Access,
     session: SessionId,
     updates: Vec<SourcedUpdate>,
@@ -316,7 +317,7 @@ async fn apply_with_retry(
     let started = clock.now();
     while clock.now().since(started) < timeout {
         match node.apply_updates(session, updates.clone()).await {
-            Err(SessionError::TooManyPending { .. }) => {
+            Err(SessionError::TooManyPending { .. } | SessionError::ReplacementPending) => {
                 clock.sleep(RETRY_INTERVAL).await;
             }
             // The session was evicted while the batch was in flight. The retry restores it.
@@ -327,7 +328,8 @@ async fn apply_with_retry(
     node.apply_updates(session, updates).await
 }
 
-fn session_outcome(
+/// Converts a session's verdict on an update to the outcome that its sender receives.
+pub fn session_outcome(
     receipt: &Receipt,
     verdict: Option<UpdateVerdict>,
     persistence: Option<Persistence>,
@@ -347,6 +349,7 @@ fn session_outcome(
         Some(UpdateVerdict::TooOld(forgotten)) => reject(receipt.too_old(forgotten)),
         Some(UpdateVerdict::TooManyIds) => reject(receipt.too_many_ids()),
         Some(UpdateVerdict::Report(error)) => reject(receipt.report_problem(error)),
+        Some(UpdateVerdict::Replacement(error)) => reject(error.into()),
         Some(UpdateVerdict::OutcomeUnknown) => reject(Problem {
             detail:
                 "the reply from the session's node was lost, so the update may or may not have \

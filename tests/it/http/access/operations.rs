@@ -51,6 +51,7 @@ impl Operation {
             json!({ "session_id": session, "delta_costs": { "indices": [3], "values": [0.5] } });
         let body = match (self.method.as_str(), self.path.as_str()) {
             ("POST", "/api/v1/solve-stream" | "/api/v1/sessions") => poisson(4, "cg", json!({})),
+            ("PUT", "/api/v1/sessions/{id}/system") => poisson(4, "cg", json!({})),
             ("POST", "/api/v1/entries") => {
                 json!({ "session_id": session, "entries": [1] }).to_string()
             }

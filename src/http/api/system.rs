@@ -1,0 +1,247 @@
+//! `GET` and `PUT /api/v1/sessions/{id}/system`: reading and replacing a session's `A` and `b`.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_web::body::SizedStream;
+use actix_web::http::Method;
+use actix_web::web::{self, Bytes, Path, Payload};
+use actix_web::{HttpRequest, HttpResponse};
+use futures_util::{Stream, stream};
+use serde_json::json;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+
+use crate::http::access::{Access, AccessRule};
+use crate::http::api::costs::{
+    apply_with_retry, await_settled_version, json_response, session_outcome,
+};
+use crate::http::api::solve_stream::describe_files;
+use crate::http::endpoint::Endpoint;
+use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
+use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::{
+    DEFAULT_WAIT, KeyParams, at_least_param, parse_at_least, parse_session_id, parse_wait,
+    query_pairs,
+};
+use crate::ids::{SystemVersion, UpdateSource};
+use crate::node::NodeError;
+use crate::policy::access::Permission;
+use crate::protocol::costs::{CostAcknowledgement, CostOutcome, Receipt, write_acknowledgement};
+use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request::System;
+use crate::protocol::system::{ReplacementRequest, SystemResponse};
+use crate::runtime::clock::Clock;
+use crate::session::messages::UpdateVerdicts;
+use crate::session::solve::SourcedUpdate;
+
+/// Maximum number of systems that a node sends to clients at a time. Each is a full copy.
+pub const MAX_DOWNLOADS: usize = 8;
+
+const NPZ: &str = "application/x-npz";
+const NPZ_CHUNK_BYTES: usize = 64 << 10;
+
+/// How long a replacement waits for capacity in its session's queue.
+const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub const GET_SYSTEM: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/sessions/{id}/system",
+    access: AccessRule::requires(Permission::Read),
+    handler: |route| route.to(get_system),
+    operation: |operation| {
+        use ProblemKind::*;
+        let archive = json!({
+            "type": "string", "format": "binary",
+            "description": "A CSR matrix for `scipy.sparse.load_npz`, with the further arrays `b` \
+                            and `system_version`.",
+        });
+        let version = json!({ "type": "integer", "minimum": 0 });
+        operation
+            .named("getSystem", Tag::Sessions, "Get the system")
+            .description(
+                "Returns `A` and `b` of the current version. The body can be sent unchanged to \
+                 create a session or to replace a system.",
+            )
+            .reads_your_writes()
+            .json::<SystemResponse>(200, "The system")
+            .content(200, NPZ, archive)
+            .header(200, "weir-system-version", "The version of the system.", version)
+            .problems(&[UnknownSession, NotAcceptable, SessionEnded, SolutionNotReady, Busy])
+            .problems(&[TooManySessions, InsufficientMemory])
+    },
+};
+
+pub const REPLACE_SYSTEM: Endpoint = Endpoint {
+    method: Method::PUT,
+    path: "/api/v1/sessions/{id}/system",
+    access: AccessRule::requires(Permission::Change),
+    handler: |route| route.to(replace_system),
+    operation: |operation| {
+        use ProblemKind::*;
+        describe_files(operation)
+            .named("replaceSystem", Tag::Updates, "Replace the system")
+            .description(
+                "Replaces `A` and `b` of a live session with a system of any size and pattern. \
+                 The session keeps its options and subscribers, and starts from its current `x`, \
+                 truncated or padded with zeros. A replacement is ordered and acknowledged like \
+                 an update. If it is rejected, the session is unchanged.",
+            )
+            .idempotency_key("")
+            .at_least(
+                "Set this to the version of your previous update to keep updates in order across \
+                 a failover.",
+            )
+            .wait_ms("Wait up to this many milliseconds until the new system is solved.")
+            .typed_body::<System>("application/json")
+            .body_example("application/json", System::example())
+            .json::<CostAcknowledgement>(200, "The acknowledgement")
+            .problems(&[UnknownSession, InvalidSystem, UnsuitableMethod, IdempotencyConflict])
+            .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
+            .problems(&[InsufficientMemory, OutcomeUnknown])
+    },
+};
+
+async fn get_system(
+    request: HttpRequest,
+    path: Path<String>,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    let format = negotiate(&request, &["application/json", NPZ])?;
+    let session = parse_session_id(&path)?;
+    let access = access.at_least(at_least_param(&request)?);
+    access.authorize()?;
+    let slot = download_slot(&access).await?;
+    let snapshot = access.node.system(session).await?;
+    access.revalidate().await?;
+    let mut response = HttpResponse::Ok();
+    response
+        .content_type(format)
+        .insert_header(("cache-control", "no-store"))
+        .insert_header(("vary", "Accept"))
+        .insert_header(("weir-system-version", snapshot.system_version.0.to_string()));
+    let (download, body) = Download::new(&access, slot);
+    if format != NPZ {
+        actix_rt::spawn(async move { download.send(snapshot.json_chunks()).await });
+        return Ok(response.streaming(body));
+    }
+    let archive = web::block(move || snapshot.to_npz()).await.map_err(|_| NodeError::Stopped)?;
+    let size = archive.len() as u64;
+    actix_rt::spawn(async move {
+        download.send(archive.chunks(NPZ_CHUNK_BYTES).map(<[u8]>::to_vec)).await
+    });
+    Ok(response.body(SizedStream::new(size, body)))
+}
+
+async fn download_slot(access: &Access) -> Result<OwnedSemaphorePermit, Problem> {
+    let slot =
+        access.clock.timeout(DEFAULT_WAIT, Arc::clone(&access.download_slots).acquire_owned());
+    slot.await.and_then(Result::ok).ok_or_else(|| {
+        let detail = format!("the server is already sending {MAX_DOWNLOADS} systems; retry later");
+        Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
+    })
+}
+
+/// The writing end of a response body. It runs in its own task, because actix does not poll the
+/// body of a stalled client, which could then hold its slot and its copy of the system forever.
+struct Download {
+    /// Carries the chunks of the body, and then `None`.
+    chunks: mpsc::Sender<Option<Bytes>>,
+    clock: Clock,
+    idle_timeout: Duration,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl Download {
+    /// Returns the writer and its body. The body fails if the writer gives up.
+    fn new(
+        access: &Access,
+        slot: OwnedSemaphorePermit,
+    ) -> (Self, impl Stream<Item = io::Result<Bytes>> + use<>) {
+        let (chunks, mut receiver) = mpsc::channel::<Option<Bytes>>(1);
+        let body = stream::poll_fn(move |context| {
+            receiver.poll_recv(context).map(|received| match received {
+                Some(chunk) => chunk.map(Ok),
+                None => Some(Err(io::ErrorKind::TimedOut.into())),
+            })
+        });
+        let (clock, idle_timeout) = (access.clock.clone(), access.idle_timeout);
+        (Self { chunks, clock, idle_timeout, _slot: slot }, body)
+    }
+
+    async fn send(self, chunks: impl Iterator<Item = Vec<u8>>) {
+        for chunk in chunks.map(|chunk| Some(chunk.into())).chain([None]) {
+            let sent = self.clock.timeout(self.idle_timeout, self.chunks.send(chunk)).await;
+            if !matches!(sent, Some(Ok(()))) {
+                return;
+            }
+        }
+    }
+}
+
+/// The query parameters of a replacement.
+#[derive(Debug, Default)]
+struct ReplacementParams {
+    source: Option<UpdateSource>,
+    at_least: Option<SystemVersion>,
+    wait: Option<Duration>,
+}
+
+async fn replace_system(
+    request: HttpRequest,
+    path: Path<String>,
+    payload: Payload,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    negotiate(&request, &["application/json"])?;
+    let session = parse_session_id(&path)?;
+    let ReplacementParams { source, at_least, wait } = parse_query(&request)?;
+    access.authorize()?;
+    if wait.is_some() {
+        access.node.require(Permission::Read)?;
+    }
+    let access = access.at_least(at_least);
+    let (ReplacementRequest { system, warnings }, memory) =
+        access.decoder.read_replacement(&request, payload).await?;
+    access.revalidate().await?;
+    let key = source.as_ref().map(|source| source.key.clone());
+    let mut receipt = Receipt { key, warnings, ..Receipt::default() };
+    let updates = vec![SourcedUpdate::from_system(system, source)];
+    let reply = apply_with_retry(access.clone(), session, updates, BACKPRESSURE_TIMEOUT).await;
+    drop(memory);
+    let UpdateVerdicts { mut verdicts, persistence } = reply.map_err(Problem::from)?;
+    let outcome = session_outcome(&receipt, verdicts.pop(), persistence);
+    if let CostOutcome::Rejected(problem) = outcome {
+        return Err(HttpProblem(problem));
+    }
+    if let Some((wait, version)) = wait.zip(outcome.version()) {
+        let settled = await_settled_version(&access, session, version, wait).await;
+        receipt.settled = Some(settled >= Some(version));
+    }
+    let mut body = vec![];
+    write_acknowledgement(&mut body, None, &receipt, &outcome);
+    Ok(json_response(body))
+}
+
+fn parse_query(request: &HttpRequest) -> Result<ReplacementParams, Problem> {
+    let (mut params, mut key) = (ReplacementParams::default(), KeyParams::default());
+    let mut errors = FieldErrors::default();
+    for (name, value) in query_pairs(request) {
+        match name.as_str() {
+            "source_node" | "sequence" | "update_id" => key.read(&name, &value, &mut errors),
+            "at_least" => params.at_least = parse_at_least(&value, &mut errors),
+            "wait_ms" => params.wait = parse_wait(&value, &mut errors),
+            _ => {
+                let expected = "`source_node`, `sequence`, `update_id`, `at_least` or `wait_ms`";
+                errors.push(FieldError::unknown_parameter(&name, expected));
+            }
+        }
+    }
+    params.source = key.finish(&mut errors);
+    match errors.is_empty() {
+        true => Ok(params),
+        false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
+    }
+}

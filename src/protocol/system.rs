@@ -1,0 +1,219 @@
+//! A session's whole system on the wire: the copy that a client reads, the JSON body that replaces
+//! it, and their encoding on links between nodes.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use weir_formats::numpy;
+use weir_solver::CsrMatrix;
+use weir_solver::advanced::{LinearSystem, Rows};
+
+use crate::ids::SystemVersion;
+use crate::protocol::costs::{report_missing, skip_unknown_field};
+use crate::protocol::json::{JsonReader, write_f64, write_u64};
+use crate::protocol::matrix::{MatrixRequest, read_matrix};
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::solve::{PreparedSolve, VECTOR_EXPECTED, decode_utf8, invalid_system};
+use crate::protocol::stream_options::StreamOptions;
+use crate::protocol::warning::Warning;
+
+pub(super) const FIELDS: [&str; 3] = ["matrix", "vector", "system_version"];
+
+/// Number of array items per chunk of JSON text, which is then at most 200 KiB long.
+const ITEMS_PER_CHUNK: usize = 8_192;
+
+/// A copy of a session's `A` and `b` at one version.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SystemSnapshot {
+    pub system_version: SystemVersion,
+    #[serde(with = "matrix_arrays")]
+    pub matrix: CsrMatrix,
+    pub rhs: Vec<f64>,
+}
+
+/// A session's `A` and `b` at one version, in the form of a solve request.
+// Only the schema is derived from this type. `SystemSnapshot::json_chunks` writes the text.
+#[derive(JsonSchema)]
+pub struct SystemResponse {
+    pub system_version: SystemVersion,
+    pub matrix: CsrMatrixResponse,
+    /// The right-hand side `b`.
+    pub vector: Vec<f64>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(inline)]
+pub struct CsrMatrixResponse {
+    pub rows: u32,
+    pub cols: u32,
+    /// Number of stored entries.
+    pub nnz: u32,
+    #[schemars(extend("const" = "csr"))]
+    pub format: String,
+    pub data: CsrArraysResponse,
+}
+
+/// The arrays of the matrix in CSR form. Column indices ascend within each row.
+#[derive(JsonSchema)]
+#[schemars(inline)]
+pub struct CsrArraysResponse {
+    pub row_pointers: Vec<u32>,
+    pub col_indices: Vec<u32>,
+    pub values: Vec<f64>,
+}
+
+impl SystemSnapshot {
+    /// Returns the system as a JSON solve request, in chunks that are rendered on demand. Every
+    /// number parses back to the same bits.
+    pub fn json_chunks(&self) -> impl Iterator<Item = Vec<u8>> {
+        let (rows, n) = (Rows::from_matrix(&self.matrix), self.rhs.len());
+        let (version, nnz) = (self.system_version.0, self.matrix.nnz());
+        let head = format!(
+            r#"{{"system_version":{version},"matrix":{{"rows":{n},"cols":{n},"nnz":{nnz},"#
+        );
+        let text = |text: &str| std::iter::once(text.as_bytes().to_vec());
+        let write_index = |out: &mut Vec<u8>, index: u32| write_u64(out, index.into());
+        std::iter::once(head.into_bytes())
+            .chain(text(r#""format":"csr","data":{"row_pointers":["#))
+            .chain(item_chunks(rows.pointers, write_index))
+            .chain(text(r#"],"col_indices":["#))
+            .chain(item_chunks(rows.indices, write_index))
+            .chain(text(r#"],"values":["#))
+            .chain(item_chunks(rows.values, write_f64))
+            .chain(text(r#"]}},"vector":["#))
+            .chain(item_chunks(&self.rhs, write_f64))
+            .chain(text("]}"))
+    }
+
+    /// Returns the system as an `.npz` archive for `scipy.sparse.load_npz`. O(nnz).
+    pub fn to_npz(&self) -> Vec<u8> {
+        let mut archive = Vec::with_capacity(12 * (self.matrix.nnz() + self.rhs.len()) + 4_096);
+        let rows = Rows::from_matrix(&self.matrix);
+        numpy::write_system(&mut archive, rows, &self.rhs, self.system_version.0)
+            .expect("writing to a Vec cannot fail");
+        archive
+    }
+}
+
+/// Renders the comma-separated items of a JSON array in chunks.
+fn item_chunks<T: Copy>(items: &[T], write: fn(&mut Vec<u8>, T)) -> impl Iterator<Item = Vec<u8>> {
+    items.chunks(ITEMS_PER_CHUNK).enumerate().map(move |(number, chunk)| {
+        let mut out = vec![];
+        for &item in chunk {
+            if number > 0 || !out.is_empty() {
+                out.push(b',');
+            }
+            write(&mut out, item);
+        }
+        out
+    })
+}
+
+/// A validated system that is to replace a session's system.
+#[derive(Debug)]
+pub struct ReplacementRequest {
+    pub system: LinearSystem,
+    pub warnings: Vec<Warning>,
+}
+
+impl ReplacementRequest {
+    /// Parses a JSON body and assembles its system. O(nnz).
+    ///
+    /// # Errors
+    /// Returns a problem that lists the invalid fields by JSON pointer.
+    pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
+        let mut reader = JsonReader::new(decode_utf8(body)?, "");
+        let (mut matrix, mut vector, mut warnings) = (None, None, vec![]);
+        let (mut matrix_seen, mut vector_seen) = (false, false);
+        let is_object = reader.object("an object with `matrix` and `vector`", |reader, name| {
+            match name {
+                "matrix" => (matrix_seen, matrix) = (true, read_matrix(reader, &mut warnings)?),
+                "vector" => (vector_seen, vector) = (true, reader.numbers()?),
+                "system_version" if reader.null()? => {}
+                "system_version" => _ = reader.integer(0..=u64::MAX)?,
+                "method" | "options" | "initial_guess" => {
+                    warnings.push(ignored_options(reader.pointer()));
+                    reader.skip()?;
+                }
+                _ => skip_unknown_field(&mut warnings, reader, name, &FIELDS)?,
+            }
+            Ok(())
+        })?;
+        reader.finish()?;
+        if is_object {
+            let required =
+                [("matrix", !matrix_seen, "a matrix"), ("vector", !vector_seen, VECTOR_EXPECTED)];
+            report_missing(&mut reader, &required);
+        }
+        let Some((matrix, vector)) = matrix.zip(vector).filter(|_| reader.errors.is_empty()) else {
+            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
+        };
+        let MatrixRequest { rows, cols, arrays, pointers } = matrix;
+        let system = LinearSystem::assemble(rows, cols, arrays, vector)
+            .map_err(|errors| invalid_system(&pointers, errors))?;
+        Ok(Self { system, warnings })
+    }
+
+    /// Takes the system of a file upload, with a warning if the upload also sets options.
+    pub fn from_upload(upload: PreparedSolve) -> Self {
+        let PreparedSolve { system, options, stream, mut warnings, .. } = upload;
+        if options != weir_solver::Options::default() || stream != StreamOptions::default() {
+            warnings.push(ignored_options("options"));
+        }
+        Self { system, warnings }
+    }
+}
+
+fn ignored_options(pointer: &str) -> Warning {
+    let detail = "ignored: the session keeps its options and starts from its current `x`";
+    Warning { pointer: pointer.to_owned(), detail: detail.to_owned() }
+}
+
+/// Returns the square matrix with these CSR arrays, or `None` if they are invalid.
+fn checked_matrix(pointers: Vec<u32>, indices: Vec<u32>, values: Vec<f64>) -> Option<CsrMatrix> {
+    pointers.first().filter(|first| **first == 0)?;
+    let order = pointers.len() - 1;
+    CsrMatrix::try_new((order, order), pointers, indices, values).ok()
+}
+
+/// Encodes a square matrix as CSR arrays.
+mod matrix_arrays {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+    use super::{CsrMatrix, Rows, checked_matrix};
+
+    pub fn serialize<S: Serializer>(matrix: &CsrMatrix, serializer: S) -> Result<S::Ok, S::Error> {
+        let rows = Rows::from_matrix(matrix);
+        (rows.pointers, rows.indices, rows.values).serialize(serializer)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<CsrMatrix, D::Error> {
+        let (pointers, indices, values) = Deserialize::deserialize(deserializer)?;
+        checked_matrix(pointers, indices, values)
+            .ok_or_else(|| de::Error::custom("the arrays are not a valid matrix"))
+    }
+}
+
+/// Encodes a system as CSR arrays and `b`. Decoding validates them like any other input system.
+pub(crate) mod system_arrays {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+    use super::{LinearSystem, checked_matrix};
+
+    pub fn serialize<S: Serializer>(
+        system: &LinearSystem,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let rows = system.rows();
+        (rows.pointers, rows.indices, rows.values, system.rhs()).serialize(serializer)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>, T: From<LinearSystem>>(
+        deserializer: D,
+    ) -> Result<T, D::Error> {
+        let (pointers, indices, values, rhs) = Deserialize::deserialize(deserializer)?;
+        checked_matrix(pointers, indices, values)
+            .and_then(|matrix| LinearSystem::new(matrix, rhs).ok())
+            .map(T::from)
+            .ok_or_else(|| de::Error::custom("the arrays are not a valid linear system"))
+    }
+}

@@ -1,0 +1,107 @@
+//! Replacement of a session's whole system. It is ordered, deduplicated and acknowledged like an
+//! update.
+//!
+//! The worker builds the new solver beside the old one and swaps them only if that succeeds, so a
+//! rejected replacement changes nothing. The new solver is live from the start: a system that turns
+//! out to be unsolvable is reported like one that an update broke, and does not end the session.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use weir_solver::advanced::{Diagnosis, LinearSystem, SolverExt, Work};
+use weir_solver::{Error, Solver};
+
+use crate::ids::{SystemVersion, UpdateSource};
+use crate::policy::admission::{MemoryAllowance, Overload, SESSION_VECTORS};
+use crate::policy::idempotency::AppliedUpdate;
+use crate::protocol::system::system_arrays;
+use crate::runtime::moment::Moment;
+use crate::session::solve::{Solve, UpdateVerdict};
+
+/// Approximate number of passes over a system that analyzing it and building its solver take.
+const ANALYSIS_PASSES: u64 = 32;
+
+/// A system that is to replace a session's `A` and `b`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Replacement {
+    #[serde(with = "system_arrays")]
+    pub system: Arc<LinearSystem>,
+    /// The memory that the session can use. Set by the node that owns the session.
+    #[serde(skip)]
+    pub allowance: MemoryAllowance,
+    /// Memory for the copies of `system` that the store and the validators need. Set by the
+    /// session.
+    #[serde(skip)]
+    pub copy_bytes: u64,
+}
+
+/// Why a session rejected the system in a replacement.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplacementError {
+    /// The session's method or preconditioner cannot be used for the system.
+    Unsuitable(String),
+    /// The system cannot be solved in live mode, for example because of its magnitude.
+    Unsupported(String),
+    Memory(Overload),
+}
+
+impl Replacement {
+    pub(super) fn new(system: LinearSystem) -> Self {
+        Self { system: Arc::new(system), allowance: MemoryAllowance::default(), copy_bytes: 0 }
+    }
+
+    /// Returns the predicted work of applying the replacement.
+    pub fn work(&self) -> Work {
+        let nonzeros = ANALYSIS_PASSES * (self.system.nonzeros() + self.system.order()) as u64;
+        Work { nonzeros, flops: nonzeros }
+    }
+}
+
+impl From<Error> for ReplacementError {
+    fn from(error: Error) -> Self {
+        match error.diagnosis() {
+            Diagnosis::Rejected(reason) => Self::Unsuitable(reason.to_string()),
+            _ => Self::Unsupported(error.to_string()),
+        }
+    }
+}
+
+impl Solve {
+    /// Replaces the system and returns its version. If the replacement is a duplicate or is
+    /// rejected, the error is its verdict.
+    pub(super) fn replace(
+        &mut self,
+        replacement: Replacement,
+        source: Option<UpdateSource>,
+        now: Moment,
+    ) -> Result<SystemVersion, UpdateVerdict> {
+        self.check_key(&*replacement.system, source.as_ref(), now)?;
+        let version = SystemVersion(self.solver.version() + 1);
+        let key = source.map(|source| (source, AppliedUpdate::new(&*replacement.system, version)));
+        self.solver = self.build_solver(replacement).map_err(UpdateVerdict::Replacement)?;
+        if let Some((source, applied)) = key {
+            self.accepted.insert(source, applied);
+        }
+        // The reported values were for the old `b`, whose rows may now mean something else.
+        self.reports.clear_values();
+        self.changes.resize(self.solver.order());
+        Ok(version)
+    }
+
+    fn build_solver(&mut self, replacement: Replacement) -> Result<Solver, ReplacementError> {
+        let Replacement { system, allowance, copy_bytes } = replacement;
+        let vector_bytes = SESSION_VECTORS * 8 * system.order() as u64;
+        let other_bytes = copy_bytes + vector_bytes + self.accepted.memory_bytes();
+        let spare = |bytes: u64| {
+            allowance.remaining_after(bytes + other_bytes).map_err(ReplacementError::Memory)
+        };
+        // The method is selected for the memory that remains, so the limit is set twice.
+        let mut options = self.requested_options.clone();
+        options.max_memory_bytes =
+            options.max_memory_bytes.min(spare(system.memory_bytes())?.max(1));
+        let mut solver = self.solver.successor(Arc::unwrap_or_clone(system), options)?;
+        solver.limit_memory(spare(solver.memory_bytes())?);
+        solver.replan();
+        Ok(solver)
+    }
+}

@@ -1,0 +1,37 @@
+//! The session's side of a replacement of the whole system: its memory budget, and the state that
+//! is discarded with the old system. `solve/replacement.rs` swaps the solver.
+
+use weir_solver::CancelToken;
+
+use crate::policy::scheduling::RunCostEstimator;
+use crate::session::messages::ToCoordinator;
+use crate::session::solve::{QuantumReport, Replacement, Solve};
+use crate::session::state::State;
+use crate::session::state::corrections::Corrections;
+use crate::session::update_log::checkpoint_bytes;
+
+impl State {
+    /// Charges `replacement` for the memory that the session will need besides its solver.
+    pub(super) fn budget_replacement(&self, replacement: &mut Replacement) {
+        let (unknowns, nonzeros) = (replacement.system.order(), replacement.system.nonzeros());
+        let stored = self.log.stored_options().map_or(0, |_| checkpoint_bytes(unknowns, nonzeros));
+        replacement.copy_bytes = stored + self.coordinator_bytes(unknowns, nonzeros);
+        // Work in flight holds its memory for a while after the old system is gone.
+        let in_flight = self.setup.bytes() + self.log.memory_bytes();
+        replacement.allowance.free_bytes =
+            replacement.allowance.free_bytes.saturating_sub(in_flight);
+    }
+
+    /// Discards what concerned the old system, and sends the new one to the coordinator.
+    pub(super) fn on_replaced(&mut self, solve: &mut Solve, report: &QuantumReport) {
+        std::mem::replace(&mut self.cancel, CancelToken::new()).cancel();
+        solve.solver_mut().set_cancel_token(self.cancel.clone());
+        self.setup.abandon();
+        self.corrections = Corrections::default();
+        self.run_costs = RunCostEstimator::default();
+        self.stuck_reason = None;
+        if let Some(checkpoint) = &report.checkpoint {
+            self.send_replica(checkpoint, ToCoordinator::Replaced);
+        }
+    }
+}

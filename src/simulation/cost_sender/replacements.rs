@@ -1,0 +1,75 @@
+//! Replacements of the whole system, and the final check of a session that has had some.
+//!
+//! Additions commute, but a replacement does not commute with them, and an update that was lost in
+//! a failover is resent after later ones. The client therefore resends every update in the final
+//! epoch, and replays them in the order of the versions that the session reports.
+
+use rand::RngExt;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery;
+
+use super::CostSender;
+use crate::policy::invariants::Invariant;
+use crate::protocol::system::SystemSnapshot;
+use crate::session::messages::SolutionState;
+use crate::simulation::checker::ReferenceModel;
+use crate::simulation::findings::CheckFailure;
+use crate::simulation::machine::Process;
+
+impl CostSender {
+    /// Returns a resistor grid with up to about twice as many unknowns as the initial system.
+    pub(super) fn random_system(&mut self) -> LinearSystem {
+        let side = self.rng.random_range(2..=(2 * self.initial.order()).isqrt() + 1);
+        gallery::resistor_grid(side, self.rng.random()).expect("the side is at least 2")
+    }
+
+    pub(super) fn has_replacements(&self) -> bool {
+        self.sent.iter().any(|sent| sent.update.is_replacement())
+    }
+
+    /// Checks the session's system, bit for bit, and its solved `state` against a replay of the
+    /// accepted updates. Returns `None` if the system of that state could not be read.
+    pub(super) async fn check_replaced_system(
+        &self,
+        process: &Process,
+        state: &SolutionState,
+    ) -> Option<Option<CheckFailure>> {
+        let read = self.machines.call(process, process.node.system(self.session)).await?.ok()?;
+        let SystemSnapshot { system_version, matrix, rhs } = read;
+        if system_version != state.system_version {
+            return None;
+        }
+        let found =
+            LinearSystem::new(matrix, rhs).map(|it| ReferenceModel::new(&it, 0.0).digests());
+        Some(match self.replay() {
+            Err(failure) => Some(failure),
+            Ok(model) if found == Ok(model.digests()) => model.check(state),
+            Ok(_) => {
+                let detail = format!(
+                    "version {} is not the result of the accepted updates",
+                    system_version.0
+                );
+                Some((Invariant::UpdatesApplyOnce, detail))
+            }
+        })
+    }
+
+    /// Applies the accepted updates to the initial system, in the order of their versions.
+    fn replay(&self) -> Result<ReferenceModel, CheckFailure> {
+        let mut order: Vec<usize> = (0..self.sent.len()).collect();
+        order.sort_by_key(|&index| self.sent[index].version);
+        let mut model = self.initial.clone();
+        for index in order {
+            let (sent, number) = (&self.sent[index], index + 1);
+            if sent.version.is_none() && sent.update.is_replacement() {
+                let detail = format!("update {number}, a valid replacement, was rejected");
+                return Err((Invariant::ClientsAreServed, detail));
+            }
+            if sent.version.is_some() && !model.apply_sent(&sent.update) {
+                let detail = format!("update {number} was accepted with an index out of range");
+                return Err((Invariant::UpdatesApplyOnce, detail));
+            }
+        }
+        Ok(model)
+    }
+}
