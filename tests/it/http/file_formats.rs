@@ -64,7 +64,7 @@ fn inconsistent_files_are_rejected_with_the_cause() {
 }
 
 /// Sends a multipart form with the given named parts.
-fn post_form(server: &TestServer, path: &str, parts: &[(&str, &[u8])]) -> Response {
+pub fn post_form(server: &TestServer, path: &str, parts: &[(&str, &[u8])]) -> Response {
     let mut body = vec![];
     for (name, content) in parts {
         let head = format!("--part\r\ncontent-disposition: form-data; name=\"{name}\"\r\n\r\n");

@@ -24,6 +24,7 @@ mod pictures;
 pub mod process;
 mod reads;
 mod recording;
+mod replacements;
 mod reports;
 mod request_errors;
 mod server;

@@ -13,6 +13,7 @@ pub mod node;
 mod outcomes;
 mod proxy;
 mod relay;
+mod replacements;
 mod reports;
 
 use std::process::Command;

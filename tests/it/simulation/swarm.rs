@@ -47,6 +47,27 @@ fn cluster_invariants_hold_for_requests_at_any_node() {
 }
 
 #[test]
+fn cluster_invariants_hold_while_systems_are_replaced() {
+    let scenario = include_str!("../../../scenarios/replacements.yaml");
+    // Under interval durability, a failover loses acknowledged replacements.
+    for text in [scenario, &scenario.replace("durability: sync", "durability: interval")] {
+        let (mut restores, mut sizes) = (0, BTreeSet::new());
+        for seed in 1..=sample_or_full(10, 100) {
+            let outcome = run(text, seed);
+            assert_eq!(outcome.findings.violations, [], "seed {seed}");
+            for (_, frame) in outcome.trace.frames_of("grid") {
+                match frame.body {
+                    FrameBody::Restored(_) => restores += 1,
+                    FrameBody::SystemReplaced(replaced) => _ = sizes.insert(replaced.unknowns),
+                    _ => {}
+                }
+            }
+        }
+        assert!(restores > 0 && sizes.contains(&3) && sizes.contains(&35), "{restores} {sizes:?}");
+    }
+}
+
+#[test]
 fn growing_sessions_survive_faults_without_thrashing() {
     let mut total_evictions = 0;
     for seed in (1..=30).chain([196, 389]) {

@@ -40,13 +40,13 @@ impl ValidatorDir {
         format!("--validators {0}/validators.json --key {0}/v{index}.key", self.0.path().display())
     }
 
-    fn start(&self, redis: &Redis, index: usize, flags: &str) -> Node {
+    pub fn start(&self, redis: &Redis, index: usize, flags: &str) -> Node {
         Node::start(redis, &format!("{} {flags}", self.flags(index)))
     }
 
     /// Runs `weir` in this directory, and asserts that it exits with `code` and prints `text`.
     #[track_caller]
-    fn assert_command(&self, args: &str, code: i32, text: &str) {
+    pub fn assert_command(&self, args: &str, code: i32, text: &str) {
         let output =
             Command::new(WEIR).args(args.split_whitespace()).current_dir(&self.0).output().unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -57,13 +57,13 @@ impl ValidatorDir {
         );
     }
 
-    fn write(&self, name: &str, text: impl ToString) {
+    pub fn write(&self, name: &str, text: impl ToString) {
         fs::write(self.0.path().join(name), text.to_string()).unwrap();
     }
 }
 
 /// Requests a new certificate through `POST /api/v1/verify`, adding `extra_fields` to the body.
-fn request_certificate(node: &Node, session: &str, extra_fields: Value) -> Value {
+pub fn request_certificate(node: &Node, session: &str, extra_fields: Value) -> Value {
     let mut body =
         json!({ "session_id": session.rsplit('/').next(), "certificate": true, "wait_ms": 15_000 });
     body.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());

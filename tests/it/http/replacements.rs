@@ -1,0 +1,336 @@
+//! Tests of reading and replacing a session's whole system, and of additions to entries of `A`.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use weir::protocol::request::JoinRequest;
+use weir::protocol::request_encoder::json_request;
+use weir_solver::gallery;
+
+use crate::files::gzip;
+use crate::http::client::{Response, get, post_json, request};
+use crate::http::file_formats::post_form;
+use crate::http::process::Process;
+use crate::http::server::TestServer;
+use crate::http::systems::poisson;
+
+const JSON: (&str, &str) = ("content-type", "application/json");
+const NPZ: (&str, &str) = ("content-type", "application/x-npz");
+
+/// Returns the system `diag(1, 2, …) x = b` whose solution is `x`.
+pub fn diagonal(x: &[f64]) -> Value {
+    let n = x.len();
+    let values = Vec::from_iter((1..=n).map(|value| value as f64));
+    let vector = Vec::from_iter(values.iter().zip(x).map(|(a, x)| a * x));
+    let data = json!({
+        "row_pointers": Vec::from_iter(0..=n), "col_indices": Vec::from_iter(0..n), "values": values,
+    });
+    json!({"matrix": {"rows": n, "cols": n, "data": data}, "vector": vector})
+}
+
+/// Opens and solves a live session, and returns its path.
+fn open(address: SocketAddr, query: &str, system: &Value) -> String {
+    let path = format!("/api/v1/sessions?live=true&wait_ms=15000{query}");
+    let opened = post_json(address, &path, &system.to_string()).json();
+    let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
+    format!("/api/v1/sessions/{id}")
+}
+
+pub fn put(address: SocketAddr, session: &str, query: &str, system: &Value) -> Response {
+    let line = format!("PUT {session}/system?{query}");
+    request(address, &line, &[JSON], system.to_string().as_bytes())
+}
+
+fn update(address: SocketAddr, session: &str, update: &Value) -> Value {
+    post_json(address, &format!("{session}/costs"), &update.to_string()).json()
+}
+
+fn system(address: SocketAddr, session: &str) -> Value {
+    get(address, &format!("{session}/system")).json()
+}
+
+fn numbers(array: &Value) -> Vec<f64> {
+    serde_json::from_value(array.clone()).unwrap_or_else(|_| panic!("{array}"))
+}
+
+#[track_caller]
+fn assert_solution(address: SocketAddr, session: &str, expected: &[f64]) {
+    let solution = get(address, &format!("{session}/solution?settled=1")).json();
+    let x = numbers(&solution["x"]);
+    assert!(solution["settled"] == true && x.len() == expected.len(), "{solution}");
+    assert!(x.iter().zip(expected).all(|(x, expected)| (x - expected).abs() < 1e-6), "{x:?}");
+}
+
+#[test]
+fn json_system_round_trips_bit_for_bit() {
+    let server = TestServer::start();
+    // Each array is longer than one chunk of the response.
+    let original = gallery::diagonally_dominant(9_000, 40_000, 1).unwrap();
+    let body = serde_json::from_slice(&json_request(&original, "hybrid", &json!({}))).unwrap();
+    let session = open(server.address, "", &body);
+    let read = system(server.address, &session);
+    assert_eq!(read["system_version"], 0);
+    assert!(read["matrix"]["data"] == body["matrix"]["data"] && read["vector"] == body["vector"]);
+
+    update(server.address, &session, &json!({"rhs_updates": [{"index": 0, "new_value": -0.0}]}));
+    let text = get(server.address, &format!("{session}/system?at_least=1")).text();
+    assert!(text.contains(r#""vector":[-0.0,"#));
+    let line = format!("PUT {session}/system");
+    let ack = request(server.address, &line, &[JSON], text.as_bytes()).json();
+    assert_eq!((&ack["system_version"], &ack["warnings"]), (&json!(2), &Value::Null), "{ack}");
+    let again = get(server.address, &format!("{session}/system")).text();
+    assert!(again == text.replace(r#""system_version":1"#, r#""system_version":2"#));
+
+    let copy = post_json(server.address, "/api/v1/sessions", &text).json();
+    assert!(copy["session_id"].is_string() && !copy.to_string().contains("ignored"), "{copy}");
+    let early = get(server.address, &format!("{session}/system?at_least=3")).json();
+    assert_eq!(early["type"], "/problems/version-not-reached");
+}
+
+fn run_python(dir: &Path, script: &str) {
+    let python = concat!(env!("CARGO_MANIFEST_DIR"), "/.tools/python/bin/python");
+    let script = format!("import numpy as np, scipy.sparse as sp\n{script}");
+    let output = Command::new(python).args(["-c", &script]).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn scipy_reads_the_archive_and_put_accepts_it() {
+    let (server, dir) = (TestServer::start(), tempfile::tempdir().unwrap());
+    let body = json!({"matrix": [[4, 1], [0, 0.1]], "vector": [1, 0.3]});
+    let session = open(server.address, "", &body);
+    run_python(
+        dir.path(),
+        "np.savez('update.npz', delta_matrix_rows=[0, 1], delta_matrix_cols=[0, 0], \
+         delta_matrix_values=[1.0, 0.5])",
+    );
+    let additions = fs::read(dir.path().join("update.npz")).unwrap();
+    assert_eq!(
+        request(server.address, &format!("POST {session}/costs"), &[NPZ], &additions).status,
+        200
+    );
+
+    let accept = [("accept", "application/x-npz")];
+    let response = request(server.address, &format!("GET {session}/system"), &accept, b"");
+    assert_eq!(response.header("weir-system-version"), Some("1"));
+    let archive = response.bytes();
+    fs::write(dir.path().join("system.npz"), &archive).unwrap();
+    run_python(
+        dir.path(),
+        "A, arrays = sp.load_npz('system.npz'), np.load('system.npz')\n\
+         A.check_format()\n\
+         assert A.toarray().tolist() == [[5, 1], [0.5, 0.1]]\n\
+         assert arrays['b'].tolist() == [1, 0.3] and int(arrays['system_version']) == 1\n\
+         np.savez('short.npz', **{**arrays, 'b': [1.0]})",
+    );
+
+    let other = open(server.address, "", &diagonal(&[1.0; 5]));
+    let line = format!("PUT {other}/system");
+    let short = fs::read(dir.path().join("short.npz")).unwrap();
+    assert_eq!(request(server.address, &line, &[NPZ], &short).status, 422);
+    assert_eq!(request(server.address, &line, &[NPZ], &archive).status, 200);
+    assert_eq!(system(server.address, &other), system(server.address, &session));
+}
+
+#[test]
+fn replacement_accepts_files_and_warns_of_ignored_options() {
+    let server = TestServer::start();
+    let session = open(server.address, "", &diagonal(&[1.0]));
+    let line = format!("PUT {session}/system");
+    let matrix = b"%%MatrixMarket matrix coordinate real general\n2 2 2\n1 1 2\n2 2 4\n";
+    let parts =
+        [("matrix", &matrix[..]), ("vector", b"6\n8\n"), ("options", br#"{"method": "cg"}"#)];
+    assert_eq!(post_form(&server, &line, &parts).json()["warnings"][0]["pointer"], "options");
+    assert_solution(server.address, &session, &[3.0, 2.0]);
+    let headers = [("content-type", "text/x-matrix-market"), ("content-encoding", "gzip")];
+    assert_eq!(request(server.address, &line, &headers, &gzip(matrix)).status, 200);
+    assert_solution(server.address, &session, &[0.5, 0.25]);
+}
+
+#[test]
+fn subscriber_follows_a_system_that_grows_and_shrinks() {
+    let server = TestServer::start();
+    let session = open(server.address, "&max_x_partial_entries=all", &diagonal(&[1.0, 2.0, 3.0]));
+    let mut frames = get(server.address, &format!("{session}/stream")).frames();
+    let mut x = numbers(&frames.find(|frame| frame["type"] == "snapshot").unwrap()["x"]);
+    let solutions: [&[f64]; 3] = [&[1.0, 2.0, 7.0, 4.0, 5.0], &[1.0, 9.0], &[1.0, 9.0, 7.0, 0.0]];
+    for (version, expected) in (1..).zip(solutions) {
+        let ack = put(server.address, &session, "wait_ms=15000", &diagonal(expected)).json();
+        assert_eq!((&ack["system_version"], &ack["settled"]), (&json!(version), &json!(true)));
+        let replaced = frames.find(|frame| frame["type"] == "system_replaced").unwrap();
+        assert_eq!(replaced["system_version"], version);
+        x.resize(replaced["unknowns"].as_u64().unwrap() as usize, 0.0);
+        // The first state is the warm start, which the subscriber already has.
+        assert_eq!(frames.next().unwrap()["x_partial"]["indices"], json!([]));
+        for frame in frames.by_ref().take_while(|frame| frame["type"] != "convergence_signal") {
+            if let Some(changes) = frame.get("x_partial") {
+                for (index, value) in
+                    numbers(&changes["indices"]).iter().zip(numbers(&changes["values"]))
+                {
+                    x[*index as usize] = value;
+                }
+            }
+        }
+        assert_solution(server.address, &session, expected);
+        assert_eq!(x, numbers(&get(server.address, &format!("{session}/solution")).json()["x"]));
+        let verify = json!({"session_id": session.rsplit('/').next()}).to_string();
+        let result = post_json(server.address, "/api/v1/verify", &verify).json();
+        assert_eq!((&result["verified"], &result["unknowns"]), (&json!(true), &json!(x.len())));
+    }
+    let late = get(server.address, &format!("{session}/stream")).frames();
+    let backlog = late.take_while(|frame| frame["type"] != "snapshot");
+    let replaced = backlog.filter(|frame| frame["type"] == "system_replaced");
+    assert_eq!(Vec::from_iter(replaced.map(|frame| frame["unknowns"].clone())), [4]);
+}
+
+#[test]
+fn retried_replacement_does_not_undo_later_updates() {
+    let server = TestServer::start();
+    for key in ["source_node=newton&sequence=1", "source_node=newton&update_id=step"] {
+        let session = open(server.address, "", &diagonal(&[1.0]));
+        let send = |x: &[f64]| put(server.address, &session, key, &diagonal(x)).json();
+        assert_eq!(send(&[2.0, 3.0])["status"], "accepted");
+        update(server.address, &session, &json!({"delta_costs": {"indices": [1], "values": [2]}}));
+        let retry = send(&[2.0, 3.0]);
+        assert_eq!((&retry["status"], &retry["system_version"]), (&json!("duplicate"), &json!(1)));
+        assert_eq!(send(&[2.0, 3.5])["type"], "/problems/idempotency-conflict");
+        assert_solution(server.address, &session, &[2.0, 4.0]);
+    }
+}
+
+#[test]
+fn rejected_replacement_leaves_the_session_unchanged() {
+    let server = Process::start(&["--store", "none", "--max-memory", "2MB"]);
+    let session = open(server.address, "&method=cg", &diagonal(&[1.0, 2.0]));
+    let before = system(server.address, &session);
+    let key = "source_node=a&sequence=1";
+    for (query, body, code) in [
+        (key, json!({"matrix": [[1]]}), "invalid-request"),
+        (key, json!({"matrix": [[1]], "vector": [1, 2]}), "invalid-system"),
+        (key, json!({"matrix": [[1e200]], "vector": [1]}), "invalid-system"),
+        (key, json!({"matrix": [[2, 1], [0, 2]], "vector": [1, 2]}), "unsuitable-method"),
+        (key, serde_json::from_str(&poisson(100, "cg", json!({}))).unwrap(), "insufficient-memory"),
+        ("method=gmres", diagonal(&[1.0]), "invalid-query"),
+        ("sequence=1", diagonal(&[1.0]), "invalid-query"),
+    ] {
+        let problem = put(server.address, &session, query, &body).json();
+        assert_eq!(problem["type"], format!("/problems/{code}"), "{problem}");
+        assert_eq!(system(server.address, &session), before, "{code}");
+    }
+    let line = format!("PUT {session}/system");
+    assert_eq!(request(server.address, &line, &[JSON], b"{\"matrix\": [[").status, 400);
+    assert_solution(server.address, &session, &[1.0, 2.0]);
+    assert_eq!(put(server.address, &session, key, &diagonal(&[5.0])).json()["system_version"], 1);
+
+    let once = post_json(server.address, "/api/v1/sessions?wait_ms=15000", &before.to_string());
+    let once = format!("/api/v1/sessions/{}", once.json()["session_id"].as_str().unwrap());
+    assert_eq!(put(server.address, &once, "", &before).json()["type"], "/problems/not-live");
+    assert_eq!(system(server.address, &once), before);
+}
+
+#[test]
+fn unsolvable_replacement_is_reported_and_can_be_fixed() {
+    let server = TestServer::start();
+    let session = open(server.address, "", &diagonal(&[1.0]));
+    let singular = json!({"matrix": [[1, -1], [-1, 1]], "vector": [1, 1]});
+    assert_eq!(put(server.address, &session, "wait_ms=15000", &singular).json()["settled"], false);
+    assert!(get(server.address, &session).json()["unsolvable_reason"].is_string());
+    let consistent = json!({"matrix": [[1, -1], [-1, 1]], "vector": [1, -1]});
+    assert_eq!(put(server.address, &session, "wait_ms=15000", &consistent).json()["settled"], true);
+    assert_eq!(
+        numbers(&system(server.address, &session)["matrix"]["data"]["values"]),
+        [1.0, -1.0, -1.0, 1.0]
+    );
+    put(server.address, &session, "", &diagonal(&[3.0, 4.0, 5.0]));
+    assert_solution(server.address, &session, &[3.0, 4.0, 5.0]);
+}
+
+#[test]
+fn replacement_discards_the_values_that_agents_reported() {
+    let server = TestServer::start();
+    let session = open(server.address, "", &diagonal(&[1.0, 2.0]));
+    post_json(server.address, "/api/v1/swarm/join", &JoinRequest::example().to_string()).text();
+    let costs = json!({"indices": [0], "values": [9]});
+    let report =
+        json!({"type": "cost_report", "node_id": "meter-7", "timestamp": 1, "local_costs": costs});
+    assert_eq!(update(server.address, &session, &report)["status"], "accepted");
+    put(server.address, &session, "", &diagonal(&[3.0]));
+    assert_eq!(update(server.address, &session, &report)["status"], "duplicate");
+    assert_eq!(
+        update(server.address, &session, &json!({"delta_costs": costs}))["status"],
+        "accepted"
+    );
+    assert_solution(server.address, &session, &[12.0]);
+}
+
+#[test]
+fn matrix_additions_precede_assignments_and_errors_point_at_them() {
+    let server = TestServer::start();
+    let session = open(server.address, "", &diagonal(&[1.0, 1.0]));
+    let edits = json!({
+        "matrix_updates": [{"row": 1, "col": 1, "old_value": 5, "new_value": 4}],
+        "delta_matrix": {"rows": [0, 0, 1, 0], "cols": [0, 1, 1, 0], "values": [0.1, -1, 3, 0.2]},
+    });
+    assert_eq!(update(server.address, &session, &edits)["status"], "accepted");
+    let values = numbers(&system(server.address, &session)["matrix"]["data"]["values"]);
+    assert_eq!(values, [1.0 + 0.1 + 0.2, -1.0, 4.0]);
+    for (rows, cols, values, expected) in [
+        (json!([0]), json!([0, 1]), json!([1]), &["/delta_matrix/values"][..]),
+        (
+            json!([0, 0, 2]),
+            json!([0, 2, 0]),
+            json!([1e31, 1, 1]),
+            &[
+                "/delta_matrix/values/0",
+                "/delta_matrix/cols/1",
+                "/delta_matrix/rows/2",
+                "/matrix_updates/0/row",
+            ],
+        ),
+    ] {
+        let edits = json!({
+            "delta_matrix": {"rows": rows, "cols": cols, "values": values},
+            "matrix_updates": [{"row": 3, "col": 0, "new_value": 1}],
+        });
+        let problem = update(server.address, &session, &edits);
+        let errors = problem["errors"].as_array().unwrap().iter();
+        assert_eq!(Vec::from_iter(errors.map(|it| it["pointer"].as_str().unwrap())), expected);
+    }
+}
+
+#[test]
+fn replacement_and_later_additions_survive_a_kill() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("sessions");
+    let flags = ["--store", store.to_str().unwrap(), "--durability", "sync"];
+    let mut server = Process::start(&flags);
+    let session = open(server.address, "", &diagonal(&[1.0]));
+    let (key, larger) = ("source_node=a&sequence=1", diagonal(&[1.0, 2.0, 4.0]));
+    assert_eq!(put(server.address, &session, key, &larger).json()["durability"], "durable");
+    let addition = json!({"delta_matrix": {"rows": [2], "cols": [2], "values": [1]}});
+    update(server.address, &session, &addition);
+    server.kill();
+
+    let server = Process::start(&flags);
+    assert_eq!(put(server.address, &session, key, &larger).json()["status"], "duplicate");
+    assert_solution(server.address, &session, &[1.0, 2.0, 3.0]);
+}
+
+#[test]
+fn stalled_downloads_release_their_slots() {
+    let server =
+        TestServer::with_config(|http, _| http.keep_alive = std::time::Duration::from_secs(1));
+    // The response is larger than the socket buffers.
+    let large = gallery::diagonally_dominant(20_000, 400_000, 1).unwrap();
+    let body = json_request(&large, "hybrid", &json!({"live": true}));
+    let opened = request(server.address, "POST /api/v1/sessions", &[JSON], &body).json();
+    let path = format!("/api/v1/sessions/{}/system", opened["session_id"].as_str().unwrap());
+    let stalled = Vec::from_iter((0..9).map(|_| get(server.address, &path)));
+    assert!(stalled.iter().all(|response| response.status == 200));
+    let is_truncated =
+        |mut response: Response| std::io::copy(&mut response, &mut std::io::sink()).is_err();
+    assert!(stalled.into_iter().any(is_truncated));
+}
