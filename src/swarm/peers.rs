@@ -282,19 +282,21 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
+    use crate::ids::SessionId;
     use crate::policy::access::Caller;
     use crate::runtime::clock::Clock;
     use crate::runtime::environment::tests::environment;
     use crate::runtime::links::ByteStream;
     use crate::runtime::storage::NodeAddress;
     use crate::runtime::tasks::TaskHost;
-    use crate::swarm::message::Operation;
+    use crate::session::solve::SourcedUpdate;
+    use crate::swarm::message::{Operation, Query};
 
-    /// A fake network whose peers announce protocol version 1 and then discard all input.
+    /// A fake network whose peers announce protocol version 2 and then discard all input.
     #[derive(Debug)]
-    struct Version1Links;
+    struct Version2Links;
 
-    impl Links for Version1Links {
+    impl Links for Version2Links {
         fn connect(
             &self,
             _: SocketAddr,
@@ -302,7 +304,7 @@ mod tests {
         ) -> LocalBoxFuture<'static, std::io::Result<Box<dyn ByteStream>>> {
             let (local, mut remote) = tokio::io::duplex(64);
             actix_rt::spawn(async move {
-                remote.write_u64(1 << 32).await?;
+                remote.write_u64(2 << 32).await?;
                 tokio::io::copy(&mut remote, &mut tokio::io::sink()).await
             });
             Box::pin(async { Ok(Box::new(local) as _) })
@@ -314,14 +316,20 @@ mod tests {
         let context = LinkContext::new(environment(Clock::system()), Duration::from_secs(60));
         let peers = Peers::new(
             context.into(),
-            Arc::new(Version1Links),
+            Arc::new(Version2Links),
             Spawner(TaskHost.start()),
             Box::new(|_| true),
         );
         let address = NodeAddress { socket: ([127, 0, 0, 1], 1).into(), is_encrypted: false };
+        // Version 2 would ignore the unknown field and acknowledge an empty update.
+        let system = weir_solver::gallery::poisson_2d(2, 0).unwrap();
+        let replacement = Query::Update(vec![SourcedUpdate::from_system(system, None)]);
         for (operation, error) in [
-            (Operation::Identify, Some(LinkError::VersionMismatch(1))),
-            (Operation::GetCapacity, None),
+            (
+                Operation::Query(SessionId::from_bits(1), replacement),
+                Some(LinkError::VersionMismatch(2)),
+            ),
+            (Operation::Identify, None),
         ] {
             let request =
                 Request { caller: Caller::anonymous(), hops: 1, at_least: None, operation };

@@ -170,8 +170,8 @@ async fn handle_updates(
         return handle_npz(&request, payload, &access, params).await;
     }
     if params.source.is_some() {
-        let detail = "the query parameters `source_node`, `sequence` and `update_id` apply only to NumPy \
-             archives; with JSON, set them in the update itself";
+        let detail = "the query parameters `source_node`, `sequence` and `update_id` apply only \
+                      to NumPy archives; with JSON, set them in the update itself";
         return Err(Problem::new(ProblemKind::InvalidQuery, detail).into());
     }
     if kind == BodyKind::Ndjson {

@@ -26,7 +26,8 @@ pub fn diagonal(x: &[f64]) -> Value {
     let values = Vec::from_iter((1..=n).map(|value| value as f64));
     let vector = Vec::from_iter(values.iter().zip(x).map(|(a, x)| a * x));
     let data = json!({
-        "row_pointers": Vec::from_iter(0..=n), "col_indices": Vec::from_iter(0..n), "values": values,
+        "row_pointers": Vec::from_iter(0..=n), "col_indices": Vec::from_iter(0..n),
+        "values": values,
     });
     json!({"matrix": {"rows": n, "cols": n, "data": data}, "vector": vector})
 }
