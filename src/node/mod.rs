@@ -856,7 +856,6 @@ fn session_factory(
         dependencies;
     let opened = std::cell::Cell::new(0usize);
     move |seed| {
-        let order = seed.solver.order();
         let name = seed.stream.name.unwrap_or_else(|| seed.session.into());
         let (tenant, epochs) = (seed.tenant.clone(), seed.epochs());
         let SessionThread { executor, inline, detector } = &threads[opened.get() % threads.len()];
@@ -912,11 +911,11 @@ fn session_factory(
             updates: address.clone().recipient(),
             entries: address.clone().recipient(),
             probes: address.clone().recipient(),
-            matrix: address.clone().recipient(),
+            system: address.clone().recipient(),
             certificate: address.clone().recipient(),
             residuals: detector.clone().recipient(),
             clear_residuals: detector.clone().recipient(),
-            unknowns: order,
+
             feeds: progress,
             evict: address.clone().recipient(),
             stop: address.recipient(),

@@ -12,7 +12,7 @@ use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 
 /// The known fields of a solve request, including those that are accepted but ignored.
-pub(super) const FIELDS: [&str; 9] = [
+pub(super) const FIELDS: [&str; 10] = [
     "type",
     "session_id",
     "persistent",
@@ -21,6 +21,7 @@ pub(super) const FIELDS: [&str; 9] = [
     "method",
     "options",
     "initial_guess",
+    "system_version",
     "flow_nexus",
 ];
 
@@ -188,6 +189,8 @@ impl Fields {
             }
             "initial_guess" if reader.null()? => {}
             "initial_guess" => self.initial_guess = reader.numbers()?,
+            "system_version" if reader.null()? => {}
+            "system_version" => _ = reader.integer(0..=u64::MAX)?,
             "session_id" | "persistent" | "method" | "feeds" | "cost_aggregation" => {
                 self.options.read(reader, name)?
             }

@@ -34,6 +34,7 @@ impl LatestState {
                 self.update.take_if(|it| it.update().is_some_and(|it| it.live.is_some()));
                 (self.x, self.solution) = (Some(Arc::clone(&solution.x)), Some(Arc::clone(frame)));
             }
+            FrameBody::SystemReplaced(_) => *self = Self::default(),
             FrameBody::ConvergenceSignal(_) => self.signal = Some(Arc::clone(frame)),
             FrameBody::VerificationResult(_) => self.verification = Some(Arc::clone(frame)),
             _ => {}

@@ -119,7 +119,7 @@ impl OutboundQueue {
 
     /// Appends a frame to `held`, and returns the number of frames replaced by conflation.
     fn hold(&mut self, frame: Arc<Frame>) -> u64 {
-        if matches!(frame.body, FrameBody::Solution(_)) {
+        if matches!(frame.body, FrameBody::Solution(_) | FrameBody::SystemReplaced(_)) {
             // Earlier changes of `x` must not be applied after this frame.
             self.held.push(frame);
             self.flush_held();

@@ -250,6 +250,10 @@ fn select(batch: &[Arc<PublishedFrames>], follow: &Follow) -> Vec<Arc<PublishedF
 }
 
 fn retain_frame(retained: &mut Vec<Arc<Frame>>, frame: Arc<Frame>) {
+    let is_replacement = |frame: &Frame| matches!(frame.body, FrameBody::SystemReplaced(_));
+    if is_replacement(&frame) {
+        retained.retain(|earlier| !is_replacement(earlier));
+    }
     if retained.len() >= MAX_RETAINED_FRAMES {
         let oldest = retained.iter().position(|frame| is_transient(&frame.body));
         retained.remove(oldest.unwrap_or(0));
@@ -277,6 +281,7 @@ fn is_retained(body: &FrameBody) -> bool {
         | FrameBody::Prepared(_)
         | FrameBody::MethodChanged(_)
         | FrameBody::Correction(_)
+        | FrameBody::SystemReplaced(_)
         | FrameBody::Restored(_)
         | FrameBody::Durability(_)
         | FrameBody::Error { .. }

@@ -224,9 +224,8 @@ async fn resumed_stream_has_x_only_with_include_solution() {
     let node = launch_node(0);
     let stream = StreamOptions { live: true, ..StreamOptions::default() };
     let session = open(&node, stream).await;
-    let last = wait_for_status(&node, session, |state, _| state == SessionState::Live).await;
     for include_solution in [false, true] {
-        let mut client = ResumingClient { next: last, ..ResumingClient::new() };
+        let mut client = ResumingClient::new();
         client.subscribe(&node, session, include_solution).await;
         while !client.kinds.contains(&"convergence_signal") {
             client.read().await;

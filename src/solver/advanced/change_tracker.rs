@@ -42,6 +42,14 @@ impl ChangeTracker {
         Self { previous, order, limit, is_in_sync: false }
     }
 
+    /// Changes the length of `x`. The next complete result has every entry.
+    pub fn resize(&mut self, order: usize) {
+        (self.order, self.is_in_sync) = (order, false);
+        if !self.previous.is_empty() {
+            self.previous.resize(order, 0.0);
+        }
+    }
+
     pub fn memory_bytes(&self) -> u64 {
         8 * self.previous.len() as u64
     }

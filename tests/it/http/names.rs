@@ -244,7 +244,7 @@ fn persistent_session_outlives_all_limits_and_restarts_until_it_is_deleted() {
     server.kill();
 
     // A server without room for the session still knows its name.
-    let mut server = Process::start(&[&flags[..], &["--max-memory", "1"]].concat());
+    let mut server = Process::start(&[&flags[..], &["--max-memory", "1KiB"]].concat());
     assert_eq!(list_names(server.address, 10), ["grid"]);
     assert_eq!(create(server.address, "grid", 9, persistent()).status, 409);
     server.kill();
