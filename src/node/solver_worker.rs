@@ -172,6 +172,9 @@ impl Handler<RunQuantum> for SolverWorker {
         let queue = self.queue_length.clone();
         let budget = QuantumBudget { fair_share: budget, queue, edits: pending_edits, lane };
         let mut stopwatch = self.environment.stopwatch();
+        if let Some(injector) = &self.environment.fault_injector {
+            solve.set_observer(session, injector.clone());
+        }
         for fault in self.environment.memory_faults(session) {
             solve.solver_mut().inject_fault(fault);
         }

@@ -19,6 +19,7 @@ pub enum Invariant {
     SessionsHaveOneOwner,
     ClockSkewIsSafe,
     FramesAreNumbered,
+    SubscribersAreExact,
     MemoryIsBounded,
     NoLeaks,
     RequestsAreAnswered,
@@ -34,7 +35,7 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::UpdatesApplyOnce,
         Self::QuorumsAreValid,
@@ -47,6 +48,7 @@ impl Invariant {
         Self::SessionsHaveOneOwner,
         Self::ClockSkewIsSafe,
         Self::FramesAreNumbered,
+        Self::SubscribersAreExact,
         Self::MemoryIsBounded,
         Self::NoLeaks,
         Self::RequestsAreAnswered,
@@ -77,6 +79,7 @@ impl Invariant {
             Self::SessionsHaveOneOwner => "sessions-have-one-owner",
             Self::ClockSkewIsSafe => "clock-skew-is-safe",
             Self::FramesAreNumbered => "frames-are-numbered",
+            Self::SubscribersAreExact => "subscribers-are-exact",
             Self::MemoryIsBounded => "memory-is-bounded",
             Self::NoLeaks => "no-leaks",
             Self::RequestsAreAnswered => "requests-are-answered",
@@ -138,6 +141,10 @@ impl Invariant {
             Self::FramesAreNumbered => {
                 "A subscriber receives every frame once and in order, or is told which frame \
                  replaces it."
+            }
+            Self::SubscribersAreExact => {
+                "Whenever a frame says that x is settled, a subscriber that has applied its frames \
+                 has the solver's values for the entries that it follows."
             }
             Self::MemoryIsBounded => "A node's memory usage stays within its limits.",
             Self::NoLeaks => {

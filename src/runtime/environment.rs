@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::task::JoinError;
 use weir_solver::advanced::MemoryFault;
 
-use crate::ids::{NodeId, SessionId};
+use crate::ids::{NodeId, SessionId, SystemVersion};
 use crate::runtime::clock::Clock;
 use crate::runtime::entropy::Entropy;
 use crate::runtime::keyring::Keyring;
@@ -37,6 +37,10 @@ pub trait FaultInjector: fmt::Debug + Send + Sync {
     /// Returns the deliberate bug, if any, that this simulation enables to test that the invariant
     /// checker detects it.
     fn seeded_bug(&self) -> Option<SeededBug>;
+
+    /// Receives the `x` of each state that a live session publishes, as the oracle for the
+    /// subscribers' copies.
+    fn observe_state(&self, session: SessionId, version: SystemVersion, x: &[f64]);
 }
 
 /// A node's clock, randomness, event recorder, network and keys, which are real in the server and

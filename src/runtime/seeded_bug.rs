@@ -75,10 +75,12 @@ pub enum SeededBug {
     MergesAdditions,
     /// A failed vote is reported with the agreement of the previous one.
     RepeatsAgreement,
+    /// A subscriber that cannot replay its missed frames gets no snapshot of `x`.
+    OmitsSnapshot,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 29] = [
         Self::AcknowledgesTooEarly,
         Self::SkipsDeduplication,
         Self::ResumesOneTooLate,
@@ -107,5 +109,6 @@ impl SeededBug {
         Self::SkipsLedger,
         Self::MergesAdditions,
         Self::RepeatsAgreement,
+        Self::OmitsSnapshot,
     ];
 }

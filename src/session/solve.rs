@@ -11,6 +11,7 @@ mod replacement;
 mod report;
 mod updates;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use weir_solver::advanced::{
@@ -19,13 +20,14 @@ use weir_solver::advanced::{
 };
 use weir_solver::{Accuracy, CancelToken, Error, Options, Solver};
 
-use crate::ids::SystemVersion;
+use crate::ids::{SessionId, SystemVersion};
 use crate::policy::idempotency::IdempotencyTable;
 use crate::policy::publish_interval::{SincePublished, UpdateEvery};
 use crate::policy::reports::Reports;
 use crate::policy::scheduling::{self, Lane, QuantumBudget};
 use crate::protocol::frame::SystemReplaced;
 use crate::protocol::record::Checkpoint;
+use crate::runtime::environment::FaultInjector;
 use crate::runtime::stopwatch::Stopwatch;
 
 pub use quantum::{
@@ -65,6 +67,8 @@ pub struct Solve {
     /// Whether the session has ended and its solver is retained only to serve queries, taking no
     /// more steps.
     is_retired: bool,
+    /// In a simulation, the recipient of each published `x`.
+    observer: Option<(SessionId, Arc<dyn FaultInjector>)>,
 }
 
 /// Whether a solver's next step is a setup, such as a factorization, or an iteration.
@@ -112,6 +116,7 @@ impl Solve {
             setup_job: None,
             error: None,
             is_retired: false,
+            observer: None,
         }
     }
 

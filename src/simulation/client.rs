@@ -3,9 +3,11 @@
 
 mod checks;
 
+use std::pin::pin;
 use std::rc::Rc;
 
-use futures_util::future::{Either, join, select};
+use futures_util::FutureExt;
+use futures_util::future::{Either, join, join_all, select};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use weir_solver::advanced::LinearSystem;
@@ -25,12 +27,14 @@ use crate::simulation::certificate_client::CertificateClient;
 use crate::simulation::checker::{ReferenceModel, SequenceChecker};
 use crate::simulation::cost_sender::CostSender;
 use crate::simulation::findings::{CheckFailure, SharedFindings};
+use crate::simulation::follower::{Follower, check_copy};
 use crate::simulation::frame_format::describe;
 use crate::simulation::machine::Process;
 use crate::simulation::pool::MachinePool;
 use crate::simulation::report::{Operation, Participant};
 use crate::simulation::scenario::LinkPlan;
 use crate::simulation::session_plan::{ClientPlan, SessionPlan};
+use crate::simulation::subscriber_copy::{Selection, SubscriberCopy};
 use crate::simulation::trace::Trace;
 use crate::simulation::unkeyed::UnkeyedUpdates;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
@@ -63,6 +67,8 @@ pub struct Client {
     /// The socket of the simulated client's latest subscription, which shows whether the node has
     /// aborted the connection.
     pub socket: ClientSocket,
+    /// The client's copy of `x` for its current session.
+    pub copy: SubscriberCopy,
 }
 
 /// How a simulated client's attempt to open a session and read its stream ended: it finished as
@@ -104,6 +110,7 @@ impl Client {
         );
         let order = solver.order();
         (self.socket, self.is_deleting) = (ClientSocket::default(), false);
+        self.copy = SubscriberCopy::new(Selection::All);
         let request = process.node.open(NewSession {
             solver,
             stream,
@@ -135,9 +142,36 @@ impl Client {
                     .plan_memory_faults(session, &self.plan.memory_faults);
                 let frames = frames.expect("the open request included a subscriber");
                 self.check_memory(&process).await;
-                self.run_session(process, session, frames, model, order).await
+                let followers = self.followers(session);
+                let running = self.run_session(process, session, frames, model, order);
+                match select(pin!(running), pin!(followers)).await {
+                    Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome,
+                }
             }
         }
+    }
+
+    /// Returns a future that runs the session's further subscribers, and never resolves.
+    fn followers(&mut self, session: SessionId) -> impl Future<Output = ClientOutcome> + use<> {
+        let selections = [Selection::All, Selection::Listed].into_iter().cycle();
+        let followers =
+            (0..self.plan.client.followers).zip(selections).map(|(index, selection)| {
+                let follower = Follower {
+                    label: format!("{}/follower-{index}", self.label),
+                    session,
+                    selection,
+                    rng: ChaCha8Rng::from_rng(&mut self.rng),
+                    clock: self.clock.clone(),
+                    trace: self.trace.clone(),
+                    machines: self
+                        .machines
+                        .starting_at(0)
+                        .load_balanced(ChaCha8Rng::from_rng(&mut self.rng)),
+                    findings: Rc::clone(&self.findings),
+                };
+                follower.run()
+            });
+        join_all(followers).then(|_| std::future::pending())
     }
 
     async fn run_session(
@@ -385,6 +419,7 @@ impl Client {
                 self.trace.log_frame(self.clock.now(), &self.label, frame);
                 self.check_frame(frame, checker, model);
                 self.check_no_false_alarm(frame);
+                check_copy(&mut self.copy, frame, &self.machines, &self.findings, &self.label);
             }
             let end = batch.frames().find_map(|frame| match &frame.body {
                 FrameBody::End(end) => Some(end.reason),

@@ -1,17 +1,19 @@
 //! Injects faults inside a simulated node: memory corruption, worker panics, slowdowns and full
 //! queues.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use weir_solver::advanced::MemoryFault;
 
-use crate::ids::SessionId;
+use crate::ids::{SessionId, SystemVersion};
 use crate::runtime::environment::FaultInjector;
 use crate::runtime::moment::Moment;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::simulation::session_plan::MemoryFaultPlan;
+use crate::simulation::subscriber_copy::{Selection, StateDigest};
 use crate::simulation::trace::Trace;
 
 /// Factor by which work takes longer on a slow node.
@@ -24,6 +26,8 @@ pub struct PlannedInjector {
     trace: Trace,
     bug: Option<SeededBug>,
     pending: Mutex<Pending>,
+    /// The digests of each `x` that the node's live sessions have published, with their versions.
+    states: Mutex<BTreeSet<(SessionId, StateDigest, SystemVersion)>>,
 }
 
 #[derive(Debug, Default)]
@@ -39,7 +43,7 @@ struct Pending {
 
 impl PlannedInjector {
     pub fn new(trace: Trace, bug: Option<SeededBug>) -> Self {
-        Self { trace, bug, pending: Mutex::default() }
+        Self { trace, bug, pending: Mutex::default(), states: Mutex::default() }
     }
 
     /// Schedules corruptions of values of `x`, `A` or `b` in a simulated session's memory, each at
@@ -66,6 +70,18 @@ impl PlannedInjector {
     pub fn fill_queues_for(&self, now: Moment, duration: Duration) {
         let pending = &mut *self.pending();
         pending.queues_full_until = pending.queues_full_until.max(now.after(duration));
+    }
+
+    /// Returns whether `session` had a state with this digest at one of `versions`.
+    pub fn has_published(
+        &self,
+        session: SessionId,
+        digest: StateDigest,
+        versions: &RangeInclusive<SystemVersion>,
+    ) -> bool {
+        let states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        let keys = (session, digest, *versions.start())..=(session, digest, *versions.end());
+        !versions.is_empty() && states.range(keys).next().is_some()
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
@@ -109,5 +125,11 @@ impl FaultInjector for PlannedInjector {
 
     fn seeded_bug(&self) -> Option<SeededBug> {
         self.bug
+    }
+
+    fn observe_state(&self, session: SessionId, version: SystemVersion, x: &[f64]) {
+        let digests = [Selection::All, Selection::Listed].map(|selection| selection.digest(x));
+        let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        states.extend(digests.map(|digest| (session, digest, version)));
     }
 }

@@ -302,6 +302,10 @@ impl Machine {
         self.0.injector.plan_memory_faults(session, faults);
     }
 
+    pub fn injector(&self) -> &PlannedInjector {
+        &self.0.injector
+    }
+
     /// Returns the time since a session's memory was first corrupted.
     pub fn corrupted_for(&self, session: SessionId) -> Option<Duration> {
         self.0.injector.corrupted_at(session).map(|since| self.clock().now().since(since))

@@ -11,6 +11,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::ids::{NodeId, SessionId};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
+use crate::simulation::injector::PlannedInjector;
 use crate::simulation::machine::{Machine, Process};
 
 /// Delay before polling again when no machine has a running process.
@@ -122,6 +123,11 @@ impl MachinePool {
     /// Returns the time since a session's memory was first corrupted.
     pub fn corrupted_for(&self, session: SessionId) -> Option<Duration> {
         self.machines.iter().find_map(|machine| machine.corrupted_for(session))
+    }
+
+    /// Returns the injectors of all machines, which know the states that they have published.
+    pub fn injectors(&self) -> impl Iterator<Item = &PlannedInjector> {
+        self.machines.iter().map(Machine::injector)
     }
 
     /// Returns whether injected faults may have destroyed durable updates of a session.

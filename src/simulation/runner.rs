@@ -42,6 +42,7 @@ use crate::simulation::scenario::Scenario;
 use crate::simulation::scenario_error::ScenarioError;
 use crate::simulation::session_plan::SessionPlan;
 use crate::simulation::store::Store;
+use crate::simulation::subscriber_copy::{Selection, SubscriberCopy};
 use crate::simulation::system_plan::SystemError;
 use crate::simulation::trace::{Trace, TraceEntry, TraceLog};
 use crate::simulation::validators::SimulatedValidators;
@@ -292,6 +293,7 @@ impl Simulation {
                 was_warned: false,
                 is_deleting: false,
                 socket: Default::default(),
+                copy: SubscriberCopy::new(Selection::All),
                 plan: template.plan.clone(),
                 prepare: Box::new(move || {
                     template.prepare().expect("`build_templates` has already prepared this session")

@@ -202,6 +202,9 @@ pub struct ClientPlan {
     /// Whether each request after the open request goes to a random node, as behind a load
     /// balancer. For updates, `sender_node` takes precedence.
     pub load_balanced: bool,
+    /// Number of further subscribers, which join late, read slowly and reconnect at random. Every
+    /// second one follows a few entries of `x` instead of all.
+    pub followers: u8,
 }
 
 /// How long a session waits for its client to reconnect.

@@ -161,7 +161,8 @@ impl Publisher {
     fn backlog(&self, since: FrameSequence, follow: &Follow) -> Vec<Arc<Frame>> {
         let mut backlog = self.retained.clone();
         backlog.retain(|frame| frame.sequence >= since);
-        backlog.extend(self.latest.frames(since, follow.includes_solution()));
+        let omits_snapshot = self.environment.has_seeded_bug(SeededBug::OmitsSnapshot);
+        backlog.extend(self.latest.frames(since, follow.includes_solution() && !omits_snapshot));
         // The sort is stable, so a snapshot follows the frame whose number it repeats.
         backlog.sort_by_key(|frame| frame.sequence);
         backlog

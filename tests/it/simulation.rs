@@ -34,6 +34,7 @@ const ADVERSARIAL_UPDATES: &str = include_str!("../../scenarios/adversarial_upda
 const SWARM_OWNERS: &str = include_str!("../../scenarios/swarm_owners.yaml");
 const BYZANTINE: &str = include_str!("../../scenarios/byzantine.yaml");
 const SWARM_DAY: &str = include_str!("../../scenarios/swarm_day.yaml");
+const SUBSCRIBERS: &str = include_str!("../../scenarios/subscribers.yaml");
 const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
 const CRASH: &str = include_str!("../../scenarios/crash.yaml");
 const MIXED_FAULTS: &str = include_str!("../../scenarios/mixed_faults.yaml");

@@ -1,14 +1,16 @@
 //! The reports that a solve produces for subscribers: its states, with their measured residuals,
 //! and its setups.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use weir_solver::advanced::{Preparation, Progress, Selection, SolverExt, Work};
 
 use super::Solve;
 use super::report::{LastPublished, LiveReport, QuantumReport, Report, StateReport};
-use crate::ids::SystemVersion;
+use crate::ids::{SessionId, SystemVersion};
 use crate::policy::publish_interval::SincePublished;
+use crate::runtime::environment::FaultInjector;
 use crate::runtime::event::PublishedState;
 use crate::runtime::stopwatch::Stopwatch;
 
@@ -21,6 +23,19 @@ impl Solve {
     /// Records that subscribers have been sent all of `x`, so that only its changes follow.
     pub fn mark_published(&mut self, x: &[f64]) {
         self.changes.mark_published(x);
+        self.notify_observer();
+    }
+
+    /// Makes a simulation's `observer` receive each `x` that is published.
+    pub fn set_observer(&mut self, session: SessionId, observer: Arc<dyn FaultInjector>) {
+        self.observer = Some((session, observer));
+    }
+
+    fn notify_observer(&mut self) {
+        if let Some((session, observer)) = self.observer.as_ref().filter(|_| self.solver.is_live())
+        {
+            observer.observe_state(*session, self.system_version(), &self.solver.x());
+        }
     }
 
     pub(super) fn record_setup(
@@ -91,6 +106,7 @@ impl Solve {
             LiveReport { work_stats: solver.take_work_stats(), error_bound, is_settled, settlement }
         });
         let changes = solver.take_changes(&mut self.changes);
+        self.notify_observer();
         self.flops += work.flops;
         stopwatch.lap(work);
         let iterations = u32::try_from(self.since_publish.iterations).unwrap_or(u32::MAX).max(1);

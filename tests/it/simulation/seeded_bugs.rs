@@ -6,7 +6,7 @@ use weir::simulation::minimize::minimize;
 use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
 
-use super::{BYZANTINE, MEMORY_CORRUPTION, MIXED_FAULTS, SWARM_DAY, SWARM_OWNERS};
+use super::{BYZANTINE, MEMORY_CORRUPTION, MIXED_FAULTS, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS};
 
 const LOW_MEMORY: &str = include_str!("../../../scenarios/low_memory.yaml");
 const SLOW_READERS: &str = include_str!("../../../scenarios/slow_readers.yaml");
@@ -58,6 +58,7 @@ seeded_bugs! {
     quorum_off_by_one: QuorumOffByOne breaks QuorumsAreValid in BYZANTINE at 1;
     merges_additions: MergesAdditions breaks ReplicasAreEqual in BYZANTINE at 1;
     repeats_agreement: RepeatsAgreement breaks AgreementIsTrue in BYZANTINE at 1;
+    omits_snapshot: OmitsSnapshot breaks SubscribersAreExact in SUBSCRIBERS at 1;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for

@@ -12,7 +12,7 @@ use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::TraceEntry;
 
-use super::{SWARM_DAY, SWARM_OWNERS, run};
+use super::{SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS, run};
 use crate::sweep::sample_or_full;
 
 fn check_sweep(text: &str, seeds: u64) {
@@ -30,6 +30,7 @@ fn check_sweep(text: &str, seeds: u64) {
         Invariant::ClockSkewIsSafe,
         Invariant::MinoritiesAreSilent,
         Invariant::StreamsContinue,
+        Invariant::SubscribersAreExact,
         Invariant::RequestsTakeOneHop,
     ] {
         assert!(checked.contains(&invariant), "{invariant}");
@@ -44,6 +45,11 @@ fn cluster_invariants_hold_under_random_faults() {
 #[test]
 fn cluster_invariants_hold_for_requests_at_any_node() {
     check_sweep(SWARM_DAY, 48);
+}
+
+#[test]
+fn subscribers_are_exact_under_random_faults() {
+    check_sweep(SUBSCRIBERS, sample_or_full(40, 300));
 }
 
 #[test]

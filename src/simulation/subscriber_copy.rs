@@ -1,0 +1,102 @@
+//! A subscriber's copy of `x`, built only from its frames, and its comparison with the solver's `x`.
+
+use std::hash::{DefaultHasher, Hasher};
+use std::ops::RangeInclusive;
+
+use crate::ids::SystemVersion;
+use crate::policy::invariants::Invariant;
+use crate::protocol::follow::Follow;
+use crate::protocol::frame::{Frame, FrameBody};
+use crate::simulation::findings::CheckFailure;
+
+/// The indices that a subscriber follows with [`Selection::Listed`].
+const LISTED: [u32; 3] = [0, 2, 5];
+
+/// A hash of the length of `x` and of the bits of its selected entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StateDigest(u64);
+
+/// The entries of `x` that a simulated subscriber follows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Selection {
+    All,
+    Listed,
+}
+
+impl Selection {
+    pub fn follow(self) -> Follow {
+        match self {
+            Self::All => Follow::All,
+            Self::Listed => Follow::Entries(LISTED.into()),
+        }
+    }
+
+    pub fn digest(self, x: &[f64]) -> StateDigest {
+        let mut hasher = DefaultHasher::new();
+        hasher.write_usize(x.len());
+        let add = |value: &f64| hasher.write_u64(value.to_bits());
+        match self {
+            Self::All => x.iter().for_each(add),
+            Self::Listed => LISTED.iter().filter_map(|it| x.get(*it as usize)).for_each(add),
+        }
+        StateDigest(hasher.finish())
+    }
+}
+
+/// What a subscriber knows of `x`. Entries that it has not received are NaN.
+#[derive(Debug)]
+pub struct SubscriberCopy {
+    selection: Selection,
+    x: Vec<f64>,
+}
+
+impl SubscriberCopy {
+    pub fn new(selection: Selection) -> Self {
+        Self { selection, x: vec![] }
+    }
+
+    /// Applies `frame`. If it says that `x` is settled, returns the outcome of a comparison with the
+    /// solver: `has_published` returns whether that had a state with a digest at one of some versions.
+    pub fn apply(
+        &mut self,
+        frame: &Frame,
+        has_published: impl Fn(StateDigest, RangeInclusive<SystemVersion>) -> bool,
+    ) -> Option<Result<(), CheckFailure>> {
+        let failure = |problem: &str| {
+            let (kind, number) = (frame.body.type_name(), frame.sequence.0);
+            Err((Invariant::SubscribersAreExact, format!("at frame {number} ({kind}), {problem}")))
+        };
+        let earliest = match &frame.body {
+            FrameBody::SessionOpened(opened) => {
+                self.x.resize(opened.analysis.order, f64::NAN);
+                None
+            }
+            FrameBody::SystemReplaced(replaced) => {
+                self.x.resize(replaced.unknowns, f64::NAN);
+                None
+            }
+            FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
+                self.x = vec![f64::NAN; solution.unknowns as usize];
+                for (position, value) in solution.x.iter().enumerate() {
+                    let index =
+                        solution.indices.as_ref().map_or(position, |it| it[position] as usize);
+                    self.x[index] = *value;
+                }
+                None
+            }
+            FrameBody::IterationUpdate(update) => {
+                if update.x_partial.indices.iter().any(|index| *index as usize >= self.x.len()) {
+                    return Some(failure("an index is beyond the end of the subscriber's x"));
+                }
+                update.x_partial.apply_to(&mut self.x);
+                update.live.and_then(|live| live.settled).map(|_| frame.system_version)
+            }
+            FrameBody::ConvergenceSignal(signal) => signal.settled_version,
+            _ => None,
+        }?;
+        Some(match has_published(self.selection.digest(&self.x), earliest..=frame.system_version) {
+            true => Ok(()),
+            false => failure("the subscriber's x differs from the solver's"),
+        })
+    }
+}
