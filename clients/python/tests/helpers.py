@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import numpy as np
+import weir
 from scipy import sparse
 
 
@@ -42,6 +43,15 @@ class ChangingGrid:
         assert np.linalg.norm(self.b - self.A @ x) <= 1.01e-8 * np.linalg.norm(self.b)
 
 
+def assert_states_reach(states: Iterator[weir.State], system: weir.Live, indices: Any = slice(None)) -> weir.State:
+    """Read `states` up to the solution of the current version, which must equal that of `system` bit for bit."""
+    x = system.x
+    version = system.server.request_json("GET", f"sessions/{system.session_id}")["system_version"]
+    state = next(state for state in states if state.converged and state.version >= version)
+    np.testing.assert_array_equal(state.x, x[indices], strict=True)
+    return state
+
+
 def wait_until(condition: Callable[[], Any]) -> None:
     """Poll `condition` until it is true. Fail after 20 s."""
     deadline = time.monotonic() + 20
@@ -59,11 +69,17 @@ def get_json(url: str, target: str) -> Any:
         connection.close()
 
 
+def only_session(url: str) -> str:
+    """Return the ID of a server's only session. Unlike `Live.session_id`, this leaves a private system private."""
+    (session,) = get_json(url, "status")["sessions"]
+    return str(session["session_id"])
+
+
 def frames(url: str, session: str) -> Iterator[dict[str, Any]]:
     """Yield the frames of a session's stream, starting with its retained history."""
     connection = http.client.HTTPConnection(url.removeprefix("http://"))
     try:
-        connection.request("GET", f"/api/v1/sessions/{session}/stream?include_solution=false")
+        connection.request("GET", f"/api/v1/sessions/{session}/stream?follow=progress")
         response = connection.getresponse()
         while line := response.readline():
             yield json.loads(line)

@@ -131,7 +131,7 @@ def via_factorized(A: Any, b: np.ndarray) -> Result:
 
 def read(system: weir.Live) -> Result:
     """Read the solution of a live system. Fail if the session exceeds its work budget before it settles."""
-    session, first = f"sessions/{system.session_id}", None
+    session, first = f"sessions/{system._session.name}", None
     while True:
         status = json.loads(request(session))
         if status["settled"] or "unsolvable_reason" in status:

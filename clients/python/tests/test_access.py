@@ -88,7 +88,7 @@ def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: 
     weir.connect(auth_server.url, auth_server.key("analyst", "solve,change"))
     assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
     with weir.live(2 * np.eye(2), [2, 4]) as system:
-        dashboard = weir.connect(auth_server.url, auth_server.key("dashboard", "read")).attach(system.session_id)
+        dashboard = weir.connect(auth_server.url, auth_server.key("dashboard", "read")).open(system.session_id)
         assert dashboard.x.tolist() == [1, 2]
         with pytest.raises(weir.PermissionDenied) as raised:
             dashboard.add(0, 1)
@@ -96,15 +96,24 @@ def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: 
         with pytest.raises(weir.PermissionDenied) as raised:
             weir.solve(np.eye(2), [1, 1])
         assert raised.value.required_permission == "solve"
-        meter = weir.connect(auth_server.url, auth_server.key("meter-7", "change")).attach(system.session_id)
+        meter = weir.connect(auth_server.url, auth_server.key("meter-7", "change")).open(system.session_id)
         meter.set([0, 1], [4, 8])
         meter.add(1, 2)
         assert dashboard.x == pytest.approx([2, 5], rel=1e-7)
         with pytest.raises(weir.PermissionDenied) as raised:
             meter.x  # noqa: B018
         assert raised.value.required_permission == "read"
-        with pytest.raises(weir.PermissionDenied, match="explicit indices"):
-            meter.set(slice(None), 1)
+        for needs_size in (slice(None), -1):
+            with pytest.raises(weir.PermissionDenied):
+                meter.set(needs_size, 1)
+        meter.replace(np.eye(3), [1, 2, 3])
+        meter.add((2, 2), 1)
+        assert dashboard.x == pytest.approx([1, 2, 1.5], rel=1e-7)
+        with pytest.raises(weir.PermissionDenied):
+            meter.delete()
+        system.delete()
+        with pytest.raises(weir.SessionEnded):
+            meter.add(0, 1)
 
 
 class TokenProvider:
@@ -129,7 +138,9 @@ def test_live_systems_and_streams_survive_token_rotation(auth_server: AuthServer
     tokens = TokenProvider(auth_server)
     weir.connect(auth_server.url, tokens)
     with weir.live(2 * np.eye(2), [2, 4]) as system:
+        assert system.x[1] == 2
         system.add(0, 2)
+        assert system.x[1] == 2
         states = system.states()
         seen = [next(states)]
         for _ in range(2):

@@ -13,7 +13,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import weir
-from helpers import get_json, wait_until
+from helpers import ChangingGrid, assert_states_reach, get_json, wait_until
 from test_restarts import SharedServer
 from weir import aio
 
@@ -171,13 +171,56 @@ def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(crash: Callable[
         assert system.update(np.eye(3), [3, 2, 4]) == 0
 
 
-def test_entries_of_an_attached_system_include_a_lost_update(crash: Callable[[], None]) -> None:
+def test_entries_of_an_opened_system_include_a_lost_update(crash: Callable[[], None]) -> None:
     with weir.live(np.eye(2), [1, 1]) as opened:
         await_durable(opened)
-        system = opened.server.attach(opened.session_id)
+        system = opened.server.open(opened.session_id)
         system.set(0, 5)
         crash()
         assert system.entries(0).values == pytest.approx([5])
+
+
+def test_lost_replacement_is_replayed_before_later_updates(crash: Callable[[], None]) -> None:
+    with weir.live(np.eye(2), [1, 1], name="grid") as system:
+        await_durable(system)
+        states = system.states()
+        next(states)
+        system.add(0, 7)
+        b = np.array([2.0, 4.0, 6.0])
+        system.replace(2 * np.eye(3), b)
+        b[:] = 0
+        system.add((2, 2), 1)
+        crash()
+        system.add(2, 3)
+        assert system.server.open("grid").x == pytest.approx([1, 2, 3])
+        assert_states_reach(states, system)
+
+
+def test_loss_beyond_the_log_is_reported_once(crash: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weir._session.MAX_LOG_BYTES", 0)
+    with weir.live(np.eye(2), [1, 1], name="grid") as system:
+        await_durable(system)
+        # The first update after a pause can be written at once.
+        for _ in range(3):
+            system.add(0, 1)
+        crash()
+        with pytest.raises(weir.UpdateLost):
+            system.add(1, 1)
+        assert system.x[0] < 4 and system.x[1] == pytest.approx(1)
+
+
+def test_states_stay_exact_when_the_owner_dies(cluster: Cluster) -> None:
+    steps = ChangingGrid(seed=7)
+    with cluster.connect().live(steps.A, steps.b, name="grid") as system:
+        states = system.server.open("grid").states()
+        for number in range(6):
+            steps.step()
+            if number == 3:
+                cluster.servers[cluster.owner(system)].stop(signal.SIGKILL)
+                steps = ChangingGrid(seed=8, side=17)
+                system.replace(steps.A, steps.b)
+            system.update(steps.A, steps.b)
+            steps.assert_solved_by(assert_states_reach(states, system).x)
 
 
 def test_reads_skip_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> None:
@@ -185,9 +228,9 @@ def test_reads_skip_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> Non
     with weir.live(np.eye(2), [1, 1]) as system:
         owner, session = cluster.owner(system), system.session_id
         other = cluster.depose(owner, session)
-        weir.Server(other).attach(session).set(0, 5)
+        weir.Server(other).open(session).set(0, 5)
         # Round robin sends one of two consecutive requests to the deposed owner.
-        reader = system.server.attach(session)
+        reader = system.server.open(session)
         assert [reader.x[0], reader.x[0]] == pytest.approx([5, 5])
         system.set(0, 7)
         assert system.entries(0).values == pytest.approx([7])

@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 import numpy as np
 import pytest
 import weir
-from helpers import AcceptedEntries, ChangingGrid, get_json, wait_until
+from helpers import AcceptedEntries, ChangingGrid, get_json, only_session, wait_until
 from scipy import sparse
 from scipy.io import mmread
 from sweep import sample_or_full
@@ -224,36 +224,34 @@ def test_threads_can_update_one_system_concurrently() -> None:
         np.testing.assert_allclose(system.x[49], 100)
 
 
-def test_attached_system_sends_updates_and_reads_the_current_solution(server: weir.Server) -> None:
+def test_unnamed_system_can_be_opened_until_its_creator_closes_it(server: weir.Server) -> None:
     with weir.live(A, b) as creator:
-        attached = server.attach(creator.session_id)
-        assert len(attached) == 3 and attached.x.tolist() == creator.x.tolist()
-        attached.add(0, 0.5)
-        attached.set((0, 1), -1.0)
-        updated = A + [[0, -2, 0], [0, 0, 0], [0, 0, 0]]
-        np.testing.assert_allclose(attached.x, np.linalg.solve(updated, b + [0.5, 0, 0]), atol=1e-7)
-        creator.add(2, 1)
-        np.testing.assert_allclose(attached.x, np.linalg.solve(updated, b + [0.5, 0, 1]), atol=1e-7)
-        assert attached.error_bound < 1e-6 and attached.verify() and len(attached.entries([0])) == 1
-        with pytest.raises(weir.WeirError, match="set the entry"):
-            attached.add((0, 1), 1)
-        with pytest.raises(weir.WeirError, match="weir.live"):
-            attached.update(A, b)
-        with pytest.raises(IndexError):
-            attached.add(3, 1)
-        attached.close()
-        creator.add(2, 1)
-        np.testing.assert_allclose(creator.x, np.linalg.solve(updated, b + [0.5, 0, 2]), atol=1e-7)
-        closed_id = creator.session_id
-        attached = server.attach(closed_id)
+        session = creator.session_id
+        with server.open(session) as opened:
+            assert len(opened) == 3 and opened.x.tolist() == creator.x.tolist()
+            opened.add(0, 0.5)
+        np.testing.assert_allclose(creator.x, np.linalg.solve(A, b + [0.5, 0, 0]), atol=1e-7)
+        opened = server.open(session)
+        states = opened.states()
+        next(states)
+    with pytest.raises(weir.SessionEnded) as raised:
+        list(states)
+    assert raised.value.reason == "deleted"
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
-    with pytest.raises(weir.ServerError, match="no longer exists"):
-        attached.add(0, 1)
     weir.solve(A, b)
-    (solved,) = get_json(server.url, "status")["sessions"]
-    for session_id in (closed_id, "nonsense", solved["session_id"]):
-        with pytest.raises(weir.InvalidOption, match="cannot attach"):
-            server.attach(session_id)
+    for name in (session, "nonsense", only_session(server.url)):
+        with pytest.raises(weir.SessionNotFound):
+            server.open(name)
+
+
+def test_replaced_private_system_is_reopened_after_a_loss(server: weir.Server) -> None:
+    with weir.live(np.eye(2), [1, 1]) as system:
+        system.replace(sparse.csc_array(A), b)
+        with pytest.raises(weir.InvalidSystem):
+            system.replace(np.eye(4), np.full(4, 1e31))
+        server.request("DELETE", f"sessions/{only_session(server.url)}").read()
+        system.add(-1, 1)
+        np.testing.assert_allclose(system.x, np.linalg.solve(A, b + [0, 0, 1]), atol=1e-7)
 
 
 def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x() -> None:
@@ -294,42 +292,15 @@ def test_rounding_threshold_depends_only_on_additions_to_the_same_entry() -> Non
         np.testing.assert_allclose(system.x, [1, 1000, 0.5], rtol=1e-6)
 
 
-def test_updates_by_other_clients_are_never_silently_overwritten_or_missed(server: weir.Server) -> None:
-    with weir.live(A, b) as creator:
-        attached = server.attach(creator.session_id)
-        creator.update(A, 2 * b)
-        attached.set((0, 0), 10.0)
-        with pytest.raises(weir.UpdateConflict, match=r"system.set\("):
-            creator.add((0, 0), 1.0)
-        creator.add((1, 1), 1.0)
-        creator.add(0, 1.0)
-        creator.set((2, 2), 5.0)
-        updated = np.array([[10.0, 1.0, 0.0], [1.0, 4.0, 0.0], [0.0, 1.0, 5.0]])
-        for system in (creator, attached):
-            np.testing.assert_allclose(system.x, np.linalg.solve(updated, 2 * b + [1, 0, 0]), atol=1e-7)
-        with pytest.raises(weir.UpdateConflict, match="weir.live"):
-            creator.update(A, b)
-        assert creator.x is creator.x
-        # After foreign updates, a deleted session cannot be reopened from the local copy.
-        server.request("DELETE", f"sessions/{creator.session_id}").read()
-        with pytest.raises(weir.UpdateConflict):
-            creator.add(0, 1.0)
-
-
 @pytest.mark.parametrize("changed", [0, 1])
-def test_update_detects_an_earlier_update_by_another_client(server: weir.Server, changed: int) -> None:
+def test_private_system_notices_another_client_and_is_no_longer_reopened(server: weir.Server, changed: int) -> None:
     with weir.live(A, b) as creator:
-        creator.add(1, 1.0)
-        creator.add(1, -1.0)
-        assert creator.update(A, b) == 0
-        server.attach(creator.session_id).set(0, 50.0)
-        with pytest.raises(weir.UpdateConflict):
-            creator.update(A, b + [0, 0, changed])
-
-
-def test_states_of_an_attached_system_end_when_its_creator_closes_it(server: weir.Server) -> None:
-    creator = weir.live(A, b)
-    states = server.attach(creator.session_id).states()
-    assert next(states).residual_norm >= 0
-    creator.close()
-    assert all(isinstance(state, weir.State) for state in states)
+        opened = server.open(only_session(server.url))
+        opened.set((0, 2), 50.0)
+        assert creator.update(A, b + [0, 0, changed]) == 1 + changed
+        np.testing.assert_allclose(creator.x, np.linalg.solve(A, b + [0, 0, changed]), atol=1e-7)
+        opened.set(2, 9.0)
+        np.testing.assert_allclose(creator.x, np.linalg.solve(A, [1, 2, 9]), atol=1e-7)
+        opened.delete()
+        with pytest.raises(weir.SessionEnded):
+            creator.add(0, 1.0)

@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 import scipy.sparse
 import weir
-from helpers import ChangingGrid, frames, get_json, wait_until
+from helpers import ChangingGrid, frames, get_json, only_session, wait_until
 from sweep import sample_or_full
 from weir import _server
 from weir._binary import find_binary
@@ -146,23 +146,18 @@ def test_killed_private_server_is_restarted_transparently(server: _server.Privat
 
 
 @pytest.mark.parametrize("by_other_client", [False, True])
-def test_update_by_another_client_is_detected_after_a_restart(
-    shared_server: SharedServer, by_other_client: bool
-) -> None:
+def test_update_by_another_client_is_seen_after_a_restart(shared_server: SharedServer, by_other_client: bool) -> None:
     with weir.live(np.eye(3), [1, 1, 1]) as creator:
-        attached = creator.server.attach(creator.session_id)
+        opened = creator.server.open(only_session(shared_server.url))
         creator.add((0, 0), 1)
-        (attached if by_other_client else creator).set(0, 5)
+        (opened if by_other_client else creator).set(0, 5)
         wait_until(lambda: get_json(shared_server.url, "status")["sessions"][0]["durability"] == "durable")
         shared_server.stop()
         shared_server.start()
         creator.add((0, 0), 1)
         np.testing.assert_allclose(creator.x, [5 / 3, 1, 1])
-        if by_other_client:
-            with pytest.raises(weir.UpdateConflict):
-                creator.update(np.eye(3))
-        else:
-            assert creator.update(np.eye(3)) == 1
+        assert creator.update(np.eye(3), [1, 1, 1]) == 2
+        np.testing.assert_allclose(opened.x, [1, 1, 1])
 
 
 @pytest.fixture
@@ -188,7 +183,7 @@ def test_states_continue_through_a_relay_when_the_owner_dies(
     owner, relay = start_node(lease="10s"), start_node("--max-sessions", "0")
     weir.connect(relay.url)
     with weir.live(np.eye(2), [1, 1]) as system:
-        session, states = system.session_id, system.states()
+        session, states = only_session(relay.url), system.states()
         next(states)
         start_node()
         owner.process.send_signal(signal.SIGSTOP)

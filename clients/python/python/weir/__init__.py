@@ -5,8 +5,8 @@
 ``live``         Open a live system, whose solution is updated incrementally.
 ``spsolve``      Drop-in replacement for ``scipy.sparse.linalg.spsolve``.
 ``factorized``   Drop-in replacement for ``scipy.sparse.linalg.factorized``.
-``connect``      Use a shared server. ``Server.attach`` gives access to its existing live systems.
-``weir.aio``     ``solve`` and ``live`` for ``asyncio``.
+``connect``      Use a shared server. ``Server.open`` gives access to its named live systems.
+``weir.aio``     ``solve``, ``live`` and ``connect`` for ``asyncio``.
 ===============  ==================================================================================
 
 The computation runs in the ``weir`` server, which is installed with this package. By default, a private server starts
@@ -18,7 +18,7 @@ on first use and exits with the Python process. These environment variables chan
 """
 
 from weir._api import live, solve
-from weir._attached import Attached
+from weir._directory import SessionInfo
 from weir._errors import (
     AuthenticationError,
     Closed,
@@ -27,8 +27,11 @@ from weir._errors import (
     PermissionDenied,
     QuotaExceeded,
     ServerError,
+    SessionEnded,
+    SessionExists,
+    SessionNotFound,
     SolveError,
-    UpdateConflict,
+    UpdateLost,
     WeirError,
     WeirWarning,
 )
@@ -39,7 +42,6 @@ from weir._solve import Solution, Undetermined
 from weir._states import State
 
 __all__ = [
-    "Attached",
     "AuthenticationError",
     "Closed",
     "Entries",
@@ -50,11 +52,15 @@ __all__ = [
     "QuotaExceeded",
     "Server",
     "ServerError",
+    "SessionEnded",
+    "SessionExists",
+    "SessionInfo",
+    "SessionNotFound",
     "Solution",
     "SolveError",
     "State",
     "Undetermined",
-    "UpdateConflict",
+    "UpdateLost",
     "Verification",
     "WeirError",
     "WeirWarning",

@@ -6,16 +6,8 @@ from typing import Any, NoReturn
 
 from weir import _server
 from weir._arrays import as_compressed, as_vector
-from weir._live import Live, open_live
-from weir._solve import (
-    Method,
-    Preconditioner,
-    Solution,
-    as_finite_float,
-    build_options,
-    reject_unknown_options,
-    solve_once,
-)
+from weir._live import Live
+from weir._solve import Method, Preconditioner, Solution, build_options, reject_unknown_options, solve_once
 
 
 def solve(
@@ -102,6 +94,7 @@ def live(
     A: Any,
     b: Any,
     *,
+    name: str | None = None,
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
     tolerance: float = 1e-8,
@@ -120,6 +113,12 @@ def live(
         Initial matrix.
     b : array_like, shape (n,) or (n, 1)
         Initial right-hand side.
+    name : str, optional
+        Makes the system persistent: it stays on the server until :meth:`Live.delete` is called, and other clients can
+        :meth:`~Server.open` it. If the name exists and was created with the same arguments, that system is returned,
+        with all of its updates. A name has up to 64 letters, digits, ``_``, ``.`` and ``-``, and begins with a letter
+        or digit. It requires a server with a store; see :func:`connect`. By default the system is deleted when it is
+        closed.
     method, preconditioner, tolerance, max_iterations, restart, damping, max_memory : optional
         See :func:`weir.solve`.
     update_tolerance : float, optional
@@ -135,6 +134,8 @@ def live(
 
     Raises
     ------
+    SessionExists
+        If `name` was created with a different system or different options.
     InvalidSystem, InvalidOption, ServerError
         See :func:`weir.solve`.
 
@@ -155,7 +156,17 @@ def live(
     >>> (after - before).round(3)
     array([ 0.136, -0.045])
     """
-    reject_unknown_options(live, unknown_options)
-    options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
-    options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-    return open_live(_server.current(), A, b, options)
+    return _server.current().live(
+        A,
+        b,
+        name=name,
+        method=method,
+        preconditioner=preconditioner,
+        tolerance=tolerance,
+        update_tolerance=update_tolerance,
+        max_iterations=max_iterations,
+        restart=restart,
+        damping=damping,
+        max_memory=max_memory,
+        **unknown_options,
+    )

@@ -123,10 +123,16 @@ def as_indices(indices: Any, size: int, name: str) -> Array:
     return np.where(array < 0, array + size, array)
 
 
+def is_explicit(indices: Any, size: int) -> bool:
+    """Return whether `indices` consists of integers from 0 to ``size - 1``, whose meaning does not depend on `size`."""
+    array = np.asarray(indices)
+    return array.dtype.kind in "iu" and bool(((array >= 0) & (array < size)).all())
+
+
 class Matrix:
     """A mutable copy of `A` in canonical CSR or CSC format: sorted indices and no duplicates.
 
-    As in SciPy, entries that become 0 remain stored. Modifications are atomic with respect to Ctrl-C.
+    As in SciPy, entries that become 0 remain stored.
     """
 
     def __init__(self, A: Any) -> None:
@@ -139,26 +145,24 @@ class Matrix:
         """The underlying SciPy matrix. Callers must not modify it."""
         return self._array
 
-    def __getitem__(self, coords: tuple[Array, Array]) -> Vector:
+    def __getitem__(self, coords: tuple[Array, ...]) -> Vector:
         """Return the values at ``(rows, cols)``, with 0 for entries that are not stored."""
         return _values_at(self._array, *coords)
 
-    def set(self, rows: Array, cols: Array, values: Vector) -> Vector:
-        """Set distinct entries and return their previous values.
+    def set(self, coords: tuple[Array, ...], values: Vector) -> None:
+        """Set the distinct entries at ``(rows, cols)``.
 
         Takes O(k log r) for k entries in rows of length r, or O(nnz) if an entry has to be inserted.
         """
+        rows, cols = coords
         positions, is_stored = _find(self._array, rows, cols)
-        old = np.zeros(len(positions))
-        old[is_stored] = self._array.data[positions[is_stored]]
         if not is_stored.all():
             self._insert(rows[~is_stored], cols[~is_stored], positions[~is_stored])
             positions, _ = _find(self._array, rows, cols)
         self._array.data[positions] = values
-        return old
 
-    def replace_with(self, A: Any) -> tuple[Array, Array, Vector, Vector]:
-        """Replace the matrix with `A`. Return the rows, columns, old values and new values of the changed entries.
+    def replace_with(self, A: Any) -> tuple[tuple[Array, Array], Vector]:
+        """Replace the matrix with `A`. Return the coordinates and new values of the changed entries.
 
         Takes O(nnz), and is fastest if `A` has the same format and sparsity pattern as before.
         """
@@ -167,7 +171,7 @@ class Matrix:
             raise InvalidSystem(
                 f"an update cannot resize the matrix: expected shape {(self.size, self.size)}, found {new.shape}",
                 "invalid_system",
-                "to change the size, open a new system with weir.live",
+                "to change the size, call replace(A, b)",
             )
         current = self._array
         new = new.asformat(current.format)
@@ -178,7 +182,7 @@ class Matrix:
             positions = np.flatnonzero(new.data != current.data)
             major = np.searchsorted(current.indptr, positions, "right") - 1
             minor = current.indices[positions].astype(np.int64)
-            old, values = current.data[positions], new.data[positions]
+            values = new.data[positions]
             rows, cols = (major, minor) if current.format == "csr" else (minor, major)
             # Unchanged entries are already known to be finite.
             _check_finite(rows, cols, values)
@@ -186,10 +190,10 @@ class Matrix:
         else:
             different = (new != current).tocoo()
             rows, cols = different.row.astype(np.int64), different.col.astype(np.int64)
-            old, values = self[rows, cols], _values_at(new, rows, cols)
+            values = _values_at(new, rows, cols)
             _check_finite(rows, cols, values)
             self._array = new.copy()
-        return rows, cols, old, values
+        return (rows, cols), values
 
     def _insert(self, rows: Array, cols: Array, positions: Array) -> None:
         """Insert explicit zeros for entries that are not stored yet."""

@@ -21,7 +21,7 @@ from weir._errors import (
     ServerBusy,
     ServerError,
     SessionGone,
-    UpdateLost,
+    VersionLost,
     WeirError,
     error_from_response,
     warn,
@@ -254,7 +254,7 @@ class Client:
                 raise ServerError("the client has disconnected because Python is shutting down", "disconnected", hint)
             try:
                 return action()
-            except (ConnectionLost, ServerBusy, SessionGone, UpdateLost) as error:
+            except (ConnectionLost, ServerBusy, SessionGone, VersionLost) as error:
                 now = time.monotonic()
                 deadline = deadline or now + self._retry_timeout
                 wait = max(pause, getattr(error, "retry_after", 0.0))

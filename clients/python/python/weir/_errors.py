@@ -61,8 +61,31 @@ class Closed(WeirError, ValueError):
     """The live system has been closed."""
 
 
-class UpdateConflict(WeirError):
-    """Another client has updated the live system, so the local copy of `A` and `b` is out of date."""
+class SessionExists(WeirError):
+    """The name belongs to a session that was created with a different system or different options."""
+
+
+class SessionNotFound(WeirError, LookupError):
+    """The server has no live session with this name or ID."""
+
+
+class SessionEnded(WeirError):
+    """The session of a live system has ended, so it has no current solution and accepts no updates.
+
+    Its `reason` is the server's end reason, such as ``"deleted"``, ``"idle"`` or ``"expired"``. It is
+    ``"unknown_session"`` if the server no longer has a record of the session.
+    """
+
+
+class UpdateLost(ServerError):
+    """Acknowledged updates were lost in a restart or failover, and could not be replayed.
+
+    The system remains usable. The call that raised this error has not sent its own update.
+    """
+
+
+class RequestRejected(ServerError):
+    """The server rejected the request, and would also reject a retry."""
 
 
 class ServerBusy(ServerError):
@@ -103,12 +126,8 @@ class SessionGone(ServerError):
     """The session has ended, or is unknown to the server."""
 
 
-class UpdateLost(ServerError):
-    """An acknowledged update was lost in a restart or failover."""
-
-
-class AttachedSessionEnded(ServerError):
-    """The session of an attached system has ended, and this client cannot reopen it."""
+class VersionLost(ServerError):
+    """The version in `at_least` was lost in a restart or failover."""
 
 
 class WeirWarning(UserWarning):
@@ -164,16 +183,16 @@ def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
         (OPTION_REASONS, InvalidOption),
         (SOLVE_REASONS, SolveError),
         ({"unknown_session", "session_ended"}, SessionGone),
-        ({"update_lost"}, UpdateLost),
+        ({"update_lost"}, VersionLost),
         ({"version_not_reached"}, ServerBusy),
-        ({"stale_costs"}, UpdateConflict),
+        ({"session_exists"}, SessionExists),
         ({"authentication_required", "invalid_credentials"}, AuthenticationError),
         ({"insufficient_permissions"}, PermissionDenied),
         ({"quota_exceeded"}, QuotaExceeded),
     ]
-    error_class = next((error_class for reasons, error_class in classes if reason in reasons), ServerError)
+    error_class = next((error_class for reasons, error_class in classes if reason in reasons), RequestRejected)
     never_fits = reason == "insufficient_memory" and "retry_after_s" not in problem
-    if error_class is ServerError and problem.get("status") in (429, 503) and not never_fits:
+    if error_class is RequestRejected and problem.get("status") in (429, 503) and not never_fits:
         error_class = ServerBusy
     if error_class is AuthenticationError and "title" in problem:
         detail = f"{problem['title']}: {detail}"
@@ -183,6 +202,24 @@ def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
     if isinstance(error, ServerBusy | QuotaExceeded):
         error.retry_after = float(problem.get("retry_after_s", error.retry_after))
     return error
+
+
+END_CAUSES = {
+    "unknown_session": "it was deleted, or the server has lost or purged it",
+    "session_ended": "the reason is in its status, which needs the read permission",
+    "deleted": "it was deleted",
+    "idle": "it reached the server's idle timeout",
+    "expired": "it reached the server's maximum session duration",
+    "time_budget": "it used up its time budget",
+    "subscriber_disconnected": "the stream that created it was closed",
+}
+
+
+def ended_error(name: str, reason: str) -> SessionEnded:
+    """Return the exception for a live session that has ended."""
+    cause = END_CAUSES.get(reason, f"it failed with the reason {reason}")
+    hint = "create it again; a session from server.live(A, b, name=...) stays until it is deleted"
+    return SessionEnded(f"session {name!r} has ended: {cause}", reason, hint)
 
 
 def warn(message: str) -> None:

@@ -269,12 +269,15 @@ class Response:
 
     def lines(self) -> Iterator[bytes]:
         """Yield the lines of a streamed body as they arrive, without line terminators."""
-        rest = b""
+        pieces: list[bytes | bytearray] = []
         for chunk in self._chunks() if self._is_chunked else iter([self.read()]):
-            *complete, rest = (rest + chunk).split(b"\n")
-            yield from complete
-        if rest:
-            yield rest
+            *complete, rest = chunk.split(b"\n")
+            for piece in complete:
+                yield b"".join([*pieces, piece])
+                pieces = []
+            pieces.append(rest)
+        if any(pieces):
+            yield b"".join(pieces)
 
     def _chunks(self) -> Iterator[bytes | bytearray]:
         while chunk := self._connection.closing_on_error(self._read_chunk):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import weakref
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from functools import partial
@@ -13,18 +12,17 @@ from typing import Any, Protocol, cast
 
 import numpy as np
 from weir import _notebook
-from weir._arrays import Array, Vector, as_floats, as_indices
-from weir._client import Client
-from weir._errors import AttachedSessionEnded, Closed, InvalidSystem, SessionGone, SolveError, error_from_problem, warn
-from weir._local_copy import Coords, LocalCopy
-from weir._session import Session
+from weir._arrays import Array, Vector, as_compressed, as_floats, as_indices, as_vector, is_explicit
+from weir._errors import Closed, InvalidSystem, SessionEnded, SolveError, error_from_problem, warn
+from weir._session import Session, raise_if_ended
 from weir._solve import Undetermined, parse_undetermined, solution_warnings
 from weir._states import State, Subscription, latest_problem
-from weir._updates import Update
 
 WAIT_MS = 25_000
 """Duration of one long poll. Proxies close connections that have been idle for a minute."""
 MAX_ENTRIES_PER_REQUEST = 1_000
+STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", "weir-iteration", "weir-residual-norm")
+"""Two responses that agree in these headers have the same `x`."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -88,24 +86,12 @@ class Verification:
         return self.verified
 
 
-class System(Protocol):
-    """The client-side copy of a system. Each modification returns the updates that apply it on the server."""
-
-    @property
-    def size(self) -> int: ...
-
-    def add(self, coords: Coords, values: Vector) -> list[Update]: ...
-
-    def set(self, coords: Coords, values: Vector) -> list[Update]: ...
-
-    def replace_with(self, A: Any, b: Any) -> list[Update]: ...
-
-
 @dataclass(frozen=True)
 class _Snapshot:
-    """A cached solution, valid until the session's `update_count` changes."""
+    """A cached solution, with the session's `update_count` and the `STATE_HEADERS` when it was fetched."""
 
     update_count: int
+    headers: list[str | None]
     x: Vector
     residual_norm: float
     error_bound: float
@@ -120,19 +106,28 @@ class ServerInterface(Protocol):
     @property
     def url(self) -> str: ...
 
-    def attach(self, session: str) -> Live: ...
+    def open(self, name: str) -> Live: ...
 
 
 class Live:
-    """A linear system whose solution is updated incrementally, as returned by :func:`live`.
+    """A linear system whose solution is updated incrementally, as returned by :func:`live` and :meth:`Server.open`.
 
     Notes
     -----
-    Instances are thread-safe. A forked process gets an independent system with the values at the time of the fork.
+    A system is *shared* if it has a name or comes from :meth:`Server.open`. Every read then queries the server, and
+    includes the updates of all clients. Consecutive reads can therefore describe different versions; :meth:`states` and
+    :meth:`entries` return values together with their bounds. If the session has ended, every read and update raises
+    :class:`SessionEnded`.
+
+    An unnamed system is *private*: its solution is cached until its next update, and if its session is lost or times
+    out, it continues in a new one. It becomes shared when its :attr:`session_id` is read, or when it notices an update
+    by another client.
+
+    Instances are thread-safe. A forked process becomes another client of a shared system, and gets an independent copy
+    of a private one.
     """
 
-    def __init__(self, system: System, session: Session) -> None:
-        self._system = system
+    def __init__(self, session: Session) -> None:
         self._session = session
         self._latest: _Snapshot | None = None
 
@@ -145,11 +140,18 @@ class Live:
         self.close()
 
     def __len__(self) -> int:
-        return self._system.size
+        if self._needs_server() and not self._session.is_closed:
+            self._session.synchronize()
+        return self._session.size
+
+    def __bool__(self) -> bool:
+        return True  # The default would call `__len__`, which can query the server.
 
     def __repr__(self) -> str:
-        closed = ", closed" if self._session.is_closed else ""
-        return f"<weir.Live of {len(self):,} unknowns, {self._session.update_count():,} updates{closed}>"
+        session = self._session
+        subject = repr(session.name) if session.is_shared else f"of {session.size:,} unknowns"
+        state = ", closed" if session.is_closed else ", ended" if session.end else ""
+        return f"<weir.Live {subject}, {session.update_count():,} updates{state}>"
 
     @property
     def server(self) -> ServerInterface:
@@ -158,8 +160,8 @@ class Live:
 
     @property
     def session_id(self) -> str:
-        """The ID of the session on the server. Other clients can pass it to :meth:`Server.attach`."""
-        return self._session.execute(lambda session, _: session)
+        """The name of the session, or its ID if it has none. Other clients can pass it to :meth:`Server.open`."""
+        return self._session.share()
 
     def add(self, index: Any, value: Any) -> None:
         """Add values to entries of ``b`` or ``A``.
@@ -177,13 +179,18 @@ class Live:
         IndexError
             If an index is out of range. Nothing is sent.
         InvalidSystem
-            If `value` is not finite and real, or has the wrong shape. Nothing is sent.
-        UpdateConflict
-            If another client has changed one of the selected entries of ``A``. Nothing is added.
+            If `value` is not finite and real or has the wrong shape, or if another client has removed a selected entry
+            by replacing the system. Nothing is applied.
+
+        Notes
+        -----
+        The server performs the addition, so concurrent additions by several clients all take effect.
+
+        In a private system, an entry of ``A`` that cancels to within its rounding error becomes exactly 0. In a shared
+        system a residue can remain, so remove an entry by setting it to 0.
         """
-        coords, values = self._resolve_entries(index, value)
-        coords, values = _merge_duplicates(coords, values, len(self), _sum_per_group)
-        self._session.apply(lambda: self._system.add(coords, values))
+        with self._session.lock:
+            self._session.add(*self._resolve_entries(index, value, _sum_per_group))
 
     def set(self, index: Any, value: Any) -> None:
         """Set entries of ``b`` or ``A``.
@@ -201,12 +208,11 @@ class Live:
         IndexError, InvalidSystem
             See :meth:`add`.
         """
-        coords, values = self._resolve_entries(index, value)
-        coords, values = _merge_duplicates(coords, values, len(self), _last_per_group)
-        self._session.apply(lambda: self._system.set(coords, values))
+        with self._session.lock:
+            self._session.set(*self._resolve_entries(index, value, _last_per_group))
 
     def update(self, A: Any = None, b: Any = None) -> int:
-        """Replace ``A``, ``b`` or both, sending only the entries that have changed.
+        """Assign new values to ``A``, ``b`` or both, sending only the entries that differ from the server's.
 
         Parameters
         ----------
@@ -224,36 +230,88 @@ class Live:
         ------
         InvalidSystem
             If an array has the wrong shape or is not finite. Nothing is sent.
-        UpdateConflict
-            If another client has updated the system, so that the difference cannot be computed. If the conflict is
-            first detected during this call, the difference from the local copy has already been sent.
+
+        See Also
+        --------
+        replace : Send a whole system of any size.
 
         Notes
         -----
         Up to 1,048,576 changed entries are applied atomically. A larger update is split, and the server solves the
         intermediate systems.
-        """
-        self._session.check_copy()
-        count = self._session.apply(lambda: self._system.replace_with(A, b))
-        if not count:
-            self._session.synchronize()
-        self._session.check_copy()
-        return count
 
-    def _resolve_entries(self, index: Any, value: Any) -> tuple[tuple[Array, ...], Vector]:
-        """Convert a NumPy-style index to flat coordinates, and broadcast `value` to one value per entry."""
+        If another client has updated the system, it is downloaded first. An update that another client makes during
+        this call is overwritten only in the entries that this call sends.
+        """
+        return self._session.update(A, b)
+
+    def replace(self, A: Any, b: Any) -> None:
+        """Atomically replace the whole system with one of any size and sparsity pattern.
+
+        The session keeps its name, options and subscribers. The solver starts from the old ``x``, truncated or padded
+        with zeros, and builds its factorization or preconditioner again.
+
+        Parameters
+        ----------
+        A : sparse array or array_like, shape (m, m)
+            New matrix.
+        b : array_like, shape (m,) or (m, 1)
+            New right-hand side.
+
+        Raises
+        ------
+        InvalidSystem, SolveError, ServerError
+            If the system is invalid, does not suit the session's method, or does not fit in the server's memory. The
+            session is unchanged.
+
+        Examples
+        --------
+        >>> import weir
+        >>> with weir.live([[2]], [2]) as system:
+        ...     system.replace([[2, 0], [0, 4]], [2, 8])
+        ...     system.x.round(3)
+        array([1., 2.])
+        """
+        matrix = as_compressed(A)
+        self._session.replace(matrix, as_vector(b, matrix.shape[0]))
+
+    def read_system(self) -> tuple[Any, Vector]:
+        """Download ``A`` and ``b`` of the current version, which includes the updates of all clients.
+
+        Returns
+        -------
+        A : scipy.sparse.csr_array, shape (n, n)
+        b : ndarray, shape (n,)
+        """
+        self._session.synchronize()
+        return self._session.execute(self._session.download)[:2]
+
+    def _needs_server(self) -> bool:
+        """Return whether the system may have changed without an update through this object."""
+        return self._session.is_shared or self._session.end is not None
+
+    def _size_for(self, *indices: Any) -> int:
+        """Return the size against which to resolve `indices`, without a request if the last known one suffices."""
+        size = self._session.size
+        return len(self) if self._needs_server() and not all(is_explicit(index, size) for index in indices) else size
+
+    def _resolve_entries(
+        self, index: Any, value: Any, merge: Callable[[Array, Vector, int], Vector]
+    ) -> tuple[tuple[Array, ...], Vector]:
+        """Convert a NumPy-style index to distinct coordinates and values, combining duplicates with `merge`."""
+        size = self._size_for(*index) if isinstance(index, tuple) else self._size_for(index)
         if isinstance(index, tuple):
             if len(index) != 2:
                 raise IndexError(
                     f"expected a pair (row, column) as the index of A, found a tuple of length {len(index)}; "
                     "to select entries of b, pass a list"
                 )
-            parts = [as_indices(index[0], len(self), "row of A"), as_indices(index[1], len(self), "column of A")]
+            parts = [as_indices(index[0], size, "row of A"), as_indices(index[1], size, "column of A")]
             if any(isinstance(part, slice) for part in index):
                 parts = list(np.ix_(*parts))
             coords = tuple(np.broadcast_arrays(*parts))
         else:
-            coords = (as_indices(index, len(self), "entry of b"),)
+            coords = (as_indices(index, size, "entry of b"),)
         values, shape = as_floats(value, "value"), coords[0].shape
         if values.size != coords[0].size:
             try:
@@ -262,19 +320,21 @@ class Live:
                 detail = f"value: expected one number, or shape {shape} to match the index, found shape {values.shape}"
                 raise InvalidSystem(detail, "invalid_system") from None
         # `flatten` copies, so the caller cannot modify values that may have to be resent.
-        return tuple(part.ravel() for part in coords), values.flatten()
+        return _merge_duplicates(tuple(part.ravel() for part in coords), values.flatten(), size, merge)
 
     @property
     def x(self) -> Vector:
-        """The solution after all updates made through this object, as a read-only array.
+        """The current solution, as a read-only array.
 
-        The first access after an update waits for the solver. The result is cached until the next update through this
-        object, and includes the updates that other clients had made when it was fetched.
+        An access waits until all earlier updates are solved. In a shared system, each access queries the server, so
+        store the array in a variable instead of reading ``system.x[i]`` in a loop.
 
         Raises
         ------
         SolveError
             If the current system cannot be solved. The system stays open, and a later update can make it solvable.
+        SessionEnded
+            If the session has ended.
         """
         return self._read().x
 
@@ -303,30 +363,49 @@ class Live:
         """Groups of unknowns that a singular matrix leaves undetermined. If there are any, :attr:`x` is not unique."""
         return self._read().undetermined
 
-    def states(self) -> Generator[State]:
-        """Iterate over the solver's progress until the system is closed.
+    def states(self, indices: Any = None) -> Generator[State]:
+        """Iterate over the solution and the solver's progress until the system is closed.
+
+        Parameters
+        ----------
+        indices : int, array_like of int, slice or boolean mask, optional
+            Entries of ``x`` to follow, or ``[]`` for only the progress. By default all of ``x`` is followed. For more
+            than about 1,000 entries, the server sends all changes of ``x`` and the client selects.
 
         Yields
         ------
         State
             The current state, then each new state as it is published.
 
+        Raises
+        ------
+        SessionEnded
+            If the session ends, other than by closing or deleting this object.
+
         Notes
         -----
-        States are skipped if the consumer falls behind. The final state of the initial solve is yielded twice, the
-        second time with ``converged`` set.
+        The ``x`` of every converged state is exact, also after a reconnect, a failover or a replacement. States are
+        skipped if the consumer falls behind. The final state of the initial solve can be yielded twice.
         """
-        yield from self.follow().states()
+        yield from self.follow(indices).states()
 
-    def follow(self) -> Subscription:
+    def follow(self, indices: Any = None) -> Subscription:
         """Create a subscription to the system's states that another thread can stop.
+
+        Parameters
+        ----------
+        indices : int, array_like of int, slice or boolean mask, optional
+            See :meth:`states`.
 
         Returns
         -------
         Subscription
             Its ``states()`` method behaves like :meth:`states`, and its ``stop()`` method ends the iteration.
         """
-        return Subscription(self._session)
+        return Subscription(self._session, None if indices is None else self._select(indices, "entry of x"))
+
+    def _select(self, indices: Any, name: str) -> Array:
+        return as_indices(indices, self._size_for(indices), name).ravel()
 
     def entries(
         self,
@@ -355,7 +434,7 @@ class Live:
         Entries
             The values and their error bounds.
         """
-        selected = as_indices(indices, len(self), "entry of x").ravel()
+        selected = self._select(indices, "entry of x")
         query: dict[str, Any] = {"accuracy": accuracy if absolute_accuracy is None else {"absolute": absolute_accuracy}}
         if confidence is not None:
             query["confidence"] = confidence
@@ -390,7 +469,7 @@ class Live:
         self._read()
         query: dict[str, Any] = {"exhaustive": True}
         if rows is not None:
-            query = {"rows": as_indices(rows, len(self), "rows").ravel().tolist()}
+            query = {"rows": self._select(rows, "rows").tolist()}
         elif probes is not None:
             query = {"probe_count": probes}
         result = self._query("verify", query)
@@ -404,20 +483,31 @@ class Live:
         )
 
     def close(self) -> None:
-        """Close the system and end its session. A cached solution remains readable."""
+        """Stop using the system, and end the iteration of its states.
+
+        A named or opened session stays on the server. An unnamed session is deleted if this object created it. The
+        cached solution of a private system remains readable.
+        """
         self._session.close()
+
+    def delete(self) -> None:
+        """Delete the session for all clients, and close this object. Its name can then be used again.
+
+        This also works after :meth:`close`, and does nothing if the session no longer exists.
+        """
+        self._session.delete()
 
     def _repr_html_(self) -> str:
         """Render the system's status in a Jupyter notebook."""
         server = self._session.server
         try:
             status, history = self._session.execute(
-                lambda session, _: (
-                    server.request_json("GET", f"sessions/{session}"),
+                lambda session, version: (
+                    self._session.fetch_status(session, version),
                     server.request_json("GET", f"sessions/{session}/residuals"),
                 )
             )
-        except (Closed, AttachedSessionEnded):
+        except (Closed, SessionEnded):
             return escape(repr(self))
         return _notebook.render_status(status, self._session.update_count(), history["residual_norms"])
 
@@ -432,21 +522,30 @@ class Live:
 
     def _read(self) -> _Snapshot:
         latest, update_count = self._latest, self._session.update_count()
-        if latest is None or latest.update_count != update_count:
-            latest = self._latest = self._session.execute(partial(self._fetch, update_count))
+        if latest is not None and latest.update_count == update_count:
+            if not self._needs_server():
+                return latest
+            _, headers = self._session.execute(partial(self._poll, "&indices=0"))
+            if latest.headers == [headers.get(name) for name in STATE_HEADERS]:
+                return latest
+        latest = self._latest = self._session.execute(partial(self._fetch, update_count))
         return latest
 
+    def _poll(self, query: str, session: str, version: int) -> tuple[Vector, dict[str, str]]:
+        """Long-poll once for the solution of the current version or a later one. Return `x` and the headers."""
+        target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}{query}"
+        response = self._session.server.request("GET", target, accept="application/octet-stream")
+        x, headers = response.read_floats(), response.headers
+        raise_if_ended(headers.get("weir-end-reason"))
+        self._session.record_version(session, int(headers["weir-system-version"]))
+        return x, headers
+
     def _fetch(self, update_count: int, session: str, version: int) -> _Snapshot:
-        """Long-poll for the settled solution of `version` or a later version."""
         server = self._session.server
-        target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}"
-        while True:
-            response = server.request("GET", target, accept="application/octet-stream")
-            x, headers = response.read_floats(), response.headers
-            self._session.record_version(session, int(headers["weir-system-version"]))
-            if headers["weir-settled"] == "true":
-                break
+        x, headers = self._poll("", session, version)
+        while headers["weir-settled"] != "true":
             self._raise_if_unsolvable(session, version, x)
+            x, headers = self._poll("", session, version)
         undetermined: tuple[Undetermined, ...] = ()
         if headers.get("weir-undetermined", "0") != "0" or "weir-accuracy-warning" in headers:
             state = server.request_json("GET", f"sessions/{session}/solution?indices=0&at_least={version}")
@@ -456,6 +555,7 @@ class Live:
         x.setflags(write=False)
         return _Snapshot(
             update_count,
+            [headers.get(name) for name in STATE_HEADERS],
             x,
             residual_norm=float(headers["weir-residual-norm"]),
             error_bound=float(headers.get("weir-error-bound", "inf")),
@@ -467,17 +567,13 @@ class Live:
     def _raise_if_unsolvable(self, session: str, version: int, x: Vector) -> None:
         """Raise if the system is unsolvable or the session has ended. Return if it is still being solved."""
         server = self._session.server
-        status = server.request_json("GET", f"sessions/{session}?at_least={version}")
+        status = self._session.fetch_status(session, version)
         if "unsolvable_reason" in status:
             problem = latest_problem(server, session, status["sequence"])
             error = error_from_problem({"type": "unsolved", **problem}, status["unsolvable_reason"])
             if isinstance(error, SolveError):
                 error.x = x if len(x) else None
             raise error
-        if "end_reason" in status:
-            # The caller sees this only if retrying has failed.
-            detail = f"the server ended the session (reason: {status['end_reason']}), and it was not restored in time"
-            raise SessionGone(detail, hint="check that the server is running, then repeat the call")
 
 
 def _or_default(value: float | None, default: float) -> float:
@@ -504,17 +600,3 @@ def _last_per_group(groups: Array, values: Vector, count: int) -> Vector:
     last = np.empty(count)
     last[groups] = values
     return last
-
-
-def open_live(server: Client, A: Any, b: Any, options: dict[str, Any]) -> Live:
-    """Open a live system on `server`."""
-    copy = LocalCopy(A, b, options)
-    session = Session(server, copy)
-    try:
-        session.execute(lambda *_: None)
-        system = Live(copy, session)
-        weakref.finalize(system, session.abandon)
-    except BaseException:
-        session.close()
-        raise
-    return system

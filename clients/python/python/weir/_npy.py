@@ -28,6 +28,12 @@ def npy(array: np.ndarray[Any, Any]) -> list[Buffer]:
     ]
 
 
+def sparse_arrays(A: Any) -> dict[str, np.ndarray[Any, Any]]:
+    """Return the arrays that ``scipy.sparse.save_npz`` writes for a CSR or CSC matrix."""
+    arrays = {"indices": A.indices, "indptr": A.indptr, "data": A.data}
+    return arrays | {"format": np.array(A.format.encode()), "shape": np.array(A.shape)}
+
+
 def npz(arrays: Mapping[str, np.ndarray[Any, Any]]) -> list[Buffer]:
     """Encode arrays like ``numpy.savez``, as an uncompressed ZIP archive.
 

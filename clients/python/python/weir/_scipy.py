@@ -11,8 +11,8 @@ import numpy as np
 from scipy import sparse
 from weir import _server
 from weir._arrays import Array, Vector, as_compressed, as_floats
+from weir._directory import create_private
 from weir._errors import InvalidSystem, SolveError, warn
-from weir._live import open_live
 from weir._solve import solve_once
 
 DIRECT = {"method": "direct", "tolerance": 1e-14, "max_memory_bytes": 1 << 50}
@@ -104,13 +104,13 @@ def factorized(A: Any) -> Callable[[Any], Array]:
     matrix = as_compressed(A).copy()
     rows = matrix.shape[0]
     lock, current = threading.Lock(), DIRECT
-    system = open_live(_server.current(), matrix, np.zeros(rows), current)
+    system = create_private(_server.current(), matrix, np.zeros(rows), current)
 
     def solve_with(b: Vector, options: dict[str, Any]) -> Vector:
         nonlocal system, current
         if options is ITERATIVE and current is DIRECT:
             system.close()
-            system, current = open_live(_server.current(), matrix, b, options), options
+            system, current = create_private(_server.current(), matrix, b, options), options
         system.update(b=b)
         return system.x
 

@@ -9,13 +9,15 @@ import tempfile
 import threading
 from _thread import start_new_thread
 from collections.abc import Callable
-from typing import IO, TYPE_CHECKING, TypeVar
+from typing import IO, TYPE_CHECKING, Any, NoReturn, TypeVar
 
-from weir._attached import Attached, attach
 from weir._binary import find_binary
 from weir._client import DEFAULT_RETRY_TIMEOUT, Client, Key
+from weir._directory import SessionInfo, create_named, create_private, list_sessions, open_existing
 from weir._errors import PermissionDenied, QuotaExceeded, ServerBusy, ServerError
 from weir._http import Address, ConnectionLost
+from weir._live import Live
+from weir._solve import Method, Preconditioner, as_finite_float, build_options, reject_unknown_options
 
 if TYPE_CHECKING:
     import ssl
@@ -32,40 +34,76 @@ SHARED_SERVER_VARIABLES = {"WEIR_KEY", "WEIR_ACCESS", "WEIR_NO_AUTH", "WEIR_TLS_
 class Server(Client):
     """A client for a weir server, as returned by :func:`connect`."""
 
-    def attach(self, session: str) -> Attached:
-        """Attach to a live system that another client has opened on this server.
+    def live(
+        self,
+        A: Any,
+        b: Any,
+        *,
+        name: str | None = None,
+        method: Method = "hybrid",
+        preconditioner: Preconditioner | None = None,
+        tolerance: float = 1e-8,
+        update_tolerance: float = 1e-6,
+        max_iterations: int | None = None,
+        restart: int | None = None,
+        damping: float | None = None,
+        max_memory: int | None = None,
+        **unknown_options: NoReturn,
+    ) -> Live:
+        """Open a live system on this server. See :func:`weir.live` for the parameters."""
+        reject_unknown_options(self.live, unknown_options)
+        options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
+        options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
+        return create_private(self, A, b, options) if name is None else create_named(self, name, A, b, options)
+
+    def open(self, name: str) -> Live:
+        """Open a live system that already exists on this server, to read and update it.
 
         Parameters
         ----------
-        session : str
-            The ID of the session, as in :attr:`Live.session_id`.
+        name : str
+            The name of the session, or the :attr:`Live.session_id` of an unnamed one.
 
         Returns
         -------
-        Attached
-            The live system. Every read of its ``x`` reflects the updates of all clients.
+        Live
+            The live system. Closing it leaves the session on the server.
 
         Raises
         ------
-        InvalidOption
-            If there is no live session with this ID.
+        SessionNotFound
+            If there is no such live session.
+        SessionEnded
+            If the session has ended.
 
         Notes
         -----
-        The client that created the system sees updates from attached clients when it reads ``x`` after its own next
-        update. Once an attached client has made an update, the creator's :meth:`Live.update` raises
-        :class:`UpdateConflict`, and so does its :meth:`Live.add` to an entry of ``A`` that the attached client changed.
+        The result is bound to the session that has the name now. If that session is deleted, it raises
+        :class:`SessionEnded`, even if the name has been used again.
+
+        A client without the ``read`` permission, such as a meter, can call :meth:`Live.replace`, and :meth:`Live.add`
+        and :meth:`Live.set` with non-negative indices. It cannot look up the session, so it is bound only to `name`.
 
         Examples
         --------
         >>> import weir
         >>> system = weir.live([[2, 0], [0, 4]], [2, 4])
-        >>> meter = system.server.attach(system.session_id)
+        >>> meter = system.server.open(system.session_id)
         >>> meter.set(0, 6)
-        >>> meter.x
+        >>> system.x.round(3)
         array([3., 1.])
         """
-        return attach(self, session)
+        return open_existing(self, name)
+
+    def sessions(self) -> list[SessionInfo]:
+        """List the sessions of the caller's tenant on all nodes, ordered by name.
+
+        Warns
+        -----
+        WeirWarning
+            If the list may be incomplete, because a node or the store did not respond.
+        """
+        return list_sessions(self)
 
 
 class PrivateServer(Server):

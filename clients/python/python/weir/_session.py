@@ -6,78 +6,120 @@ Connections can fail, servers can restart, and sessions can be lost. The client 
 - Every read and update passes the version of this client's last acknowledged update as `at_least`. The server rejects
   the request if that update was lost, so no read misses an update and no update overtakes a lost one.
 - Updates that may not be durable yet stay in a log, which is replayed in order after such a rejection.
-- A session that no longer exists is reopened from the local copy of the system.
+- A *private* session that was lost or has timed out is reopened from the local copy of the system.
 
-Each restart begins a new epoch of the session, whose versions start at the next multiple of ten billion.
+A session is private if it has no name, this client created it, and no other client is known to use it. Any other
+session is *shared*, and is never reopened.
 
-Within an epoch, every update increments the version. If the version advances by more than this client has sent, another
-client has made *foreign* updates, and the local copy no longer matches the server.
+The local copy is a cache of one version. Every update increments the version, so the copy is current as long as each
+acknowledgement advances the version by one. Otherwise it is discarded, and downloaded when it is needed again. Each
+restart begins a new epoch of the session, whose versions start at the next multiple of ten billion.
 """
 
 from __future__ import annotations
 
+import io
 import json
 import threading
 import time
 import uuid
 from collections import deque
 from collections.abc import Callable
-from itertools import islice
-from typing import Protocol, TypeVar
+from contextlib import suppress
+from typing import Any, NoReturn, TypeVar
 
+import numpy as np
+from scipy import sparse
+from weir._arrays import Vector
 from weir._client import Client, reset_after_fork
-from weir._errors import Closed, PermissionDenied, ServerError, SessionGone, UpdateConflict, UpdateLost, WeirError
-from weir._http import Buffer, ConnectionLost
-from weir._updates import Update
+from weir._errors import (
+    Closed,
+    PermissionDenied,
+    RequestRejected,
+    ServerError,
+    SessionEnded,
+    SessionGone,
+    UpdateLost,
+    VersionLost,
+    WeirError,
+    ended_error,
+)
+from weir._http import ConnectionLost
+from weir._local_copy import LocalCopy
+from weir._npy import npz
+from weir._solve import encode_system
+from weir._updates import Coords, Update, increment_updates, replacement, set_updates
 
 T = TypeVar("T")
 
+NPZ = "application/x-npz"
 VERSIONS_PER_EPOCH = 10**10
 DURABILITY_MARGIN = 1.0
 """Seconds added to the server's `durable_within_ms` before an update is considered durable."""
-STREAM_TIMEOUT = 2.0
-"""Seconds after which a silent stream is assumed to be buffered by a proxy."""
 MAX_LOG_BYTES = 1 << 26
-"""Size limit of the replay log. If older updates are lost, the whole system is sent again."""
+"""Size limit of the replay log."""
+UNKNOWN_SIZE = 1 << 31
+"""Placeholder for the number of unknowns if the API key lacks the ``read`` permission."""
 
-
-class System(Protocol):
-    """The local copy of a system, from which a session is opened."""
-
-    def to_request(self) -> tuple[list[Buffer], str]: ...
-
-    def undo(self, update: Update) -> None: ...
+INTERRUPTIONS = {None, "draining", "evicted", "moved"}
+"""End reasons after which a session continues, on the same server or another one."""
+LOSSES = {"unknown_session", "deleted", "expired", "idle"}
+"""End reasons that a new session for the same system would not immediately repeat."""
 
 
 class Session:
-    """A live session, shared by all threads of a process."""
+    """A live session, used by all threads of a process.
 
-    def __init__(self, server: Client, system: System, attached_id: str | None = None) -> None:
-        """Create a session that opens `system` on first use, or that attaches to the existing session `attached_id`."""
-        self.server = server
-        self._system = system
-        self._attached_id = attached_id
-        self.is_closed = False
-        self._is_copy_ahead = False
+    Attributes
+    ----------
+    name : str or None
+        The `session_id` by which other clients can open the session. None until a private session has been opened.
+    size : int
+        The number of unknowns when it was last known.
+    is_shared : bool
+        Whether other clients may use the session.
+    end : SessionEnded or None
+        The error of all further operations, once the session is known to have ended.
+    on_close : set of callable
+        Functions that `close` calls.
+    """
+
+    def __init__(self, server: Client, name: str | None, internal_id: str | None, size: int) -> None:
+        """Use an existing session, which is shared and outlives this object."""
+        self.server, self.name, self._id, self.size = server, name, internal_id, size
+        self.is_shared, self.is_closed = True, False
+        self.end: SessionEnded | None = None
+        self._is_owner = False
+        self._options: dict[str, Any] = {}
+        self._copy: LocalCopy | None = None
+        self._copy_version = 0
+        """The version that has the values of the local copy, once the pending updates are applied to it."""
         self._sequence = 0
-        self._observed = 0, 0
-        """The latest version that the server has reported, and the number of foreign updates up to that version.
-
-        They are one tuple because Ctrl-C could arrive between two assignments.
-        """
-        self.reset()
+        self._init_process_state()
         reset_after_fork(self)
 
-    def reset(self) -> None:
-        """Initialize the state. Also called after a fork, because the inherited session belongs to the parent."""
-        self.lock = threading.RLock()
-        self._source = uuid.uuid4().hex
-        self._switch_to(self._attached_id)
+    @classmethod
+    def private(cls, server: Client, copy: LocalCopy, options: dict[str, Any]) -> Session:
+        """Return a private session, which is opened on first use and deleted when it is closed."""
+        session = cls(server, None, None, len(copy.b))
+        session.is_shared, session._is_owner, session._copy, session._options = False, True, copy, options
+        return session
 
-    def _switch_to(self, session: str | None = None) -> None:
-        """Switch to `session`, which already contains all updates, and clear the queue and the log."""
-        self._id = session
-        self._observed = 0, self._observed[1]
+    def reset(self) -> None:
+        """Leave the parent's private session, or become another client of its shared one, after a fork."""
+        if self.is_shared:
+            self._is_owner, self._copy = False, None
+        else:
+            self._id = None
+        self._init_process_state()
+
+    def _init_process_state(self) -> None:
+        self.lock = threading.RLock()
+        self.on_close: set[Callable[[], None]] = set()
+        self._source = uuid.uuid4().hex
+        self._forget_updates()
+
+    def _forget_updates(self) -> None:
         self._version = 0
         """The version of this client's last acknowledged update."""
         self._unsent: deque[Update] = deque()
@@ -85,41 +127,78 @@ class Session:
         """Acknowledged updates, each paired with the version of the preceding one."""
         self._log_bytes = 0
 
-    def apply(self, modify_copy: Callable[[], list[Update]]) -> int:
-        """Apply updates in order, and return the number of entries that they change.
+    def share(self) -> str:
+        """Return the name of the session, and assume from now on that other clients use it."""
+        with self.lock:
+            if not self.is_shared:
+                self.execute(lambda *_: None)
+                self.is_shared = True
+            return str(self.name)
 
-        `modify_copy` modifies the local copy and returns the corresponding updates, or raises a :class:`WeirError`
-        without modifying it. If this call is interrupted, the next operation sends the updates.
+    def add(self, coords: Coords, values: Vector) -> None:
+        self._apply(lambda copy: (increment_updates(coords, copy.add(coords, values) if copy else values), copy))
 
-        Raises
-        ------
-        WeirError
-            If the server rejects an update. That update and all later ones are rolled back.
+    def set(self, coords: Coords, values: Vector) -> None:
+        def modify(copy: LocalCopy | None) -> tuple[list[Update], LocalCopy | None]:
+            if copy:
+                copy.set(coords, values)
+            return set_updates((coords, values)), copy
+
+        self._apply(modify)
+
+    def replace(self, A: Any, b: Vector) -> None:
+        with self.lock:
+            self._apply(lambda copy: ([replacement(A, b)], copy and LocalCopy(A, b)))
+            if self.size != UNKNOWN_SIZE:
+                self.size = len(b)
+
+    def update(self, A: Any, b: Any) -> int:
+        """Set the entries in which `A` and `b` differ from the server's, and return their number."""
+        with self.lock:
+            count = 0
+            if not self.is_shared and (copy := self._copy):
+                # Save a round trip by checking the copy afterward.
+                count = self._send_differences(copy, A, b)
+                if not count:
+                    self.synchronize()
+                if self._copy is copy:
+                    return count
+            self.synchronize()
+            return count + self._send_differences(self._copy or self.execute(self._download_copy), A, b)
+
+    def _send_differences(self, copy: LocalCopy, A: Any, b: Any) -> int:
+        return self._apply(lambda _: (set_updates(*copy.assign(A, b)), copy))
+
+    def _apply(self, modify: Callable[[LocalCopy | None], tuple[list[Update], LocalCopy | None]]) -> int:
+        """Apply updates in order, and return their number of edits.
+
+        `modify` returns the updates and the local copy with their changes, or raises a :class:`WeirError` without
+        changing it. If this call is interrupted, the next operation sends either all of the updates or none.
         """
         with self.lock:
             self._check_open()
-            # Ctrl-C can arrive anywhere. If this flag is still set at the next operation, the whole system is resent.
-            self._is_copy_ahead = self._attached_id is None
+            # Ctrl-C can arrive anywhere, so the copy counts as unknown until it agrees with the queue again.
+            copy, self._copy = self._copy, None
             try:
-                updates = modify_copy()
+                updates, copy = modify(copy)
             except WeirError:
-                self._is_copy_ahead = False
+                self._copy = copy
                 raise
             for update in updates:
-                self._assign_sequence(update)
-                self._unsent.append(update)
-            self._is_copy_ahead = False
+                update.sequence = self._sequence = self._sequence + 1
+            self._unsent.extend(updates)
+            self._copy, self.size = copy, len(copy.b) if copy else self.size
             self.execute(lambda *_: None)
             return sum(update.count for update in updates)
 
     def update_count(self) -> int:
-        """Return a counter that increases with every update."""
-        return self._sequence + self._is_copy_ahead
+        """Return the number of updates that this client has made."""
+        return self._sequence
 
     def execute(self, action: Callable[[str, int], T]) -> T:
-        """Send all pending updates, then call `action` with the session's ID and the version to pass as `at_least`.
+        """Send all pending updates, then call `action` with the internal ID and the version to pass as `at_least`.
 
-        `action` is called again if the connection, the session or an update was lost.
+        `action` is called again if the connection, a private session or an update was lost.
         """
 
         def attempt() -> T:
@@ -128,201 +207,208 @@ class Session:
                 session, version = str(self._id), self._version
             try:
                 return action(session, version)
-            except (SessionGone, UpdateLost) as error:
+            except (SessionGone, VersionLost) as error:
                 self._recover(session, version, error)
                 raise
 
         return self.server.retry(attempt)
 
+    def synchronize(self) -> tuple[dict[str, Any], int]:
+        """Replay lost updates. Return the status of the running session, and the version of the last own update."""
+        return self.execute(lambda session, version: (self.fetch_status(session, version), version))
+
+    def fetch_status(self, session: str, version: int) -> dict[str, Any]:
+        """Return the status, or raise :class:`SessionGone` if the session has ended. An action for `execute`."""
+        status: dict[str, Any] = self.server.request_json("GET", f"sessions/{session}?at_least={version}")
+        raise_if_ended(status.get("end_reason"))
+        self.record_version(session, status["system_version"])
+        self.size = status["unknowns"]
+        return status
+
+    def download(self, session: str, version: int) -> tuple[Any, Vector, int]:
+        """Return `A`, `b` and their version. An action for `execute`."""
+        body = self.server.request("GET", f"sessions/{session}/system?at_least={version}", accept=NPZ).read()
+        with np.load(io.BytesIO(body)) as arrays:
+            b = arrays["b"]
+            A = sparse.csr_array((arrays["data"], arrays["indices"], arrays["indptr"]), shape=(len(b), len(b)))
+            return A, b, int(arrays["system_version"])
+
+    def _download_copy(self, session: str, version: int) -> LocalCopy:
+        A, b, self._copy_version = self.download(session, version)
+        self._copy, self.size = LocalCopy(A, b), len(b)
+        return self._copy
+
     def record_version(self, session: str, version: int) -> None:
-        """Record a version that the server has reported."""
+        """Record a version that a read has reported."""
         with self.lock:
-            if session == self._id:
-                self._count_updates(session, version)
+            # A pending update may already have been applied, if Ctrl-C interrupted its acknowledgement.
+            if session == self._id and not self._unsent:
+                self._check_copy(version, self._copy_version)
 
-    def synchronize(self) -> int:
-        """Fetch the server's version and replay lost updates. Return the version of this client's last update."""
-
-        def fetch_version(session: str, version: int) -> int:
-            self.record_version(
-                session, self.server.request_json("GET", f"sessions/{session}?at_least={version}")["system_version"]
-            )
-            return version
-
-        return self.execute(fetch_version)
-
-    def check_copy(self) -> None:
-        """Check that the local copy matches the server, based on the versions that it has reported so far.
-
-        Raises
-        ------
-        UpdateConflict
-            If another client has updated the system.
-        """
-        if self._observed[1]:
-            # The extra update may be this client's own, if Ctrl-C interrupted its acknowledgement.
-            self.execute(lambda *_: None)
-        self._raise_on_foreign_updates(
-            "update individual entries with add or set, or open a new system with weir.live(A, b)"
-        )
-
-    def _raise_on_foreign_updates(
-        self, hint: str = "the session cannot be restored from that copy; open a new system with weir.live(A, b)"
-    ) -> None:
-        """Raise :class:`UpdateConflict` if foreign updates have invalidated the local copy."""
-        if self._observed[1] and self._attached_id is None:
-            detail = "another client has updated the system, so the local copy of A and b is out of date"
-            raise UpdateConflict(detail, "update_conflict", hint)
-
-    def _count_updates(self, session: str, version: int) -> None:
-        """Count all new updates up to `version` as foreign. `_send` subtracts this client's own."""
-        latest, foreign = self._observed
-        epoch_start = version - version % VERSIONS_PER_EPOCH
-        if epoch_start > latest:
-            # The previous epoch may also have had updates that this client has not seen.
-            durable = self._last_durable_version(session, epoch_start)
-            foreign += max(durable - max(latest, durable - durable % VERSIONS_PER_EPOCH), 0)
-            latest = epoch_start
-        self._observed = max(version, latest), foreign + max(version - latest, 0)
-
-    def _last_durable_version(self, session: str, epoch_start: int) -> int:
-        """Return the last durable version before the epoch that begins at `epoch_start`, or 0 if it is unknown."""
-        connection = self.server.connect()
-        connection.set_timeout(STREAM_TIMEOUT)
-        try:
-            target = f"/api/v1/sessions/{session}/stream?include_solution=false&from_sequence={epoch_start}"
-            # The stream of an epoch begins with the frames `session_opened` and `restored`.
-            lines = islice(connection.request("GET", target, accept="application/x-ndjson").lines(), 2)
-            return max((json.loads(line).get("durable_version", 0) for line in lines), default=0)
-        except ConnectionLost as error:
-            if isinstance(error.__cause__, TimeoutError):
-                return 0  # A buffering proxy is rare, and even rarer in front of a system with two writers.
-            raise
-        finally:
-            connection.close()
+    def _check_copy(self, version: int, expected: int) -> None:
+        """Discard the local copy if `version` is later than the one that this client's own updates explain."""
+        if self._copy and version > expected:
+            self._copy = None
+            self.is_shared |= version // VERSIONS_PER_EPOCH == expected // VERSIONS_PER_EPOCH
+        self._copy_version = max(self._copy_version, version)
 
     def close(self) -> None:
         with self.lock:
-            self.is_closed = True
+            self.is_closed, self._copy = True, None
             self.abandon()
+        for callback in list(self.on_close):
+            callback()
+
+    def delete(self) -> None:
+        """Delete the session on the server, and close it. A session that no longer exists counts as deleted."""
+
+        def attempt() -> None:
+            with suppress(SessionGone):
+                self.server.request("DELETE", f"sessions/{self._id}").read()
+
+        with self.lock:
+            if self._id is not None:
+                self.server.retry(attempt)
+            self._is_owner = False
+            self.close()
 
     def abandon(self) -> None:
-        """Queue the session for deletion. This never blocks, so it is safe to call during garbage collection."""
-        session, self._id = self._id, None
-        if session is not None and session != self._attached_id:
-            self.server.abandon(session)
+        """Queue the session for deletion if this object owns it. This is safe to call during garbage collection."""
+        if self._is_owner:
+            session, self._id = self._id, None
+            if session is not None:
+                self.server.abandon(session)
 
     def _check_open(self) -> None:
         if self.is_closed:
-            if self._attached_id is not None:
-                raise Closed(f"the attached system is closed; attach again with server.attach({self._attached_id!r})")
-            raise Closed("the live system is closed; open a new one with weir.live(A, b)")
+            raise Closed("the live system is closed; open one with weir.live(A, b) or server.open(name)")
+        if self.end is not None:
+            raise SessionEnded(*self.end.args)
 
     def _flush(self) -> None:
-        """Send all pending updates. If the server rejects one, roll it back together with all later ones."""
+        """Send all pending updates, and make sure that a private session could be reopened."""
         self._check_open()
-        try:
-            self._send_all()
-        except WeirError as error:
-            # After a server error, updates stay queued for the next operation, unless permission was denied.
-            if isinstance(error, ServerError) and not isinstance(error, PermissionDenied):
-                raise
-            self._is_copy_ahead = self._attached_id is None
-            while self._unsent:
-                self._system.undo(self._unsent.pop())
-            self._is_copy_ahead = False
-            raise
-
-    def _send_all(self) -> None:
-        if self._is_copy_ahead:
-            self._raise_on_foreign_updates()
-            self.abandon()
-            self._sequence += 1
-            self._is_copy_ahead = False
         if self._id is None:
             self._open()
         session = str(self._id)
         try:
             while self._unsent:
                 self._send(session, self._unsent[0])
-        except (SessionGone, UpdateLost) as error:
+            if not self.is_shared and not self._copy:
+                self._download_copy(session, self._version)
+        except (SessionGone, VersionLost) as error:
             self._recover(session, self._version, error)
             raise
 
     def _open(self) -> None:
-        """Open a new session from the local copy, which includes all updates."""
-        request = self._system.to_request()
-        self._raise_on_foreign_updates()
-        self._switch_to(self.server.open_session(*request))
+        """Open a private session from the local copy, which includes all updates."""
+        if not self._copy:
+            self._end("unknown_session")
+        request = encode_system(self._copy.matrix.array, self._copy.b, self._options | {"live": True})
+        self._forget_updates()
+        self._copy_version = 0
+        self.name = self._id = self.server.open_session(*request)
 
     def _send(self, session: str, update: Update) -> None:
         """Send an update and append it to the replay log."""
-        query, body, content_type = update.to_request(self._source)
-        target = f"sessions/{session}/costs?at_least={self._version}{query}"
+        method, resource = ("PUT", "system") if update.is_replacement else ("POST", "costs")
+        query = f"at_least={self._version}&source_node={self._source}&sequence={update.sequence}"
         try:
-            ack = json.loads(self.server.request("POST", target, body, content_type).read())
-        except UpdateConflict:
-            self._count_updates(session, self.server.request_json("GET", f"sessions/{session}")["system_version"])
-            if update.version:
-                self.abandon()
-                hint = "open a new system with weir.live(A, b)"
-                detail = "the server restarted and lost recent updates, which this client could not apply again"
-                raise SessionGone(detail, hint=hint) from None
-            hint = "set the entries instead of adding to them: system.set((i, j), value)"
-            detail = "cannot add to entries of A that another client has changed"
-            raise UpdateConflict(detail, "update_conflict", hint) from None
-        version = ack["system_version"]
-        self._count_updates(session, version)
-        if version != update.version:
-            latest, foreign = self._observed
-            self._observed, update.version = (latest, max(foreign - 1, 0)), version
+            response = self.server.request(method, f"sessions/{session}/{resource}?{query}", npz(update.arrays), NPZ)
+        except WeirError as error:
+            if update.is_replacement and error.reason == "insufficient_memory":
+                # Waiting for memory would block all later operations.
+                self._reject(session, update, RequestRejected(*error.args))
+            if isinstance(error, RequestRejected | PermissionDenied) or not isinstance(error, ServerError):
+                self._reject(session, update, error)
+            raise  # The update stays queued for the next attempt or operation.
+        ack = json.loads(response.read())
+        self._check_copy(ack["system_version"], self._copy_version + 1)
         delays = {
             "durable": 0.0,
             "pending": DURABILITY_MARGIN + ack.get("durable_within_ms", 0) / 1e3,
             "not_durable": float("inf"),
         }
-        # A server without a store omits `durability`. Its sessions are reopened from the local copy, not replayed.
+        # A server without a store omits `durability`. It loses whole sessions, so there is nothing to replay.
         update.durable_at = time.monotonic() + delays[ack.get("durability", "durable")]
         self._log.append((self._version, update))
-        self._version = version
+        self._version = ack["system_version"]
         self._unsent.popleft()
         self._log_bytes += update.nbytes
         self._trim_log()
 
+    def _reject(self, session: str, update: Update, error: WeirError) -> NoReturn:
+        """Discard a rejected update and all later ones, together with the local copy that includes them."""
+        self._copy = None
+        self._unsent.clear()
+        if not self.is_shared:
+            with suppress(WeirError, ConnectionLost):  # The next operation tries again.
+                self._download_copy(session, self._version)
+        if update.durable_at is not None:
+            raise _update_lost(f"it rejected their replay: {error.args[0]}") from error
+        raise error
+
     def _trim_log(self) -> None:
         """Drop durable updates, and the oldest ones beyond the size limit. The latest update is always retained."""
         now = time.monotonic()
-        while len(self._log) > 1 and (self._log[0][1].durable_at <= now or self._log_bytes > MAX_LOG_BYTES):
+        while len(self._log) > 1 and ((self._log[0][1].durable_at or 0) <= now or self._log_bytes > MAX_LOG_BYTES):
             self._log_bytes -= self._log.popleft()[1].nbytes
 
-    def _assign_sequence(self, update: Update) -> None:
-        self._sequence += 1
-        update.sequence = self._sequence
+    def _recover(self, session: str, version: int, error: SessionGone | VersionLost) -> None:
+        """Prepare to retry a request that failed for this session and version, unless another thread already has.
 
-    def _recover(self, session: str, version: int, error: SessionGone | UpdateLost) -> None:
-        """Prepare to retry a request that failed for this session and version, unless another thread already has."""
+        Raises
+        ------
+        SessionEnded, UpdateLost
+            If a retry cannot succeed.
+        """
         with self.lock:
+            self._check_open()
             if session != self._id:
                 return
-            if isinstance(error, SessionGone):
-                if not self._is_draining(session):
-                    self._id = None
-            elif version == self._version:
-                self._rewind()
+            if isinstance(error, VersionLost):
+                if version == self._version:
+                    self._rewind()
+                return
+            try:
+                status = self.server.request_json("GET", f"sessions/{session}")
+                reason, is_copy_current = status.get("end_reason"), status["system_version"] == self._copy_version
+            except (SessionGone, PermissionDenied):
+                reason, is_copy_current = error.reason, True
+            if reason in INTERRUPTIONS:
+                return
+            if reason in LOSSES and self._can_reopen() and is_copy_current:
+                return self.abandon()
+            self._end(reason)
+
+    def _can_reopen(self) -> bool:
+        return not self.is_shared and self._copy is not None
+
+    def _end(self, reason: str) -> NoReturn:
+        self.end, self._copy = ended_error(str(self.name), reason), None
+        self._forget_updates()
+        raise SessionEnded(*self.end.args) from None
 
     def _rewind(self) -> None:
-        """Queue the log for replay. If the loss reaches further back, the session is reopened from the local copy."""
-        if not self._log:
-            return self.abandon()
-        unsent = deque([*(update for _, update in self._log), *self._unsent])
-        # One statement, so that Ctrl-C cannot separate the assignments.
-        self._version, self._unsent, self._log, self._log_bytes = self._log[0][0], unsent, deque(), 0
+        """Queue the log for replay. If the loss reaches further back, reopen the session or report the loss."""
+        if self._log:
+            unsent = deque([*(update for _, update in self._log), *self._unsent])
+            # One statement, so that Ctrl-C cannot separate the assignments.
+            self._version, self._unsent, self._log, self._log_bytes = self._log[0][0], unsent, deque(), 0
+        elif self._can_reopen():
+            self.abandon()
+        else:
+            self._copy = None
+            self._forget_updates()
+            raise _update_lost("they are too old to be replayed") from None
 
-    def _is_draining(self, session: str) -> bool:
-        """Return whether the session has ended only because its server is shutting down."""
-        try:
-            return bool(self.server.request_json("GET", f"sessions/{session}").get("end_reason") == "draining")
-        except ConnectionLost:
-            return True  # The retry will find out once the server is back.
-        except WeirError:
-            return False
+
+def raise_if_ended(end_reason: str | None) -> None:
+    """Fail an action of `Session.execute` if its response has an end reason."""
+    if end_reason is not None:
+        raise SessionGone(f"the session is not running (reason: {end_reason})", end_reason, "repeat the call later")
+
+
+def _update_lost(cause: str) -> UpdateLost:
+    detail = f"the server lost updates from this client in a restart or failover, and {cause}"
+    return UpdateLost(detail, "update_lost", "check the system with read_system, and send the missing changes again")

@@ -18,7 +18,7 @@ from weir._arrays import Array, Vector
 from weir._client import Client
 from weir._errors import InvalidOption, SessionGone, SolveError, error_from_problem, warn
 from weir._http import Buffer, ConnectionLost, Response
-from weir._npy import npy, npz
+from weir._npy import npy, npz, sparse_arrays
 
 Method = Literal["hybrid", "direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"]
 Preconditioner = Literal["none", "jacobi", "ilu", "amg"]
@@ -192,8 +192,7 @@ def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, o
 
 def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], str]:
     """Encode a system as a multipart form, and return the body and its content type. `A` must be CSR or CSC."""
-    arrays = {"indices": A.indices, "indptr": A.indptr, "data": A.data}
-    matrix = npz(arrays | {"format": np.array(A.format.encode()), "shape": np.array(A.shape)})
+    matrix = npz(sparse_arrays(A))
     boundary = uuid.uuid4().hex
     parts: dict[str, list[Buffer]] = {"matrix": matrix, "vector": npy(b), "options": [json.dumps(options).encode()]}
     body: list[Buffer] = []
@@ -217,7 +216,7 @@ _LOST_SOLVES = {
 def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> Solution:
     """Solve a validated system on `server`."""
     # The stream only reports progress. Fetching x separately in binary is faster.
-    stream_options = {"include_solution": False, "max_x_partial_entries": 0}
+    stream_options: dict[str, Any] = {"follow": "progress"}
     if server.address().key:
         stream_options["linger_ms"] = LINGER_MS
     body, content_type = encode_system(A, b, stream_options | options)
@@ -248,7 +247,7 @@ def _frames(server: Client, response: Response) -> Iterator[dict[str, Any]]:
             yield frame
         else:
             return
-        target = f"sessions/{frame['session_id']}/stream?include_solution=false&from_sequence={frame['sequence'] + 1}"
+        target = f"sessions/{frame['session_id']}/stream?follow=progress&from_sequence={frame['sequence'] + 1}"
         response = server.retry(partial(server.request, "GET", target, accept="application/x-ndjson"))
 
 

@@ -1,27 +1,37 @@
-"""Subscriptions to the progress of a live system."""
+"""Subscriptions to the solution and the progress of a live system."""
 
 from __future__ import annotations
 
 import json
 import math
 from collections.abc import Generator, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+import numpy as np
+from weir._arrays import Array, Vector
 from weir._client import Client
-from weir._errors import AttachedSessionEnded, Closed, SessionGone
+from weir._errors import Closed
 from weir._http import Connection, ConnectionLost, Response
-from weir._session import Session
+from weir._session import Session, raise_if_ended
 from weir._solve import BoundKind
 
+MAX_INDEX_LIST_LENGTH = 7_000
+"""Maximum number of characters of the indices in a URL. Proxies limit the request line to about 8 KiB."""
 
-@dataclass(frozen=True)
+
+@dataclass(frozen=True, eq=False)
 class State:
-    """The progress of a live system at one point in time, as yielded by :meth:`Live.states`.
+    """A live system at one point in time, as yielded by :meth:`Live.states`.
 
     Attributes
     ----------
+    x : ndarray
+        The followed entries of the solution, as a read-only array. If `converged` is set, they are the server's values
+        bit for bit. Otherwise they are only a preview. An entry that a replacement has removed is NaN.
+    version : int
+        The version of the system. Every update increases it.
     time : datetime.datetime
         When the server published this state.
     iteration : int
@@ -31,15 +41,17 @@ class State:
     relative_residual : float
         `residual_norm` divided by ``norm(b)``.
     converged : bool
-        Whether ``x`` solved the system as it was at `time`.
+        Whether ``x`` solves this version of the system.
     error_bound : float
-        Upper bound on the absolute error of each entry of ``x``, or ``inf`` if no bound is known.
+        Upper bound on the absolute error of each entry of the server's ``x``, or ``inf`` if no bound is known.
     error_bound_kind : {"proven", "estimated", "none"}
         Kind of the bound.
     strategy : {"relaxation", "factor_update", "iteration"} or None
         The strategy that updated the solution, or None if none was needed.
     """
 
+    x: Vector
+    version: int
     time: datetime
     iteration: int
     residual_norm: float
@@ -50,11 +62,17 @@ class State:
     strategy: str | None
 
 
-def parse_state(frame: dict[str, Any]) -> State:
-    """Parse an `iteration_update` frame."""
+def parse_time(timestamp: str) -> datetime:
+    return datetime.fromisoformat(timestamp.replace("Z", "+00:00"))
+
+
+def parse_state(frame: dict[str, Any], x: Vector) -> State:
+    """Parse an `iteration_update` or `solution` frame."""
     bound = frame.get("error_bound", {"kind": "none"})
     return State(
-        time=datetime.fromisoformat(frame["timestamp"].replace("Z", "+00:00")),
+        x=x,
+        version=frame["system_version"],
+        time=parse_time(frame["timestamp"]),
         iteration=frame["iteration"],
         residual_norm=frame["residual_norm"],
         relative_residual=frame["relative_residual"],
@@ -70,7 +88,7 @@ def latest_problem(server: Client, session: str, latest_sequence: int) -> dict[s
     connection = server.connect()
     problem: dict[str, Any] = {}
     try:
-        target = f"sessions/{session}/stream?include_solution=false&from_sequence=1"
+        target = f"sessions/{session}/stream?follow=progress&from_sequence=1"
         for line in server.request("GET", target, accept="application/x-ndjson", via=connection).lines():
             frame = json.loads(line)
             problem = frame.get("problem", problem)
@@ -82,11 +100,54 @@ def latest_problem(server: Client, session: str, latest_sequence: int) -> dict[s
     return problem
 
 
+class FollowedEntries:
+    """A subscriber's copy of all of `x`, or of the entries at `indices`."""
+
+    def __init__(self, indices: Array | None) -> None:
+        self._indices = indices
+        self._x: Vector = np.zeros(0)
+
+    def parameter(self) -> str:
+        """Return the value of the `follow` parameter."""
+        if self._indices is None:
+            return "all"
+        # `progress` would omit the `solution` frame, which is the converged state of the initial solve.
+        listed = ",".join(map(str, self._indices.tolist())) or "0"
+        return listed if len(listed) <= MAX_INDEX_LIST_LENGTH else "all"
+
+    def apply(self, frame: dict[str, Any]) -> None:
+        match frame["type"]:
+            case "session_opened":
+                self._resize(frame["analysis"]["order"])
+            case "system_replaced":
+                self._resize(frame["unknowns"])
+            case "solution" | "snapshot":
+                self._resize(frame["unknowns"])
+                self._x[frame.get("indices", slice(None))] = frame["x"]
+            case "iteration_update":
+                self._x[frame["x_partial"]["indices"]] = frame["x_partial"]["values"]
+
+    def values(self) -> Vector:
+        """Return a read-only copy of the followed entries."""
+        if self._indices is None:
+            values = self._x.copy()
+        else:
+            values = np.where(self._indices < len(self._x), self._x.take(self._indices, mode="clip"), np.nan)
+        values.setflags(write=False)
+        return values
+
+    def _resize(self, size: int) -> None:
+        if size != len(self._x):
+            old, self._x = self._x[:size], np.zeros(size)
+            self._x[: len(old)] = old
+
+
 class Subscription:
     """Streams a session's states over a dedicated connection, and reconnects without losing frames."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: Session, indices: Array | None) -> None:
         self._session = session
+        self._entries = FollowedEntries(indices)
         self._connection: Connection | None = None
         self._is_stopped = False
         self._subscribed_id = ""
@@ -94,38 +155,36 @@ class Subscription:
         self._end_reason = ""
         self._min_version = 0
         """States of earlier versions lack an update from this client, and are skipped."""
-        self._latest: State | None = None
 
     def states(self) -> Generator[State]:
         """Yield the current state and then each new one, until the session is closed."""
+        self._session.on_close.add(self.stop)
         try:
             while not self._is_stopped:
                 for frame in self._frames():
                     self._next_sequence = frame["sequence"] + 1
+                    self._entries.apply(frame)
                     if frame["type"] == "restored":
-                        self._min_version, self._latest = self._session.synchronize(), None
-                    elif frame["type"] == "iteration_update" and frame["system_version"] >= self._min_version:
-                        self._latest = parse_state(frame)
-                        yield self._latest
-                    elif frame["type"] == "convergence_signal" and frame["converged"]:
-                        # During the initial solve, an `iteration_update` does not yet report convergence.
-                        # With validators, the signal can be for an earlier version.
-                        is_current = frame.get("settled_version") in (None, frame["system_version"])
-                        if is_current and self._latest is not None and not self._latest.converged:
-                            self._latest = replace(self._latest, converged=True)
-                            yield self._latest
+                        _, self._min_version = self._session.synchronize()
                     elif frame["type"] == "end":
                         self._end_reason = frame["reason"]
-        except (Closed, AttachedSessionEnded):
+                    elif frame["type"] in ("iteration_update", "solution"):
+                        if frame["system_version"] >= self._min_version:
+                            yield parse_state(frame, self._entries.values())
+        except Closed:
             pass
         finally:
+            self._session.on_close.discard(self.stop)
             if self._connection is not None:
                 self._connection.close()
 
     def _frames(self) -> Iterator[dict[str, Any]]:
         """Yield frames until the connection ends."""
         try:
-            for line in self._session.execute(self._subscribe).lines():
+            response = self._session.execute(self._subscribe)
+            if self._is_stopped:
+                return  # `stop` may have interrupted the previous connection instead of this one.
+            for line in response.lines():
                 frame = json.loads(line)
                 yield frame
                 if "outdated_ms" in frame:
@@ -143,19 +202,19 @@ class Subscription:
         server = self._session.server
         if self._connection is not None:
             self._connection.close()
-        self._connection = server.connect()
-        target = f"sessions/{session}/stream?include_solution=false&at_least={version}"
-        if session == self._subscribed_id:
+        target = f"sessions/{session}/stream?follow={self._entries.parameter()}&at_least={version}"
+        if session != self._subscribed_id:
+            # The stream of a session that has ended would begin with its last `x`.
+            self._session.fetch_status(session, version)
+            self._min_version, self._end_reason = version, ""
+        elif self._end_reason == "deleted":
+            raise_if_ended(self._end_reason)
+        elif self._next_sequence:
             target += f"&from_sequence={self._next_sequence}"
-        else:
-            self._min_version, self._latest = version, None
+        self._connection = server.connect()
         response = server.request("GET", target, accept="application/x-ndjson", via=self._connection)
         if response.status == 204:
-            # The stream has ended and all frames were read. A draining server resumes the session after its restart.
-            raise (
-                ConnectionLost("the server is shutting down")
-                if self._end_reason == "draining"
-                else SessionGone("the session has ended")
-            )
-        self._subscribed_id = session
+            raise_if_ended(self._end_reason)
+        if session != self._subscribed_id:
+            self._subscribed_id, self._next_sequence = session, 0
         return response

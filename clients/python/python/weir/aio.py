@@ -1,4 +1,4 @@
-"""``solve`` and ``live`` for ``asyncio``. They run the synchronous client in a thread pool.
+"""``solve``, ``live`` and ``connect`` for ``asyncio``. They run the synchronous client in a thread pool.
 
 Cancelling a task also cancels its solve on the server.
 
@@ -30,7 +30,7 @@ from weir._arrays import Vector
 from weir._client import Client, reset_after_fork
 from weir._states import State
 
-__all__ = ["Live", "live", "solve"]
+__all__ = ["Live", "Server", "connect", "live", "solve"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -98,9 +98,20 @@ class Live:
     add = _async_method(weir.Live.add)
     set = _async_method(weir.Live.set)
     update = _async_method(weir.Live.update)
+    replace = _async_method(weir.Live.replace)
+    read_system = _async_method(weir.Live.read_system)
     entries = _async_method(weir.Live.entries)
     verify = _async_method(weir.Live.verify)
     close = _async_method(weir.Live.close)
+    delete = _async_method(weir.Live.delete)
+
+    async def session_id(self) -> str:
+        """See :attr:`weir.Live.session_id`."""
+        return await _threads.run(self._system._session.server, lambda: self._system.session_id)
+
+    async def size(self) -> int:
+        """Return the number of unknowns, like ``len`` of a :class:`weir.Live`."""
+        return await _threads.run(self._system._session.server, partial(len, self._system))
 
     async def x(self) -> Vector:
         """See :attr:`weir.Live.x`."""
@@ -126,9 +137,9 @@ class Live:
         """See :attr:`weir.Live.undetermined`."""
         return await _threads.run(self._system._session.server, lambda: self._system.undetermined)
 
-    async def states(self) -> AsyncIterator[State]:
+    async def states(self, indices: Any = None) -> AsyncIterator[State]:
         """See :meth:`weir.Live.states`."""
-        subscription = self._system.follow()
+        subscription = await _threads.run(self._system._session.server, partial(self._system.follow, indices))
         states = subscription.states()
         # Use a dedicated thread: it can block indefinitely, waiting for updates that need the shared pool.
         thread = ThreadPoolExecutor(1, "weir-states")
@@ -150,7 +161,7 @@ class Live:
 
 
 class _LiveOpener:
-    """The result of ``live``, which can be awaited or used with ``async with``."""
+    """The result of ``live`` or ``open``, which can be awaited or used with ``async with``."""
 
     def __init__(self, open_: Callable[[], weir.Live]) -> None:
         self._open = open_
@@ -188,5 +199,30 @@ def _async_function(function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any,
     return wrapper
 
 
+class Server:
+    """Asynchronous version of :class:`weir.Server`, as returned by :func:`connect`.
+
+    The results of `live` and `open` can be awaited or used with ``async with``.
+    """
+
+    def __init__(self, server: weir.Server) -> None:
+        self._server = server
+        self.live = _async_opener(server.live)
+        self.open = _async_opener(server.open)
+
+    async def sessions(self) -> list[weir.SessionInfo]:
+        """See :meth:`weir.Server.sessions`."""
+        return await _threads.run(self._server, self._server.sessions)
+
+
+def _async_connector(connect: Callable[P, weir.Server]) -> Callable[P, Coroutine[Any, Any, Server]]:
+    @wraps(connect)
+    async def wrapper(*args: P.args, **kwargs: P.kwargs) -> Server:
+        return Server(await _threads.run(None, partial(connect, *args, **kwargs)))
+
+    return wrapper
+
+
+connect = _async_connector(weir.connect)
 solve = _async_function(weir.solve)
 live = _async_opener(weir.live)

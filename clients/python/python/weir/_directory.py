@@ -1,0 +1,136 @@
+"""Creating, opening and listing the live sessions of a server."""
+
+from __future__ import annotations
+
+import json
+import weakref
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from typing import Any
+from urllib.parse import quote
+
+from weir._arrays import as_compressed, as_vector
+from weir._client import Client
+from weir._errors import PermissionDenied, SessionGone, SessionNotFound, ended_error, warn
+from weir._live import Live
+from weir._local_copy import LocalCopy
+from weir._session import INTERRUPTIONS, UNKNOWN_SIZE, Session, raise_if_ended
+from weir._solve import encode_system
+from weir._states import parse_time
+
+PAGE_SIZE = 1_000
+
+
+@dataclass(frozen=True)
+class SessionInfo:
+    """A session on a server, as listed by :meth:`Server.sessions`.
+
+    Attributes
+    ----------
+    session_id : str
+        The name of the session, or its internal ID if it has none. :meth:`Server.open` accepts both.
+    internal_id : str
+        An ID that is never reused, unlike a name.
+    state : {"running", "live", "evicted", "ended"}
+        ``"running"`` while it is solving, ``"live"`` while it waits for updates, and ``"evicted"`` while it exists only
+        in the store. Opening an evicted session restores it.
+    persistent : bool
+        Whether it stays until it is deleted.
+    last_activity : datetime.datetime or None
+        When a client last updated, read or subscribed to it. None if no node has loaded it.
+    unknowns : int or None
+        The size of its system. None if no node has loaded it.
+    """
+
+    session_id: str
+    internal_id: str
+    state: str
+    persistent: bool
+    last_activity: datetime | None
+    unknowns: int | None
+
+
+def create_private(server: Client, A: Any, b: Any, options: dict[str, Any]) -> Live:
+    """Create an unnamed session, which is deleted with the returned object."""
+    session = Session.private(server, LocalCopy(A, b), options)
+    try:
+        session.execute(lambda *_: None)
+        system = Live(session)
+        weakref.finalize(system, session.abandon)
+    except BaseException:
+        session.close()
+        raise
+    return system
+
+
+def create_named(server: Client, name: str, A: Any, b: Any, options: dict[str, Any]) -> Live:
+    """Create a persistent session, or return the one that an equal request has created."""
+    matrix = as_compressed(A)
+    options = options | {"session_id": name, "persistent": True}
+    request = encode_system(matrix, as_vector(b, matrix.shape[0]), options)
+    status = server.retry(lambda: json.loads(server.request("POST", "sessions", *request, "application/json").read()))
+    return _from_status(server, status)
+
+
+def open_existing(server: Client, name: str) -> Live:
+    """Implement :meth:`Server.open`."""
+    target = f"sessions/{quote(name, safe='')}"
+
+    def fetch_status() -> dict[str, Any]:
+        try:
+            status: dict[str, Any] = server.request_json("GET", target)
+            return status
+        except PermissionDenied:
+            # An empty batch checks that the session accepts updates. Only the status has the internal ID.
+            server.request("POST", f"{target}/costs", [b""], "application/x-ndjson").read()
+            return {"session_id": name, "internal_id": name, "unknowns": UNKNOWN_SIZE, "live": True}
+
+    def attempt() -> Live:
+        try:
+            status = fetch_status()
+        except SessionGone as error:
+            if error.reason != "unknown_session":
+                raise ended_error(name, error.reason) from None
+            hint = "list the sessions with server.sessions(), or create one with server.live(A, b, name=...)"
+            raise SessionNotFound(f"{server.url} has no session {name!r}", error.reason, hint) from None
+        if not status["live"]:
+            hint = "create a live session with server.live(A, b, name=...)"
+            raise SessionNotFound(f"session {name!r} is a single solve, not a live system", "not_live", hint)
+        if status.get("end_reason") not in INTERRUPTIONS:
+            raise ended_error(name, status["end_reason"])
+        raise_if_ended(status.get("end_reason"))
+        return _from_status(server, status)
+
+    return server.retry(attempt)
+
+
+def _from_status(server: Client, status: dict[str, Any]) -> Live:
+    return Live(Session(server, status["session_id"], status["internal_id"], status["unknowns"]))
+
+
+def list_sessions(server: Client) -> list[SessionInfo]:
+    """Implement :meth:`Server.sessions`."""
+    sessions: list[SessionInfo] = []
+    after, is_incomplete = "", False
+    while True:
+        page = server.retry(partial(server.request_json, "GET", f"sessions?limit={PAGE_SIZE}{after}"))
+        sessions += map(_parse_info, page["sessions"])
+        is_incomplete |= "unreachable_nodes" in page or "store_unavailable" in page
+        if "next" not in page:
+            break
+        after = f"&after={quote(page['next'])}"
+    if is_incomplete:
+        warn("the list of sessions may be incomplete, because a node or the store did not respond")
+    return sessions
+
+
+def _parse_info(status: dict[str, Any]) -> SessionInfo:
+    return SessionInfo(
+        session_id=status["session_id"],
+        internal_id=status["internal_id"],
+        state=status["state"],
+        persistent=status["persistent"],
+        last_activity=parse_time(status["last_activity"]) if "last_activity" in status else None,
+        unknowns=status.get("unknowns"),
+    )

@@ -1,0 +1,362 @@
+"""Named and opened systems, with other processes as further clients and SciPy as the oracle."""
+
+import asyncio
+import multiprocessing
+import os
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+import weir
+from helpers import ChangingGrid, assert_states_reach, get_json, only_session, wait_until
+from scipy import sparse
+from scipy.sparse.linalg import spsolve
+from test_restarts import SharedServer, shared_server  # noqa: F401
+from weir import _http, aio
+
+A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])
+
+OPERATIONS: dict[str, Callable[[weir.Live], Any]] = {
+    "x": lambda system: system.x,
+    "residual_norm": lambda system: system.residual_norm,
+    "error_bound": lambda system: system.error_bound,
+    "undetermined": lambda system: system.undetermined,
+    "len": len,
+    "entries": lambda system: system.entries([0]),
+    "verify": lambda system: system.verify(),
+    "states": lambda system: next(system.states()),
+    "read_system": lambda system: system.read_system(),
+    "add": lambda system: system.add(0, 1),
+    "set": lambda system: system.set((0, 0), 1),
+    "update": lambda system: system.update(A, b),
+    "replace": lambda system: system.replace(A, b),
+}
+
+
+@pytest.fixture
+def remote(shared_server: SharedServer) -> weir.Server:  # noqa: F811
+    return weir.connect(shared_server.url)
+
+
+def start(server: weir.Server, program: str) -> subprocess.Popen[bytes]:
+    """Start another process that runs `program` with the variables `server`, `A` and `b`."""
+    setup = f"import gc, weir\nserver, A, b = weir.connect({server.url!r}), {A.tolist()}, {b.tolist()}\n"
+    return subprocess.Popen([sys.executable, "-c", setup + program])
+
+
+def run(server: weir.Server, program: str) -> None:
+    assert start(server, program).wait() == 0
+
+
+def assert_holds(system: weir.Live, matrix: Any, vector: Any) -> None:
+    """Check that the server has exactly this system, and its solution."""
+    found_matrix, found_vector = system.read_system()
+    np.testing.assert_array_equal(found_matrix.toarray(), matrix)
+    np.testing.assert_array_equal(found_vector, vector)
+    np.testing.assert_allclose(system.x, spsolve(sparse.csc_array(matrix), np.array(vector)), atol=1e-6)
+
+
+def test_named_system_outlives_its_clients_and_a_restart(shared_server: SharedServer) -> None:  # noqa: F811
+    server = weir.connect(shared_server.url)
+    program = """if True:
+        with server.live(A, b, name="with") as system:
+            system.add(0, 1)
+        server.live(A, b, name="collected").add(0, 1)
+        with server.open("with"):
+            server.open("collected")
+        gc.collect()
+        left_open = weir.live(A, b, name="exit")
+        left_open.add(0, 1)
+        unnamed = server.live(A, b)
+    """
+    run(server, program)
+    assert [session.session_id for session in server.sessions()] == ["collected", "exit", "with"]
+    wait_until(lambda: all(s["durability"] == "durable" for s in get_json(server.url, "status")["sessions"]))
+    shared_server.stop()
+    shared_server.start()
+    for name in ("collected", "exit", "with"):
+        assert_holds(server.open(name), A, b + [1, 0, 0])
+
+
+def test_creating_again_returns_the_session_unless_the_request_differs(remote: weir.Server) -> None:
+    run(remote, "server.live(A, b, name='grid').set(0, 9)")
+    again = remote.live(sparse.csc_array(A), b, name="grid")
+    assert_holds(again, A, [9, 2, 3])
+    assert again.update(A, b) == 1 and again.session_id == "grid"
+    for matrix, vector, options in ((2 * A, b, {}), (A, 2 * b, {}), (A, b, {"tolerance": 1e-6})):
+        with pytest.raises(weir.SessionExists):
+            remote.live(matrix, vector, name="grid", **options)
+    assert_holds(again, A, b)
+
+
+@pytest.mark.parametrize("name", ["two words", "a/b?c", "é", 65 * "a"])
+def test_invalid_name_is_rejected(remote: weir.Server, name: str) -> None:
+    with pytest.raises(weir.InvalidOption):
+        remote.live(A, b, name=name)
+    with pytest.raises(weir.SessionNotFound):
+        remote.open(name)
+    assert remote.sessions() == []
+
+
+def test_name_requires_a_store(server: weir.Server) -> None:
+    with pytest.raises(weir.InvalidOption, match="store"):
+        weir.live(A, b, name="grid")
+
+
+@pytest.mark.parametrize("name", ["grid", None])
+def test_creator_sees_the_updates_of_another_process(remote: weir.Server, name: str | None) -> None:
+    with remote.live(A, b, name=name) as creator:
+        opening = f"grid = server.open({creator.session_id!r})\n"
+        assert creator.update(A, b) == 0 and creator.x is creator.x
+        run(remote, opening + "grid.add((2, 0), 0.5); grid.set(1, 7); assert grid.update(b=[1, 8, 3]) == 1")
+        creator.add((2, 0), 0.25)
+        assert_holds(creator, A + [[0, 0, 0], [0, 0, 0], [0.75, 0, 0]], [1, 8, 3])
+        assert creator.update(A, b) == 2
+        assert_holds(creator, A, b)
+        run(remote, opening + "grid.replace([[2, 0, 0, 0], [0, 2, 0, 0], [0, 0, 2, 0], [0, 0, 0, 2]], [2, 4, 6, 8])")
+        creator.add(-1, 2)
+        assert len(creator) == 4
+        assert_holds(creator, 2 * np.eye(4), [2, 4, 6, 10])
+        assert creator.update(b=[2, 4, 6, 8]) == 1
+        with pytest.raises(weir.InvalidSystem):
+            creator.update(A, b)
+        with pytest.raises(IndexError):
+            creator.add(4, 1)
+
+
+def test_bounds_describe_the_update_of_another_client(remote: weir.Server) -> None:
+    reader = remote.live(np.eye(2), [1, 1], name="grid")
+    assert reader.undetermined == ()
+    remote.open("grid").update([[1, 1], [1, 1]])
+    with pytest.warns(weir.WeirWarning, match="not unique"):
+        assert len(reader.undetermined) == 1
+
+
+def test_concurrent_increments_of_several_processes_all_take_effect(remote: weir.Server) -> None:
+    system = remote.live(A, b, name="grid")
+    program = "grid = server.open('grid')\nfor _ in range(100): grid.add((0, 0), 0.5); grid.add(1, 1)"
+    others = [start(remote, program) for _ in range(2)]
+    own = 0
+    while any(other.poll() is None for other in others):
+        system.add((0, 0), 0.5)
+        own += 1
+    assert [other.returncode for other in others] == [0, 0]
+    assert_holds(system, A + np.diag([0.5 * (own + 200), 0, 0]), b + [0, 200, 0])
+
+
+def test_forked_process_shares_a_named_system(remote: weir.Server) -> None:
+    with remote.live(A, b, name="grid") as system:
+        system.add(0, 1)
+        child = multiprocessing.get_context("fork").Process(target=lambda: (system.add(0, 2), system.close()))
+        child.start()
+        child.join()
+        system.add(0, 4)
+        assert_holds(system, A, b + [7, 0, 0])
+
+
+def test_replacement_is_applied_once_if_its_acknowledgement_is_lost(
+    remote: weir.Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    system, other = remote.live(np.eye(2), [1, 1], name="grid"), weir.Server(remote.url).open("grid")
+    request = _http.Connection.request
+
+    def lose_acknowledgement(*args: Any) -> None:
+        monkeypatch.undo()
+        request(*args).read()
+        other.add(2, 1)
+        raise _http.ConnectionLost("the acknowledgement was lost")
+
+    monkeypatch.setattr(_http.Connection, "request", lose_acknowledgement)
+    system.replace(A, b)
+    assert_holds(system, A, b + [0, 0, 1])
+
+
+def test_rejected_replacement_leaves_the_system_usable(tmp_path: Path) -> None:
+    with SharedServer(tmp_path, "--max-memory", "4MiB"):
+        system = weir.live(np.eye(2), [1, 2], name="grid", method="cg")
+        for error, matrix, vector in (
+            (weir.InvalidSystem, A, [1, 2]),
+            (weir.SolveError, A, b),
+            (weir.ServerError, sparse.eye_array(100_000), np.ones(100_000)),
+        ):
+            with pytest.raises(error):
+                system.replace(matrix, vector)
+            assert len(system) == 2
+            assert_holds(system, np.eye(2), [1, 2])
+
+
+def test_deleted_session_has_ended_even_if_its_name_is_used_again(remote: weir.Server) -> None:
+    creator = remote.live(A, b, name="grid")
+    clients = {name: remote.open("grid") for name in OPERATIONS}
+    assert all(len(client.x) == 3 for client in clients.values())
+    run(remote, "server.open('grid').delete(); server.live(A, [7, 7, 7], name='grid')")
+    for name, operation in OPERATIONS.items():
+        for system in (clients[name], creator):
+            with pytest.raises(weir.SessionEnded):
+                operation(system)
+    creator.delete()
+    with remote.open("grid") as recreated:
+        assert_holds(recreated, A, [7, 7, 7])
+    recreated.delete()
+    with pytest.raises(weir.SessionNotFound):
+        remote.open("grid")
+
+
+@pytest.mark.parametrize(("flag", "reason"), [("--max-idle", "idle"), ("--max-session-duration", "expired")])
+def test_every_operation_reports_why_the_session_ended(flag: str, reason: str) -> None:
+    with SharedServer("none", flag, "2s") as server:
+        private, creator = weir.live(A, b), weir.live(A, b)
+        clients = {name: creator.server.open(creator.session_id) for name in OPERATIONS}
+        assert all(len(client.x) == 3 for client in clients.values())
+        wait_until(lambda: all("end_reason" in status for status in get_json(server.url, "status")["sessions"]))
+        for name, operation in OPERATIONS.items():
+            for system in (clients[name], creator):
+                with pytest.raises(weir.SessionEnded) as raised:
+                    operation(system)
+                assert raised.value.reason == reason, name
+        with pytest.raises(weir.SessionEnded):
+            creator.server.open(creator.session_id)
+        private.add(0, 1)
+        assert_holds(private, A, b + [1, 0, 0])
+
+
+def test_private_system_is_not_reopened_without_the_updates_of_another_client() -> None:
+    with SharedServer("none", "--max-idle", "1s") as server, weir.live(A, b) as creator:
+        creator.server.open(only_session(server.url)).add(0, 1)
+        wait_until(lambda: "end_reason" in get_json(server.url, "status")["sessions"][0])
+        with pytest.raises(weir.SessionEnded):
+            creator.add(0, 1)
+
+
+def test_any_end_reason_hides_the_last_solution(remote: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    # No request makes a server fail, so the end reason is added to its responses.
+    system = remote.live(A, b, name="grid")
+    request, request_json = remote.request, remote.request_json
+
+    def with_end_reason(*args: Any, **kwargs: Any) -> _http.Response:
+        response = request(*args, **kwargs)
+        response.headers["weir-end-reason"] = "corrupted"
+        return response
+
+    monkeypatch.setattr(remote, "request", with_end_reason)
+    monkeypatch.setattr(remote, "request_json", lambda *args: request_json(*args) | {"end_reason": "corrupted"})
+    with pytest.raises(weir.SessionEnded) as raised:
+        system.x  # noqa: B018
+    assert raised.value.reason == "corrupted"
+
+
+def test_evicted_system_is_restored_by_every_operation(tmp_path: Path) -> None:
+    with SharedServer(tmp_path, "--max-idle", "100ms", "--evictable-after", "100ms"):
+        system = weir.live(A, b, name="grid")
+        for operation in OPERATIONS.values():
+            wait_until(lambda: system.server.sessions()[0].state == "evicted")
+            operation(system.server.open("grid"))
+            wait_until(lambda: system.server.sessions()[0].state == "evicted")
+            operation(system)
+        assert_holds(system, A, b)
+
+
+def test_sessions_are_listed_across_pages(remote: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weir._directory.PAGE_SIZE", 2)
+    names = [f"grid-{number}" for number in range(5)]
+    assert all(len(remote.live(A, b, name=name).x) == 3 for name in reversed(names))
+    before = datetime.now(timezone.utc)
+    assert remote.open("grid-3").update(b=2 * b) == 3
+    sessions = remote.sessions()
+    assert [(s.session_id, s.persistent, s.unknowns) for s in sessions] == [(name, True, 3) for name in names]
+    assert [s.session_id for s in sessions if s.last_activity > before] == ["grid-3"]
+    assert remote.open(sessions[1].internal_id).session_id == "grid-1"
+
+
+WRITER = """if True:
+    from helpers import ChangingGrid
+    grid = server.open("grid")
+    for side in (20, 12, 25):
+        steps = ChangingGrid(side, side)
+        grid.replace(steps.A, steps.b)
+        for _ in range(40):
+            steps.step()
+            grid.update(steps.A, steps.b)
+            grid.x
+"""
+
+
+@pytest.mark.parametrize("indices", [None, [200, 3, 3, 100], []])
+@pytest.mark.parametrize("history", ["128KiB", "1KiB"])
+def test_states_are_exact_for_a_slow_reader_that_reconnects(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, indices: Any, history: str
+) -> None:
+    monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parent), prepend=os.pathsep)
+    steps = ChangingGrid(0)
+    with SharedServer(tmp_path, "--history-size", history), weir.live(steps.A, steps.b, name="grid") as system:
+        selection = slice(None) if indices is None else indices
+        slow, dropped = system.states(indices), system.follow(indices)
+        reconnecting = dropped.states()
+        first = assert_states_reach(slow, system, selection)
+        initial = first.x.copy()
+        assert_states_reach(reconnecting, system, selection)
+        # The writer sends no other updates, so replaying it gives the system of each version.
+        systems = [(sparse.csc_array(steps.A), steps.b)]
+        for side in (20, 12, 25):
+            steps = ChangingGrid(side, side)
+            for number in range(41):
+                if number == 0 or steps.step():
+                    systems.append((sparse.csc_array(steps.A), steps.b.copy()))
+        writer = start(system.server, WRITER)
+        for number, state in enumerate(reconnecting):
+            if state.converged:
+                x = spsolve(*systems[state.version])
+                expected = x if indices is None else [x[i] if i < len(x) else np.nan for i in indices]
+                np.testing.assert_allclose(state.x, expected, atol=1e-5)
+                if state.version == len(systems) - 1:
+                    break
+            if number % 5 == 0:
+                dropped._connection.close()
+        assert writer.wait() == 0
+        np.testing.assert_array_equal(state.x, system.x[selection])
+        for states in (slow, system.states(indices)):
+            assert_states_reach(states, system, selection)
+        assert first.x.tolist() == initial.tolist() and not first.x.flags.writeable
+
+
+def test_states_follow_more_indices_than_fit_in_a_url(remote: weir.Server) -> None:
+    system = remote.live(sparse.eye_array(30_000), np.arange(30_000), name="grid")
+    assert_states_reach(system.states(slice(0, None, 2)), system, slice(0, None, 2))
+
+
+def test_closing_a_named_system_ends_its_states(remote: weir.Server) -> None:
+    system = remote.live(A, b, name="grid")
+    states = system.states()
+    assert_states_reach(states, system)
+    closer = threading.Thread(target=system.close)
+    closer.start()
+    assert all(state.converged for state in states)
+    closer.join()
+    with pytest.raises(weir.Closed):
+        system.x  # noqa: B018
+
+
+def test_async_clients_share_a_named_system(remote: weir.Server) -> None:
+    async def main() -> None:
+        server = await aio.connect(remote.url)
+        async with server.live(np.eye(2), [1, 1], name="grid") as creator:
+            assert await creator.session_id() == "grid"
+        assert [session.session_id for session in await server.sessions()] == ["grid"]
+        async with server.open("grid") as grid:
+            await grid.replace(A, b)
+            await asyncio.to_thread(run, remote, "server.open('grid').add((2, 2), 2)")
+            matrix, vector = await grid.read_system()
+            assert matrix[2, 2] == 4 and await grid.size() == 3
+            with pytest.raises(weir.SessionEnded):
+                async for state in grid.states([2]):
+                    if state.converged:
+                        assert state.x == pytest.approx(spsolve(matrix, vector)[2:])
+                        await creator.delete()
+
+    asyncio.run(main())
