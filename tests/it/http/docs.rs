@@ -159,7 +159,8 @@ fn readme_commands_run_in_order() {
 
 #[test]
 fn manual_commands_run_in_order() {
-    let server = Process::start(&[]);
+    let store = tempfile::tempdir().unwrap();
+    let server = Process::start(&["--store", store.path().to_str().unwrap()]);
     pages(MANUAL_DIR).iter().for_each(|page| check_commands(page, &server));
 }
 
