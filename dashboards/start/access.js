@@ -68,7 +68,8 @@ function handleProblem(problem, { status, statusText } = problem) {
     access.deniedPermissions.add(problem.required_permission);
     updateControls();
   }
-  return Object.assign(new Error(message), { status, requiredPermission: problem.required_permission });
+  const code = problem.type?.split('/').at(-1);
+  return Object.assign(new Error(message), { status, code, detail, requiredPermission: problem.required_permission });
 }
 
 function promptForKey(detail) {

@@ -46,7 +46,7 @@ class Editor {
       this.gesture = null;
       picture.isDragging = false;
       if (gesture?.isEdge && !gesture.isDrag && event.type === 'pointerup') this.toggleEdge(gesture.edge);
-      if (this.session?.x) picture.setSolution(this.session.x);
+      if (this.session?.hasSolution) picture.setSolution(this.session.x);
     };
     canvas.addEventListener('pointerup', endGesture);
     canvas.addEventListener('pointercancel', endGesture);
@@ -211,11 +211,12 @@ class Editor {
     this.render();
   }
 
-  /** Sends an update and returns whether it was applied. */
+  /** Sends an update and returns whether it was applied to the system that is still being edited. */
   async sendUpdate(update) {
+    const { session, rhsDeltas } = this;
     try {
-      await this.session.update(update);
-      return true;
+      await session.update(update);
+      return this.rhsDeltas === rhsDeltas;
     } catch (error) {
       this.onEdit({ error });
       return false;

@@ -23,6 +23,11 @@ function formatBound(number) {
 
 const formatDuration = ms => ms < 1000 ? `${formatNumber(ms, 2)} ms` : `${formatNumber(ms / 1000, 2)} s`;
 
+const formatTime = timestamp => new Date(timestamp).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
+
+/** Shortens a session's name if it is a UUID. */
+const formatName = name => name.replace(/^([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}$/, '$1…');
+
 const formatCount = number => number.toLocaleString('en');
 
 /** Adds the initial capital and the final period, which server messages lack. */

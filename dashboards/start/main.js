@@ -3,11 +3,14 @@
 
 const picture = new Picture($('picture')), chart = new Chart($('chart')), snippets = new Snippets();
 const editor = new Editor(picture, edit => {
+  if (!editor.session) return;
   if (edit.error) {
+    if (edit.error.code === 'session-ended') return showEnd(edit.error.detail);
     if (!isPermitted('change')) editor.disable();
     return showError('Update failed.', toSentence(edit.error.message));
   }
-  if (edit.index !== undefined || edit.entries) snippets.show(session.id, edit);
+  if (edit.index !== undefined || edit.entries) snippets.show(session.name, edit);
+  owned.editedVersion = session.settledVersion;
   saveOwnedSession();
 });
 
@@ -15,8 +18,10 @@ const editor = new Editor(picture, edit => {
 let session;
 /** Its `session_opened` frame, extended with the current `method`, the `strategy` and the `solvedHeadline`. */
 let sessionInfo;
-/** Set if this page opened the session or enabled editing: its `id`, its `example`, and the saved edits. */
+/** Set if this page opened the session or enabled editing: its `id`, its `example`, the edits and their `editedVersion`. */
 let owned;
+/** The system versions of the picture's layout (`shown`) and of the latest replacement (`required`). */
+let layoutVersions;
 
 // ---- Status ----
 
@@ -59,7 +64,7 @@ function renderStats() {
   while (recentUpdates.length && session.serverTime() - recentUpdates[0].time > 3000) recentUpdates.shift();
   const rate = recentUpdates.reduce((sum, { count }) => sum + count, 0) / 3;
   const stats = {
-    unknowns: formatCount(sessionInfo.analysis.order),
+    unknowns: formatCount(session.x.length),
     'updates/s': formatNumber(rate, 2),
     strategy: sessionInfo.strategy ?? sessionInfo.method,
   };
@@ -73,12 +78,24 @@ let pendingBoundRefresh;
 function refreshErrorBound() {
   return pendingBoundRefresh ??= new Promise(resolve => setTimeout(resolve, 50)).then(async () => {
     pendingBoundRefresh = null;
-    const { solvedHeadline } = sessionInfo, solution = await (await apiFetch(`${session.path}/solution?indices=0`)).json();
-    if (solution.settled && solution.error_bound && solvedHeadline === sessionInfo.solvedHeadline) {
-      setSessionStatus(solvedHeadline, describeBound(solution.error_bound));
-    }
+    const info = sessionInfo, headline = info?.solvedHeadline;
+    if (!headline) return {};
+    const solution = await (await apiFetch(`${session.path}/solution?indices=0`)).json();
+    if (info !== sessionInfo || headline !== info.solvedHeadline) return {};
+    if (solution.settled) setSessionStatus(headline, solution.error_bound && describeBound(solution.error_bound));
     return solution;
   });
+}
+
+/** Shows that the session is over, and removes its solution, which is no longer current. */
+function showEnd(detail, headline = 'Session ended.') {
+  session?.end();
+  sessionInfo = null;
+  editor.reset();
+  picture.clear();
+  setSessionStatus(headline, toSentence(detail), 'error');
+  $('live').classList.add('ended');
+  $('reopen').hidden = !canReopen();
 }
 
 // ---- Frames ----
@@ -87,7 +104,7 @@ const frameHandlers = {
   session_opened(frame) {
     sessionInfo = frame;
     editor.matrixNorm = frame.analysis.norm_infinity;
-    if (!owned?.example) $('caption').textContent = `${formatCount(frame.analysis.order)} unknowns. ${toSentence(frame.reasons[0])}`;
+    if (!owned?.example) $('caption').textContent = toSentence(frame.reasons[0]);
     if (owned && !owned.example) $('upload-message').textContent = frame.warnings.map(warning => toSentence(warning.detail)).join(' ');
     setSessionStatus('Solving…');
   },
@@ -110,63 +127,158 @@ const frameHandlers = {
     // A few iterations make no useful convergence plot. A point with a bound switches the chart to the time axis.
     if (iteration < 5) chart.add(Date.parse(timestamp), iteration, residual_norm, error_bound?.absolute);
   },
+  system_replaced({ system_version, unknowns }) {
+    $('caption').textContent = `The system was replaced by one with ${formatCount(unknowns)} unknowns.`;
+    sessionInfo.solvedHeadline = sessionInfo.strategy = null;
+    setSessionStatus('Solving…');
+    if (owned && system_version > (owned.editedVersion ?? -1)) {
+      // The edits belong to the previous system, so they cannot be undone.
+      editor.reset();
+      saveOwnedSession();
+    }
+    if (system_version <= layoutVersions.shown) return updateEditor();
+    if (unknowns !== picture.unknowns) picture.clear();
+    if (session.follow === 'all') session.select(unknowns);
+    return refreshLayout(system_version);
+  },
+  restored({ system_version }) {
+    // A stream does not report the replacements of earlier epochs, and a failover can undo one.
+    const unknowns = session.x.length, isResized = picture.positions && unknowns !== picture.unknowns;
+    if (isResized && system_version > layoutVersions.shown) return frameHandlers.system_replaced({ system_version, unknowns });
+  },
   prepared() { return sessionInfo.solvedHeadline && refreshErrorBound(); },
   costs_accepted({ timestamp, updates }) { recentUpdates.push({ time: Date.parse(timestamp), count: updates }); },
   method_changed({ to }) { sessionInfo.method = to; },
   error({ problem }) { setSessionStatus('Solve failed.', toSentence(problem.detail), 'error'); },
   end({ reason, detail }) {
-    if (['draining', 'evicted'].includes(reason)) return;
-    const canReopen = Boolean(owned?.reopen || owned?.example);
+    if (!isFinal(reason) || reason === 'converged') return;
+    showEnd(detail, reason === 'unknown' ? 'Session not found.' : undefined);
     // Reopen automatically if the tab was hidden for too long or no server has the session any more.
-    if (canReopen && ['subscriber_disconnected', 'lost', 'unknown'].includes(reason)) return reportErrors(reopenSession);
-    if (reason !== 'converged') setSessionStatus('Session ended.', toSentence(detail), 'error');
-    editor.disable();
-    $('enable-editing').hidden = true;
-    $('reopen').hidden = !canReopen;
+    if (canReopen() && ['subscriber_disconnected', 'lost', 'unknown'].includes(reason)) return reportErrors(reopenSession);
   },
 };
 
+// ---- The picture ----
+
+/** Draws the session's x, if it is complete and the picture has its size. */
+function drawSolution() {
+  if (!session.hasSolution || session.x.length !== picture.unknowns) return;
+  picture.setSolution(session.x);
+  editor.render();
+}
+
+/** Fetches the layout of a session. A session that has converged and ended has none, so its x is drawn as a profile. */
+async function fetchLayout({ path }) {
+  try {
+    return await (await apiFetch(`${path}/picture`)).json();
+  } catch (error) {
+    if (!['session-ended', 'solution-not-ready', 'busy'].includes(error.code)) throw error;
+    const { end_reason, unknowns, system_version } = await (await apiFetch(path)).json();
+    if (end_reason === 'converged') return { kind: 'profile', edges: [], unknowns, system_version };
+    if (isFinal(end_reason)) throw error;
+  }
+}
+
+/** Loads layouts, one at a time, until the picture shows the system at `version` or later. */
+async function refreshLayout(version) {
+  const current = session, versions = layoutVersions;
+  versions.required = Math.max(versions.required, version);
+  if (versions.isLoading) return;
+  versions.isLoading = true;
+  try {
+    while (session === current && versions.shown < versions.required) {
+      const layout = await fetchLayout(current);
+      if (session !== current || $('live').classList.contains('ended')) return;
+      if (layout) showLayout(layout);
+      if (versions.shown < versions.required) await new Promise(resolve => setTimeout(resolve, Math.max(500, pollDelayMs())));
+    }
+  } catch (error) {
+    if (session === current) throw error;
+  } finally {
+    versions.isLoading = false;
+  }
+}
+
+function showLayout(layout) {
+  const selected = picture.unknowns === layout.unknowns ? picture.selected : null;
+  layoutVersions.shown = layout.system_version;
+  picture.setStructure(layout);
+  session.select(layout.unknowns, picture.indices);
+  const node = picture.positions[selected] ? selected : picture.positions.length + (picture.columns ?? 0) >> 1;
+  if (node !== selected) snippets.show(session.name, { index: picture.indexOf(node), delta: 0.5 });
+  editor.select(node);
+  updateEditor();
+  drawSolution();
+}
+
+/** Enables the editor if the user has chosen to edit this session, and otherwise offers to. */
+function updateEditor() {
+  if (owned && isPermitted('change')) editor.enable(session, owned);
+  $('enable-editing').hidden = Boolean(owned) || !session.isLive;
+  editor.render();
+}
+
 // ---- Sessions and routing ----
 
-/** Displays a session. A session opened by another client is read-only until the user enables editing. */
-async function showSession(id) {
-  session?.close();
+const describeEnd = reason => ({ reason, detail: `reason: ${reason.replaceAll('_', ' ')}` });
+const NOT_FOUND = { reason: 'unknown', detail: 'it was deleted, has expired, or never existed on this server' };
+
+/** Counts the calls of `showSession`, so that only the latest one takes effect. */
+let showCount = 0;
+
+/** Removes the displayed session, and labels the page with the `name` of the next one. */
+function clearSession(name) {
+  session?.end();
+  session = sessionInfo = sessionStatus = null;
+  layoutVersions = { shown: -1, required: -1 };
   recentUpdates.length = 0;
-  sessionStatus = null;
   editor.reset();
   picture.clear();
-  $('reopen').hidden = true;
-  $('editor').hidden = $('share').hidden = false;
-  const example = examples[owned?.example], isCurrent = () => session === newSession;
+  $('live').classList.remove('ended');
+  $('reopen').hidden = $('enable-editing').hidden = true;
+  $('editor').hidden = $('share').hidden = $('snippets').hidden = false;
+  showName(name);
+}
+
+function showName(name) {
+  $('session-name').textContent = owned?.example ? '' : formatName(name);
+  snippets.show(name, { index: 0, delta: 0.5 });
+}
+
+/** Displays the session with this name or internal ID. One that another client opened is read-only by default. */
+async function showSession(name) {
+  const count = ++showCount;
+  clearSession(name);
+  const status = await apiFetch(`/api/v1/sessions/${name}`).then(response => response.json(), error => {
+    if (error.status !== 404) throw error;
+  });
+  if (count !== showCount) return;
+  if (!status) return frameHandlers.end(NOT_FOUND);
+  if (!access.link) owned ??= findOwned(({ id }) => id === status.internal_id);
+  showName(status.session_id);
+  $('snippets').hidden = !status.live;
+  const example = examples[owned?.example];
   for (const link of document.querySelectorAll('nav a')) {
     if (example && link.hash === `#${owned.example}`) link.setAttribute('aria-current', 'true');
     else link.removeAttribute('aria-current');
   }
   $('caption').textContent = example?.caption ?? '';
-  const newSession = session = new Session(id, {
+  if (isFinal(status.end_reason) && status.end_reason !== 'converged') return frameHandlers.end(describeEnd(status.end_reason));
+  const newSession = session = new Session(status, {
     onFrame: frame => {
-      if (!isCurrent()) return;
       reportErrors(async () => frameHandlers[frame.type]?.(frame));
-      renderStats();
+      if (sessionInfo) renderStats();
     },
-    onSolution: x => {
-      if (!isCurrent() || !picture.positions) return;
-      picture.setSolution(x);
-      editor.render();
+    onSolution: drawSolution,
+    onConnect: () => {
+      restoreSessionStatus();
+      // Repeats a request for the layout that has failed.
+      reportErrors(() => refreshLayout(0));
     },
-    onConnect: () => { if (isCurrent()) restoreSessionStatus(); },
-    onDisconnect: cause => { if (isCurrent()) reconnect(cause); },
+    onDisconnect: reconnect,
   });
   chart.reset(() => newSession.serverTime());
-  const structure = await (await apiFetch(`${session.path}/picture`)).json();
-  if (!isCurrent()) return;
-  picture.setStructure(structure);
-  const middleNode = picture.positions.length + (picture.columns ?? 0) >> 1;
-  snippets.show(id, { index: picture.indexOf(middleNode), delta: 0.5 });
-  if (owned && isPermitted('change')) editor.enable(session, owned);
-  $('enable-editing').hidden = Boolean(owned);
-  if (session.x) picture.setSolution(session.x);
-  editor.select(middleNode);
+  await refreshLayout(0);
 }
 
 /** Shows why the connection was lost and schedules a reconnect, unless the session has ended or access is denied. */
@@ -175,12 +287,11 @@ async function reconnect({ wasOpen, error }) {
   try {
     if (error) throw error;
     const { end_reason } = await (await apiFetch(disconnected.path)).json();
-    if (end_reason && end_reason !== 'draining') {
-      return frameHandlers.end({ reason: end_reason, detail: `reason: ${end_reason.replaceAll('_', ' ')}` });
-    }
+    if (session !== disconnected) return;
+    if (isFinal(end_reason) && end_reason !== 'converged') return frameHandlers.end(describeEnd(end_reason));
     if (!wasOpen && !end_reason) {
       const controller = new AbortController();
-      await apiFetch(`${disconnected.path}/stream`, { signal: controller.signal });
+      await apiFetch(`${disconnected.path}/stream?follow=progress`, { signal: controller.signal });
       controller.abort();
       // The server accepts an HTTP stream and the rate limit is not exhausted, so something else blocked the WebSocket.
       if (access.remainingRequests > 2) {
@@ -188,7 +299,8 @@ async function reconnect({ wasOpen, error }) {
       }
     }
   } catch (error) {
-    if (error.status === 404) return frameHandlers.end({ reason: 'unknown', detail: 'the session was not found on the server' });
+    if (session !== disconnected) return;
+    if (error.status === 404) return frameHandlers.end(NOT_FOUND);
     // Retrying with the same credentials cannot succeed. Submitting the sign-in form reconnects.
     if (error.status === 401 || error.requiredPermission) return;
     showUnreachable();
@@ -211,58 +323,73 @@ async function startSession(example, files, options) {
   await showSession(id);
 }
 
+const canReopen = () => Boolean(owned?.reopen || owned?.example);
+
 /** Opens a new session for the system that this page opened last. */
 const reopenSession = () => owned.reopen ? owned.reopen() : startSession(owned.example);
 
 /** Saves the session ID and the edits, so that the page resumes the session after a reload. */
 function saveOwnedSession() {
-  if (owned) sessionStorage.setItem('owned', JSON.stringify({ ...owned, ...editor.savedEdits() }));
+  sessionStorage.setItem('owned', JSON.stringify(Object.assign(owned, editor.savedEdits())));
 }
+
+/** Returns the current or the saved value of `owned`, if it satisfies `matches`. */
+const findOwned = matches => [owned, JSON.parse(sessionStorage.getItem('owned'))].find(it => it && matches(it));
 
 /** Displays the example or session that the URL fragment names. */
 async function route() {
-  const fragment = location.hash.slice(1), [, id, link] = fragment.match(/^session=([\w-]+)(?:&link=([\w-]+))?$/) ?? [];
+  const fragment = location.hash.slice(1), [, id, link] = fragment.match(/^session=(\w[\w.-]*)(?:&link=([\w-]+))?$/) ?? [];
+  if (!id && fragment.startsWith('session=')) {
+    showCount++;
+    owned = undefined;
+    clearSession('');
+    return showEnd('a name has only letters, digits and the characters “_”, “.” and “-”', 'Invalid session name.');
+  }
   if (fragment && !id && !examples[fragment]) return;
   access.link = link;
   updateControls();
   const example = id ? undefined : fragment || 'ieee118';
-  const candidates = link ? [] : [owned, JSON.parse(sessionStorage.getItem('owned'))];
-  owned = candidates.find(candidate => candidate && (id ? candidate.id === id : candidate.example === example));
+  owned = link ? undefined : findOwned(it => id ? it.id === id : it.example === example);
   if (id || owned) return showSession(id ?? owned.id);
   await startSession(example).catch(error => {
     if (error.requiredPermission !== 'solve') throw error;
-    return showNewestSession();
+    return showActiveSession();
   });
 }
 
-/** Displays the newest active session. This is the fallback for a key without the `solve` permission. */
-async function showNewestSession() {
-  const { sessions } = await (await apiFetch('/api/v1/status')).json();
-  const newest = sessions.findLast(({ state }) => state !== 'ended');
-  $('editor').hidden = !newest;
-  if (!newest) return showStatus('No active sessions.', 'This API key does not have permission to open one.');
-  history.replaceState(null, '', `#session=${newest.session_id}`);
-  await showSession(newest.session_id);
+/** Displays a recently active session. This is the fallback for a key without the `solve` permission. */
+async function showActiveSession() {
+  const { sessions } = await (await apiFetch('/api/v1/sessions')).json();
+  const lastActivity = ({ last_activity }) => Date.parse(last_activity) || 0;
+  const [active] = sessions.filter(({ state }) => state !== 'ended').sort((a, b) => lastActivity(b) - lastActivity(a));
+  $('editor').hidden = !active;
+  if (!active) return showStatus('No active sessions.', 'This API key does not have permission to open one.');
+  history.replaceState(null, '', `#session=${active.session_id}`);
+  await showSession(active.session_id);
 }
 
 /** Runs an async task and shows its error, except for 401 and 404, which `promptForKey` and `reconnect` handle. */
 const reportErrors = task => task().catch(error => {
   if ([401, 404].includes(error.status)) return;
+  if (error.code === 'session-ended') return showEnd(error.detail);
   if (error.requiredPermission !== 'read') return showError('Request failed.', toSentence(error.message));
   // A key without `read`, such as a meter's, can still be used with the client code.
   showStatus('No read permission.', 'This API key cannot view sessions. Use it from a client program.');
-  if (session) snippets.show(session.id, { index: 0, delta: 0.5 });
 });
 
 // ---- Startup ----
 
 initUpload((files, options) => startSession(undefined, files, options));
+initSessionList(name => {
+  // A name that is already in the URL may have been given to a new session.
+  if (location.hash !== `#session=${name}`) history.pushState(null, '', `#session=${name}`);
+  scrollTo({ top: 0 });
+  reportErrors(route);
+});
 $('reopen').addEventListener('click', () => reportErrors(reopenSession));
 $('enable-editing').addEventListener('click', () => {
   owned = { id: session.id };
-  $('enable-editing').hidden = true;
-  editor.enable(session, owned);
-  editor.render();
+  updateEditor();
 });
 $('sign-in').addEventListener('submit', event => {
   event.preventDefault();
@@ -275,7 +402,7 @@ $('sign-out').addEventListener('click', () => {
   setKey(null);
   location.reload();
 });
-$('use-key').addEventListener('click', () => { location.hash = `session=${session.id}`; });
+$('use-key').addEventListener('click', () => { location.hash = location.hash.replace(/&link=.*/, ''); });
 $('share').addEventListener('click', () => reportErrors(async () => {
   // A user who arrived by a signed link shares that same link.
   const { url, expires_at } = access.link ? { url: location.href } : await createLink(session.id);

@@ -35,7 +35,7 @@ class Picture {
 
   clear() {
     // `values` is the solution at each node. `heights` is what is drawn; it is animated toward `values`.
-    Object.assign(this, { positions: null, values: null, heights: null, range: null, selected: null, hovered: null });
+    Object.assign(this, { positions: null, unknowns: null, values: null, heights: null, range: null, selected: null, hovered: null });
     this.labels.clear();
     this.requestPaint();
   }
@@ -45,6 +45,7 @@ class Picture {
     this.clear();
     const { unknowns, kind } = structure;
     this.kind = kind;
+    this.unknowns = unknowns;
     this.columns = undefined;
     this.edges = structure.edges;
     this.couplings = structure.couplings;

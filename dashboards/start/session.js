@@ -4,12 +4,15 @@
 /** How long the server retains a session without subscribers, so that it survives a reload or a hidden tab. */
 const LINGER_MS = 120_000;
 
-/** Maximum number of entries of x per frame. For larger systems, frames carry the largest changes and x is polled. */
-const MAX_X_PARTIAL_ENTRIES = 10_000;
+/** Maximum number of entries of x that the page follows. Of a larger system, it follows only those that it draws. */
+const MAX_FOLLOWED_ENTRIES = 10_000;
+
+/** Returns whether a session is over for good. It outlives a server shutdown, an eviction and a failover. */
+const isFinal = endReason => Boolean(endReason) && !['draining', 'evicted', 'moved', 'access_ended'].includes(endReason);
 
 /** Opens a live session from files or a JSON request and returns its ID. It ends after `LINGER_MS` without subscribers. */
 async function openSession({ json, ...parts }, options = {}) {
-  const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, max_x_partial_entries: MAX_X_PARTIAL_ENTRIES });
+  const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, follow: 'progress' });
   const form = new FormData();
   for (const [name, values] of Object.entries(parts)) [values ?? []].flat().forEach(value => form.append(name, value));
   const request = json ? { body: json, headers: { 'content-type': 'application/json' } } : { body: form };
@@ -21,13 +24,18 @@ async function openSession({ json, ...parts }, options = {}) {
 
 /** Subscribes to and updates a session over a WebSocket, whose messages do not count against the request rate limit. */
 class Session {
-  /** `handlers` has the callbacks `onFrame`, `onSolution`, `onConnect` and `onDisconnect`. */
-  constructor(id, handlers) {
+  /** Takes the session's status. `handlers` has the callbacks `onFrame`, `onSolution`, `onConnect` and `onDisconnect`. */
+  constructor({ session_id, internal_id, live, unknowns }, handlers) {
     Object.assign(this, {
-      id,
+      name: session_id,
+      /** Requests use the internal ID, because the name can be given to another session. */
+      id: internal_id,
+      isLive: live,
       handlers,
-      path: `/api/v1/sessions/${id}`,
-      x: null,
+      path: `/api/v1/sessions/${internal_id}`,
+      /** The server's x, at the followed indices. It is incomplete while `hasSolution` is false. */
+      x: new Float64Array(),
+      hasSolution: false,
       settledVersion: -1,
       clockOffsetMs: Infinity,
       /** Requests that await a reply, by request ID. */
@@ -37,8 +45,16 @@ class Session {
       lastRequestId: 0,
       /** Incremented by `close`, so that events from an earlier socket are ignored. */
       generation: 0,
-      nextPollTime: 0,
     });
+    this.select(unknowns);
+  }
+
+  /** Follows all of a small system. Of a large one, follows the entries at `indices`, or only progress without them. */
+  select(unknowns, indices = 'progress') {
+    const follow = unknowns <= MAX_FOLLOWED_ENTRIES ? 'all' : indices;
+    if (String(follow) === String(this.follow)) return;
+    // A resumed stream has only changes, so other entries need a new one.
+    Object.assign(this, { follow, hasSolution: false, nextSequence: undefined, hasEnded: false });
     this.connect();
   }
 
@@ -58,10 +74,13 @@ class Session {
       wasOpen = true;
       // The signed link in the URL grants only `read`. Sending the API key adds its other permissions.
       if (access.key && !access.link) await this.request({ type: 'authorize', token: access.key });
-      await this.request({ type: 'subscribe', session_id: this.id, include_solution: false, from_sequence: this.nextSequence });
+      await this.request({ type: 'subscribe', session_id: this.id, follow: this.follow, from_sequence: this.nextSequence });
       this.handlers.onConnect();
     } catch (error) {
-      if (isCurrent()) this.handleDisconnect({ error });
+      if (!isCurrent()) return;
+      // The system has been replaced by a smaller one, which the new stream reports.
+      if (error.code === 'unknown-index') this.select(Infinity);
+      else this.handleDisconnect({ error });
     }
   }
 
@@ -79,6 +98,12 @@ class Session {
     this.resolveUpdates(() => true);
   }
 
+  /** Closes the connection for good. */
+  end() {
+    this.hasEnded = true;
+    this.close();
+  }
+
   request(message) {
     if (this.socket?.readyState !== WebSocket.OPEN) throw new Error('not connected to the session');
     const request_id = ++this.lastRequestId;
@@ -94,24 +119,34 @@ class Session {
     }
     this.nextSequence = message.sequence + 1;
     this.clockOffsetMs = Math.min(this.clockOffsetMs, performance.now() - Date.parse(message.timestamp));
-    this.applyFrame(message);
+    this.updateSolution(message);
+    this.updateSettledVersion(message);
     this.handlers.onFrame(message);
-    // A session outlives a server shutdown and an eviction, so the page reconnects after both.
-    this.hasEnded = message.type === 'end' && !['draining', 'evicted'].includes(message.reason);
-    if (this.hasEnded) this.close();
-    else if (message.reason === 'evicted') this.handleDisconnect({ wasOpen: true });
+    if (message.type !== 'end') return;
+    if (isFinal(message.reason)) this.end();
+    else this.handleDisconnect({ wasOpen: true });
   }
 
-  /** Updates the local copy of x and the settled version from a frame. */
-  applyFrame({ type, system_version, settled_version = -1, x, x_partial, converged, problem }) {
+  /** Applies a frame to the copy of x. */
+  updateSolution({ type, analysis, unknowns = analysis?.order ?? this.x.length, x, indices, x_partial }) {
+    if (unknowns !== this.x.length) {
+      const resized = new Float64Array(unknowns);
+      resized.set(this.x.subarray(0, unknowns));
+      this.x = resized;
+    }
+    if (type === 'system_replaced') this.hasSolution = false;
+    const entries = x ? { indices, values: x } : x_partial;
+    if (!entries || this.follow === 'progress') return;
+    entries.values.forEach((value, i) => { this.x[entries.indices?.[i] ?? i] = value; });
+    this.hasSolution = !entries.truncated;
+    this.handlers.onSolution();
+  }
+
+  /** Records the version that a frame reports as solved or unsolvable, and resolves the updates that wait for it. */
+  updateSettledVersion({ type, system_version, settled_version = -1, x, converged, problem }) {
     if (type === 'error' && !problem.type.startsWith('/problems/feed-')) this.isUnsolvable = true;
     if (converged && (x || settled_version === system_version)) this.isUnsolvable = false;
     this.settledVersion = Math.max(this.settledVersion, settled_version);
-    // A snapshot precedes frames that carry every change of x, so polling is no longer needed.
-    if (type === 'snapshot') Object.assign(this, { x: Float64Array.from(x), hasSnapshot: true });
-    if (x_partial && this.x) x_partial.indices.forEach((index, i) => { this.x[index] = x_partial.values[i]; });
-    if (x_partial || type === 'convergence_signal' && !this.x) this.pollSolution();
-    if (this.x && (x || x_partial)) this.handlers.onSolution(this.x);
     this.resolveUpdates(version => version <= this.settledVersion || this.isUnsolvable && version <= system_version);
   }
 
@@ -125,28 +160,6 @@ class Session {
 
   /** Estimates the server's time in milliseconds, using the frame with the lowest latency so far. */
   serverTime() { return performance.now() - this.clockOffsetMs; }
-
-  /** Downloads x if frames carry only part of it. Repeats while x changes, but is idle at least half of the time. */
-  async pollSolution() {
-    this.isStale = true;
-    if (this.isPolling) return;
-    this.isPolling = true;
-    while (this.isStale && !this.hasSnapshot) {
-      // Always wait briefly: a snapshot may be in flight, which makes the download unnecessary.
-      await new Promise(resolve => setTimeout(resolve, Math.max(50, this.nextPollTime - performance.now())));
-      if (this.hasSnapshot) break;
-      this.isStale = false;
-      const start = performance.now();
-      try {
-        const response = await apiFetch(`${this.path}/solution`, { headers: { accept: 'application/octet-stream' } });
-        const x = new Float64Array(await response.arrayBuffer());
-        if (x.length && !this.hasSnapshot) this.handlers.onSolution(this.x = x);
-      } catch { break; }
-      const now = performance.now();
-      this.nextPollTime = now + Math.max(now - start, pollDelayMs());
-    }
-    this.isPolling = false;
-  }
 
   /** Sends an update and waits until the updated system is solved or found to be unsolvable. */
   async update(update) {

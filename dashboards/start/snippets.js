@@ -2,11 +2,11 @@
 // Client code that reproduces the most recent edit.
 
 const snippetTemplates = {
-  python: ({ origin, id, index, delta, entries }) => {
+  python: ({ origin, name, index, delta, entries }) => {
     const column = i => `[${entries.map(entry => entry[i]).join(', ')}]`;
     return [
       access.key ? 'import os, weir' : 'import weir',
-      `system = weir.connect("${origin}"${access.key ? ', os.environ["WEIR_KEY"]' : ''}).attach("${id}")`,
+      `system = weir.connect("${origin}"${access.key ? ', os.environ["WEIR_KEY"]' : ''}).open("${name}")`,
       isPermitted('change') && (entries ? `system.set((${column(0)}, ${column(1)}), ${column(2)})` : `system.add(${index}, ${delta})`),
       `print(system.x[${index}], system.error_bound)`,
     ];
@@ -51,13 +51,13 @@ class Snippets {
     return selected;
   }
 
-  /** Shows code for session `id` that adds `delta` to `b[index]`, or sets `entries` of A, each `[row, col, value]`. */
-  show(id, { index, delta, entries }) {
+  /** Shows code for the session `name` that adds `delta` to `b[index]`, or sets `entries` of A, each `[row, col, value]`. */
+  show(name, { index, delta, entries }) {
     const update = entries
       ? { matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) }
       : { delta_costs: { indices: [index], values: [delta] } };
-    const { origin } = location, url = `${origin}/api/v1/sessions/${id}`;
-    this.edit = { id, origin, url, index: index ?? entries[0][0], delta, entries, body: JSON.stringify(update) };
+    const { origin } = location, url = `${origin}/api/v1/sessions/${name}`;
+    this.edit = { name, origin, url, index: index ?? entries[0][0], delta, entries, body: JSON.stringify(update) };
     this.render();
   }
 

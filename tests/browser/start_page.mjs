@@ -25,7 +25,7 @@ await withPage(async page => {
   const fetchSolution = async () => (await fetchFromSession('solution?settled=1')).x;
   /** Waits until the page is idle. Returns the server's x and its largest difference from the drawn heights. */
   const compareWithServer = async () => {
-    await page.waitForFunction(() => !editor.isMoving && !picture.pendingPaint && !session.isPolling);
+    await page.waitForFunction(() => !editor.isMoving && !picture.pendingPaint);
     const x = await fetchSolution();
     return { x, mismatch: maxDifference(await page.evaluate(() => [...picture.heights]), x) };
   };

@@ -13,7 +13,7 @@ await withPage(async page => {
     page.on('response', response => response.status() === 429 && rate_limited.push(response.url()));
   };
   const waitForStatus = (page, text) => page.waitForFunction(text => $('status').textContent.includes(text), text);
-  const waitForPicture = page => page.waitForFunction(() => picture.values && !editor.isMoving && !session.isPolling);
+  const waitForPicture = page => page.waitForFunction(() => picture.values && !editor.isMoving);
   const signIn = async (page, key) => {
     await page.fill('#api-key', key);
     await page.keyboard.press('Enter');
@@ -123,11 +123,19 @@ await withPage(async page => {
   const meter_snippet = await meterPage.textContent('#snippet');
   await checkAccessibility(meterPage, 'meter');
 
+  // A link to a named session has the internal ID in its URL, while the frames have the name.
+  const post = async (path, body) => (await fetch(`${url}api/v1/${path}`, { method: 'POST', headers, body })).json();
+  await post('sessions?session_id=grid&live=true', '{"matrix": [[2, 0], [0, 2]], "vector": [2, 4]}');
+  await guestPage.goto((await post('sessions/grid/link')).url);
+  await post('sessions/grid/costs', '{"delta_costs": {"indices": [0], "values": [4]}}');
+  await guestPage.waitForFunction(() => picture.values?.join() === '3,2');
+  const linked_name = await guestPage.textContent('#session-name');
+
   await page.click('#sign-out');
   await waitForStatus(page, 'Authentication required');
   const key_after_sign_out = await page.evaluate(() => sessionStorage.getItem('key'));
   return {
-    signed_out_controls, updates, reloaded, shared, revoked, reader, meter_snippet, key_after_sign_out,
+    signed_out_controls, updates, reloaded, shared, revoked, reader, meter_snippet, linked_name, key_after_sign_out,
     rate_limited, violations, errors,
   };
 });

@@ -8,7 +8,7 @@ await withPage(async page => {
   page.on('pageerror', error => errors.push(String(error)));
   await page.goto(url);
   const waitForStatus = text => page.waitForFunction(text => $('status').textContent.includes(text), text);
-  const waitForPicture = () => page.waitForFunction(() => picture.values && !editor.isMoving && !session.isPolling);
+  const waitForPicture = () => page.waitForFunction(() => picture.values && !editor.isMoving);
   const raiseSelectedNode = async () => {
     await waitForPicture();
     await page.focus('#value-slider');
@@ -43,7 +43,7 @@ await withPage(async page => {
   await page.click('summary');
   await page.fill('#json', '{"matrix": [[2, -1, 0], [-1, 2, -1], [0, -1, 2]], "vector": [1, 2, 3]}');
   await page.click('#upload-form button');
-  await page.waitForFunction(() => location.hash === `#session=${session.id}`);
+  await page.waitForFunction(() => location.hash === `#session=${session?.id}`);
   await waitForPicture();
   const uploaded = await page.evaluate(() => ({ x: [...session.x], editable: Boolean(editor.session) }));
   await page.fill('#json', '{"matrix": [[2]], "vector": ["one"]}');
@@ -55,7 +55,7 @@ await withPage(async page => {
   const headers = { 'content-type': 'application/json' };
   const { session_id: otherId } = await (await fetch(`${url}api/v1/sessions`, { method: 'POST', headers, body })).json();
   await page.goto(`${url}#session=${otherId}`);
-  await page.waitForFunction(id => session.id === id && session.x, otherId);
+  await page.waitForFunction(id => session?.id === id && session.hasSolution, otherId);
   await waitForPicture();
   const other_viewed = await page.evaluate(() => ({ x: [...session.x], kind: picture.kind, editable: Boolean(editor.session) }));
   await page.click('#enable-editing');

@@ -180,6 +180,35 @@ fn start_page_interactions_update_the_system_and_its_picture() {
     assert_eq!(touched["scrolled"], 0, "dragging a node by touch does not scroll the page");
 }
 
+/// The script fails unless the drawn values equal the server's after each step.
+#[test]
+fn start_page_lists_named_sessions_and_follows_one_to_its_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("sessions");
+    let server = Process::start(&["--store", store.to_str().unwrap()]);
+    let observed = run_script("start_page_names.mjs", &[&format!("http://{}/", server.address)]);
+    assert_eq!((&observed["errors"], &observed["violations"]), (&json!([]), &json!([])));
+    let list = &observed["list"];
+    assert_eq!(list["first"].as_array().unwrap().len(), 8, "{list}");
+    assert_eq!(list["first"][0], "grid.v2");
+    assert_eq!(list["second"], json!(["meter-8", "meter-9"]));
+    let description = list["description"].as_str().unwrap();
+    assert!(description.contains("persistent · 120 unknowns · last active "), "{description}");
+    for snippet in observed["snippets"].as_array().unwrap() {
+        assert!(snippet.as_str().unwrap().contains("grid.v2"), "{snippet}");
+    }
+    // Each pair is the number of unknowns and the followed entries.
+    assert_eq!(observed["opened"], json!([120, "all"]));
+    let replaced = &observed["replaced"];
+    assert_eq!((&replaced[0], &replaced[2]), (&json!([192, "all"]), &json!([20, "all"])));
+    assert!(number(&replaced[1][1]) <= 10_000.0, "only drawn entries are followed: {replaced}");
+    assert_eq!(observed["editor_after"], json!({"enabled": true, "edits": 0}));
+    assert_eq!(observed["deletions_before"], 0, "nothing is deleted without a confirmation");
+    assert_eq!(observed["deletes_by_internal_id"], json!([true]));
+    assert_eq!(observed["shows_x"], json!([false, false, false, false]));
+    assert_eq!(observed["is_recreated_editable"], false, "a recreated name is another session");
+}
+
 #[test]
 fn start_page_solves_a_dropped_edge_table() {
     let server = TestServer::start();

@@ -110,5 +110,6 @@ fn start_page_respects_key_and_link_permissions_and_survives_key_revocation() {
     );
     let program = observed["meter_snippet"].as_str().unwrap();
     assert!(program.contains("/costs") && !program.contains("/solution"), "{program}");
+    assert_eq!(observed["linked_name"], "grid");
     assert_eq!(observed["key_after_sign_out"], Value::Null);
 }
