@@ -194,11 +194,11 @@ impl From<SessionError> for Problem {
             ),
             SessionError::Name(NameError::Unknown(_)) => Self::new(ProblemKind::UnknownSession, detail),
             SessionError::Name(NameError::Taken(name)) => Self::new(ProblemKind::SessionExists, detail)
-                .with_hint(format!("choose another name, delete the session, or replace its system with `PUT /api/v1/sessions/{name}/system`")),
+                .with_hint(format!("use the existing session, replace its system (`PUT /api/v1/sessions/{name}/system`, or `Live.replace` in Python), or delete it first to change its options")),
             SessionError::Name(NameError::TooManyPersistent { .. }) => Self::new(ProblemKind::TooManyPersistentSessions, detail)
                 .with_hint("delete one, or start the server with a larger `--max-persistent-sessions`"),
             SessionError::Name(NameError::NoStore) => Self::new(ProblemKind::InvalidRequest, detail)
-                .with_hint("omit `persistent`, or start the server with `--store`"),
+                .with_hint("start the server with `--store`, or omit `persistent` (in Python, `name`)"),
             SessionError::LeaseExpired => Self::new(ProblemKind::LeaseExpired, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))
                 .with_hint("retry on another node, or when Redis is reachable again"),

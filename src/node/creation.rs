@@ -117,8 +117,12 @@ impl Node {
         let max_persistent = self.inner.max_persistent_sessions;
         loop {
             let change = NameChange::Bind { binding, max_persistent };
-            let bound = self.inner.names.apply(key, Some(change)).await?;
-            let bound = bound.ok_or(NameError::TooManyPersistent { limit: max_persistent })?;
+            let Some(bound) = self.inner.names.apply(key, Some(change)).await? else {
+                if self.release_stale_names().await? {
+                    continue;
+                }
+                return Err(NameError::TooManyPersistent { limit: max_persistent }.into());
+            };
             if bound == binding {
                 return Ok(binding.session);
             }
@@ -127,6 +131,20 @@ impl Node {
                 return Ok(session);
             }
         }
+    }
+
+    /// Frees the tenant's names whose sessions are gone, and returns whether there were any. A store
+    /// outage during a creation or a deletion can leave such a name, which counts toward the limit.
+    async fn release_stale_names(&self) -> Result<bool, NodeError> {
+        let mut has_released = false;
+        for listed in self.list_bound().await? {
+            if let Err(NodeError::UnknownSession(_)) = self.status(listed.internal_id).await {
+                let key = NameKey { tenant: self.caller.tenant.clone(), name: listed.session_id };
+                self.inner.names.apply(&key, Some(NameChange::Release(listed.internal_id))).await?;
+                has_released = true;
+            }
+        }
+        Ok(has_released)
     }
 
     /// Returns the session that has a name if it was created by a request with `request_digest`.

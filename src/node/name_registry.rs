@@ -46,6 +46,11 @@ impl Names {
         Some(entry)
     }
 
+    /// Returns whether `session` is one of this node's named or persistent sessions.
+    pub fn is_owned(&self, session: SessionId) -> bool {
+        lock(&self.owned).contains_key(&session)
+    }
+
     /// Returns whether `session` is one of this node's persistent sessions.
     pub fn is_persistent(&self, session: SessionId) -> bool {
         lock(&self.owned).get(&session).is_some_and(|(_, binding)| binding.is_persistent)

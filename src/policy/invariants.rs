@@ -139,8 +139,8 @@ impl Invariant {
                 "A session has only one owner, even if the nodes' clocks are skewed."
             }
             Self::FramesAreNumbered => {
-                "A subscriber receives every frame once and in order, or is told which frame \
-                 replaces it."
+                "A subscriber receives every frame once and in order, or a frame that states \
+                 that it was replaced."
             }
             Self::SubscribersAreExact => {
                 "Whenever a frame says that x is settled, a subscriber that has applied its frames \

@@ -689,6 +689,13 @@ pub enum EndReason {
 }
 
 impl EndReason {
+    /// Returns whether a session that ends for this reason has reached the end of its lifetime. The
+    /// last `x` of such a live session no longer follows the system, and must not pass for a current
+    /// one.
+    pub fn is_expiry(self) -> bool {
+        matches!(self, Self::Expired | Self::Idle | Self::SubscriberDisconnected | Self::TimeBudget)
+    }
+
     /// Returns a human-readable explanation of why a stream ended. Reasons that come from the
     /// solver get only a generic one.
     pub fn description(self) -> String {

@@ -11,9 +11,9 @@ use crate::ids::SystemVersion;
 use crate::protocol::costs::{report_missing, skip_unknown_field};
 use crate::protocol::json::{JsonReader, write_f64, write_u64};
 use crate::protocol::matrix::{MatrixRequest, read_matrix};
+use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::{PreparedSolve, VECTOR_EXPECTED, decode_utf8, invalid_system};
-use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 
 pub(super) const FIELDS: [&str; 3] = ["matrix", "vector", "system_version"];
@@ -156,7 +156,8 @@ impl ReplacementRequest {
     /// Takes the system of a file upload, with a warning if the upload also sets options.
     pub fn from_upload(upload: PreparedSolve) -> Self {
         let PreparedSolve { system, options, stream, mut warnings, .. } = upload;
-        if options != weir_solver::Options::default() || stream != StreamOptions::default() {
+        let defaults = RequestOptions::default();
+        if options != defaults.solve || stream != defaults.stream {
             warnings.push(ignored_options("options"));
         }
         Self { system, warnings }

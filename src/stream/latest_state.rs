@@ -35,7 +35,12 @@ impl LatestState {
                 (self.x, self.solution) = (Some(Arc::clone(&solution.x)), Some(Arc::clone(frame)));
             }
             FrameBody::SystemReplaced(_) => *self = Self::default(),
-            FrameBody::ConvergenceSignal(_) => self.signal = Some(Arc::clone(frame)),
+            FrameBody::ConvergenceSignal(signal) => {
+                // A live session's first solution supersedes the previews that led to it.
+                self.update
+                    .take_if(|_| self.solution.is_some() && signal.settled_version.is_some());
+                self.signal = Some(Arc::clone(frame));
+            }
             FrameBody::VerificationResult(_) => self.verification = Some(Arc::clone(frame)),
             _ => {}
         }

@@ -426,6 +426,19 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
 }
 
 #[test]
+fn repeated_deletion_makes_an_ended_stream_expire() {
+    let redis = Redis::start();
+    let (mut storage, session) = (open_storage(&redis, 1, 1), SessionId::from_random_bits(1));
+    let key = format!("weir:session:{session}");
+    storage.commit(&[checkpoint_write(session, 0)]).unwrap();
+    storage.commit(&[StorageWrite::Delete(session)]).unwrap();
+    // A persistent session's stream is in this state if the first attempt timed out.
+    redis.command(&["PERSIST", &key]);
+    storage.commit(&[StorageWrite::Delete(session)]).unwrap();
+    assert!(redis.command(&["PTTL", &key]).trim().parse::<i64>().unwrap() > 0);
+}
+
+#[test]
 fn takeover_fences_the_previous_owner() {
     let redis = Redis::start();
     let (mut first, mut second) = (open_storage(&redis, 1, 1), open_storage(&redis, 2, 1));

@@ -325,6 +325,18 @@ def test_states_are_exact_for_a_slow_reader_that_reconnects(
         assert first.x.tolist() == initial.tolist() and not first.x.flags.writeable
 
 
+def test_late_reader_starts_at_the_solution_and_learns_of_a_singular_system(remote: weir.Server) -> None:
+    system = remote.live(A, b, name="late")
+    expected = system.x
+    states = remote.open("late").states([2, 0])
+    assert next(states).x.tolist() == expected[[2, 0]].tolist()
+    system.replace([[1, -1], [-1, 1]], [1, 0])
+    assert not next(state for state in states if state.unsolvable_reason).converged
+    for _ in range(2):
+        remote.delete("late")
+    assert "late" not in [session.session_id for session in remote.sessions()]
+
+
 def test_states_follow_more_indices_than_fit_in_a_url(remote: weir.Server) -> None:
     system = remote.live(sparse.eye_array(30_000), np.arange(30_000), name="grid")
     assert_states_reach(system.states(slice(0, None, 2)), system, slice(0, None, 2))

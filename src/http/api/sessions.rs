@@ -34,6 +34,8 @@ const MAX_LINK_TTL_S: u64 = 30 * 86_400;
 /// Maximum number of sessions in one listing.
 const MAX_LISTED_SESSIONS: usize = 1_000;
 const DEFAULT_PAGE_SIZE: usize = 100;
+/// A position in the list: a session's name and its internal ID.
+const POSITION_PATTERN: &str = "^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}:[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$";
 
 pub const CREATE_SESSION: Endpoint = Endpoint {
     method: Method::POST,
@@ -57,6 +59,7 @@ pub const CREATE_SESSION: Endpoint = Endpoint {
             .json::<SessionStatus>(200, "The session that an equal request has already created")
             .typed_content::<String>(200, "text/plain")
             .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
+            .problems(&[ProblemKind::SessionEnded])
     },
 };
 
@@ -78,7 +81,13 @@ async fn create(
     access.revalidate().await?;
     let (opened, creation) = open_session(&access, prepared, None).await?;
     let session = opened.session;
-    let mut status = access.node.status(session).await?;
+    let mut status = access.node.status(session).await.map_err(|error| match error {
+        NodeError::UnknownSession(_) => {
+            let detail = "the session was created, but another request has already deleted it";
+            HttpProblem::from(Problem::new(ProblemKind::SessionEnded, detail))
+        }
+        error => error.into(),
+    })?;
     if let Some(wait) = wait {
         // The session has been created, so the request succeeds even if the wait fails.
         let result =
@@ -271,7 +280,7 @@ pub const LIST_SESSIONS: Endpoint = Endpoint {
             .query(
                 "after",
                 "The value of `next` in the previous page.",
-                json!({ "type": "string" }),
+                json!({ "type": "string", "pattern": POSITION_PATTERN }),
             )
             .json::<SessionPage>(200, "A page of sessions")
             .problems(&[ProblemKind::NotAcceptable, ProblemKind::InvalidQuery])

@@ -25,7 +25,6 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
-use crate::protocol::frame::EndReason;
 use crate::protocol::json::{FieldError, FieldErrors, JsonObject, to_vec, write_f64};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::{Residual, SolutionResponse};
@@ -130,12 +129,10 @@ async fn solution(
     Ok(json_with_x(response, &document(&result, is_settled, indices), x))
 }
 
-/// Fails for a live session that has reached the end of its lifetime. Its last `x` no longer follows
-/// the system, and a client that polls must not mistake it for a current one.
+/// Fails for a live session that has reached the end of its lifetime.
 fn check_not_expired(status: &SessionStatus) -> Result<(), Problem> {
-    use EndReason::{Expired, Idle, SubscriberDisconnected, TimeBudget};
     match status.end_reason {
-        Some(reason @ (Expired | Idle | SubscriberDisconnected | TimeBudget)) if status.live => {
+        Some(reason) if status.live && reason.is_expiry() => {
             let detail =
                 format!("session `{}` has ended: {}", status.session_id, reason.description());
             Err(Problem::new(ProblemKind::SessionEnded, detail))

@@ -15,6 +15,7 @@ use crate::http::openapi::{Operation, Tag};
 use crate::http::request::negotiation::stream_format;
 use crate::http::request::params::{at_least_param, parse_session_name, query_pairs};
 use crate::ids::{FrameSequence, SessionId, SessionName};
+use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::protocol::follow::Follow;
 use crate::protocol::frame::{EndReason, Frame};
@@ -25,6 +26,7 @@ use crate::protocol::request::Options;
 use crate::protocol::sse::{self, FrameEvent};
 use crate::protocol::status::SessionState;
 use crate::protocol::stream_format::StreamFormat;
+use crate::session::messages::OpenError;
 use crate::stream::frame_channel::ClientSocket;
 
 /// Names of the stream options that each subscriber to a session sets in its own query string. All
@@ -124,13 +126,13 @@ async fn open_stream(
         let status = access.node.status(session).await?;
         if status.state == SessionState::Ended && from > status.sequence {
             let is_draining = status.end_reason == Some(EndReason::Draining);
-            return Ok(match is_draining && format == StreamFormat::Sse {
-                true => empty_event_stream(),
-                false => {
-                    let mut no_content = HttpResponse::NoContent();
-                    no_content.insert_header(("cache-control", "no-store")).finish()
-                }
-            });
+            return match (is_draining, format) {
+                (true, StreamFormat::Sse) => Ok(empty_event_stream()),
+                (true, _) => Err(NodeError::Rejected(OpenError::Draining).into()),
+                (false, _) => Ok(HttpResponse::NoContent()
+                    .insert_header(("cache-control", "no-store"))
+                    .finish()),
+            };
         }
     }
     let (socket, permit) = (ClientSocket::default(), access.acquire_stream_permit()?);

@@ -111,6 +111,12 @@ async fn get_system(
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", NPZ])?;
     let session = parse_session_name(&path)?;
+    if let Some((name, _)) = query_pairs(&request).iter().find(|(name, _)| name != "at_least") {
+        let mut errors = FieldErrors::default();
+        errors.push(FieldError::unknown_parameter(name, "`at_least`"));
+        let problem = Problem::from_field_errors(ProblemKind::InvalidQuery, &errors);
+        return Err(problem.with_hint(format!("for an archive, send `Accept: {NPZ}`")).into());
+    }
     let access = access.at_least(at_least_param(&request)?);
     let session = access.authorize_session(session).await?;
     let slot = download_slot(&access).await?;

@@ -9,10 +9,10 @@ use tokio::sync::oneshot;
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::layout::picture::{self, Picture};
-use crate::node::Node;
 use crate::node::messages::{
     DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus, GetMemoryAllowance, ListSessions,
 };
+use crate::node::{Node, StoreHandle};
 use crate::policy::access::{Permission, Tenant};
 use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
 use crate::protocol::status::{ListPosition, SessionStatus};
@@ -233,11 +233,13 @@ impl Node {
         if !self.caller.can_access_all() {
             self.find_to_delete(session).await?;
         }
+        // A restart must not revive a session that has a name or is persistent.
+        let is_named = self.inner.names.is_owned(session);
+        let store = self.inner.store.as_ref().filter(|store| is_named || store.flushes_deletes());
         loop {
             match self.inner.directory.send(DeleteSession(session)).await? {
                 DeleteOutcome::Deleted => {
-                    if let Some(store) =
-                        self.inner.store.as_ref().filter(|store| store.flushes_deletes())
+                    if let Some(store) = store
                         && !self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords)
                     {
                         // Delete the records now, because the session may take a while to do so
@@ -246,7 +248,7 @@ impl Node {
                     }
                     // If another node has taken over the session in the meantime, loop to find the
                     // new owner.
-                    if self.flush_deletion(session).await? {
+                    if self.flush_deletion(store, session).await? {
                         return Ok(());
                     }
                 }
@@ -254,11 +256,11 @@ impl Node {
                 DeleteOutcome::NotFound
                     if self.inner.store.as_ref().is_some_and(|store| store.is_shared) =>
                 {
-                    self.flush_deletion(session).await?;
+                    self.flush_deletion(store, session).await?;
                     self.find_to_delete(session).await?;
                 }
                 DeleteOutcome::NotFound => {
-                    self.flush_deletion(session).await?;
+                    self.flush_deletion(store, session).await?;
                     return Err(NodeError::UnknownSession(session));
                 }
                 // Retry regardless of how the eviction or restore ends.
@@ -276,10 +278,14 @@ impl Node {
         }
     }
 
-    /// Makes the store commit a session's deletion now, if the store is synchronous or shared, and
-    /// then frees its name. Returns `false` if another node owns the session.
-    async fn flush_deletion(&self, session: SessionId) -> Result<bool, NodeError> {
-        let flushed = match self.inner.store.as_ref().filter(|store| store.flushes_deletes()) {
+    /// Makes `store`, if any, commit a session's deletion now, and then frees its name. Returns
+    /// `false` if another node owns the session.
+    async fn flush_deletion(
+        &self,
+        store: Option<&StoreHandle>,
+        session: SessionId,
+    ) -> Result<bool, NodeError> {
+        let flushed = match store {
             Some(store) => store.address.send(FlushStore(session)).await?,
             None => Ok(()),
         };

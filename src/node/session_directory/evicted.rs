@@ -298,7 +298,11 @@ impl Handler<RestoreFailed> for SessionDirectory {
                 self.evicted.remove(&session);
                 self.unreadable.extend(self.release_all.as_ref().map(|_| session));
             }
-            RestoreError::Missing | RestoreError::OwnedElsewhere(_) => {
+            RestoreError::Missing => {
+                self.evicted.remove(&session);
+                self.names.release(session);
+            }
+            RestoreError::OwnedElsewhere(_) => {
                 self.evicted.remove(&session);
                 self.names.disown(session);
             }

@@ -371,10 +371,11 @@ impl RedisStorage {
         if self.owned.contains_key(&session) {
             return Ok(true);
         }
-        let found = self.stream_state(session)?.filter(|found| !found.has_ended);
+        let found = self.stream_state(session)?;
         let is_own = |owner: Owner| owner.address == self.identity.address;
         let Some(found) = found else { return Ok(true) };
-        if found.owner.is_none_or(is_own) {
+        // If the stream has ended, an earlier attempt may have timed out before it could trim it.
+        if found.has_ended || found.owner.is_none_or(is_own) {
             self.owned.insert(session, found.last);
             return Ok(true);
         }

@@ -138,7 +138,9 @@ impl State {
         // next frame.
         let will_resume = self.stream.live
             && matches!(reason, EndReason::Evicted | EndReason::Moved | EndReason::Draining);
-        if let Some(residual_norm) = residual_norm.filter(|_| !will_resume) {
+        // A deleted session has no final state either.
+        let is_signaled = !(will_resume || self.stream.live && reason == EndReason::Deleted);
+        if let Some(residual_norm) = residual_norm.filter(|_| is_signaled) {
             let settled = solution.as_ref().filter(|state| self.stream.live && state.converged);
             let mut signal = self.signal(residual_norm, settled.map(|state| state.system_version));
             signal.converged = reason == EndReason::Converged || settled.is_some();

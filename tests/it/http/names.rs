@@ -184,6 +184,8 @@ fn expired_session_cannot_be_read_and_its_name_is_free() {
         let problem = get(server.address, &format!("/api/v1/sessions/grid/solution{query}")).json();
         assert_eq!(problem_code(&problem), "session-ended", "{problem}");
     }
+    let problem = post_json(server.address, "/api/v1/verify", r#"{"session_id": "grid"}"#).json();
+    assert_eq!(problem_code(&problem), "session-ended", "{problem}");
     let second = create(server.address, "grid", 7, live());
     assert_eq!(second.status, 201);
     assert_ne!(second.json()["internal_id"], first["internal_id"]);
@@ -255,6 +257,17 @@ fn persistent_session_outlives_all_limits_and_restarts_until_it_is_deleted() {
     server.kill();
     let server = Process::start(&flags);
     assert_eq!((delete(server.address, "grid"), list_names(server.address, 10).len()), (404, 0));
+}
+
+#[test]
+fn deletion_is_durable_whatever_the_durability() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = ["--store", folder.path().to_str().unwrap(), "--durability", "interval"];
+    let mut server = Process::start(&flags);
+    assert_eq!(create(server.address, "grid", 5, persistent()).status, 201);
+    assert_eq!(delete(server.address, "grid"), 204);
+    server.kill();
+    assert!(list_names(Process::start(&flags).address, 10).is_empty());
 }
 
 #[test]

@@ -156,7 +156,7 @@ fn subscriber_follows_a_system_that_grows_and_shrinks() {
     let server = TestServer::start();
     let session = open(server.address, "&max_x_partial_entries=all", &diagonal(&[1.0, 2.0, 3.0]));
     let mut frames = get(server.address, &format!("{session}/stream")).frames();
-    let mut x = numbers(&frames.find(|frame| frame["type"] == "snapshot").unwrap()["x"]);
+    let mut x = numbers(&frames.find(|frame| frame["type"] == "solution").unwrap()["x"]);
     let solutions: [&[f64]; 3] = [&[1.0, 2.0, 7.0, 4.0, 5.0], &[1.0, 9.0], &[1.0, 9.0, 7.0, 0.0]];
     for (version, expected) in (1..).zip(solutions) {
         let ack = put(server.address, &session, "wait_ms=15000", &diagonal(expected)).json();
@@ -164,8 +164,8 @@ fn subscriber_follows_a_system_that_grows_and_shrinks() {
         let replaced = frames.find(|frame| frame["type"] == "system_replaced").unwrap();
         assert_eq!(replaced["system_version"], version);
         x.resize(replaced["unknowns"].as_u64().unwrap() as usize, 0.0);
-        // The first state is the warm start, which the subscriber already has.
-        assert_eq!(frames.next().unwrap()["x_partial"]["indices"], json!([]));
+        // The first state is the warm start.
+        assert_eq!(numbers(&frames.next().unwrap()["x_partial"]["values"]), x);
         for frame in frames.by_ref().take_while(|frame| frame["type"] != "convergence_signal") {
             if let Some(changes) = frame.get("x_partial") {
                 for (index, value) in
@@ -185,6 +185,19 @@ fn subscriber_follows_a_system_that_grows_and_shrinks() {
     let backlog = late.take_while(|frame| frame["type"] != "snapshot");
     let replaced = backlog.filter(|frame| frame["type"] == "system_replaced");
     assert_eq!(Vec::from_iter(replaced.map(|frame| frame["unknowns"].clone())), [4]);
+}
+
+#[test]
+fn downloaded_archive_replaces_a_system_without_warnings() {
+    let server = TestServer::start();
+    let session = open(server.address, "", &diagonal(&[1.0, 2.0]));
+    let npz = "application/x-npz";
+    let archive =
+        request(server.address, &format!("GET {session}/system"), &[("accept", npz)], b"").bytes();
+    let line = format!("PUT {session}/system");
+    let ack = request(server.address, &line, &[("content-type", npz)], &archive).json();
+    assert_eq!((&ack["status"], ack["warnings"].get(0)), (&json!("accepted"), None));
+    assert_eq!(get(server.address, &format!("{session}/system?format=npz")).status, 400);
 }
 
 #[test]

@@ -49,7 +49,12 @@ fn cluster_invariants_hold_for_requests_at_any_node() {
 
 #[test]
 fn subscribers_are_exact_under_random_faults() {
-    check_sweep(SUBSCRIBERS, sample_or_full(40, 300));
+    let scenario = Scenario::from_yaml(SUBSCRIBERS).unwrap();
+    for seed in 1..=sample_or_full(15, 300) {
+        let findings = runner::run(&scenario, seed).unwrap().findings;
+        assert_eq!(findings.violations, [], "seed {seed}");
+        assert!(findings.check_counts[&Invariant::SubscribersAreExact] > 100, "seed {seed}");
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import weakref
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
@@ -103,6 +104,12 @@ def open_existing(server: Client, name: str) -> Live:
         return _from_status(server, status)
 
     return server.retry(attempt)
+
+
+def delete_session(server: Client, name: str) -> None:
+    """Implement :meth:`Server.delete`."""
+    with suppress(SessionGone):
+        server.retry(lambda: server.request("DELETE", f"sessions/{quote(name, safe='')}").read())
 
 
 def _from_status(server: Client, status: dict[str, Any]) -> Live:

@@ -149,9 +149,9 @@ class Live:
 
     def __repr__(self) -> str:
         session = self._session
-        subject = repr(session.name) if session.is_shared else f"of {session.size:,} unknowns"
+        subject = f"of {session.size:,} unknowns, {session.update_count():,} updates"
         state = ", closed" if session.is_closed else ", ended" if session.end else ""
-        return f"<weir.Live {subject}, {session.update_count():,} updates{state}>"
+        return f"<weir.Live {repr(session.name) if session.is_shared else subject}{state}>"
 
     @property
     def server(self) -> ServerInterface:

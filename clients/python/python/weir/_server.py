@@ -13,7 +13,7 @@ from typing import IO, TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from weir._binary import find_binary
 from weir._client import DEFAULT_RETRY_TIMEOUT, Client, Key
-from weir._directory import SessionInfo, create_named, create_private, list_sessions, open_existing
+from weir._directory import SessionInfo, create_named, create_private, delete_session, list_sessions, open_existing
 from weir._errors import PermissionDenied, QuotaExceeded, ServerBusy, ServerError
 from weir._http import Address, ConnectionLost
 from weir._live import Live
@@ -104,6 +104,10 @@ class Server(Client):
             If the list may be incomplete, because a node or the store did not respond.
         """
         return list_sessions(self)
+
+    def delete(self, name: str) -> None:
+        """Delete the session that has this name or internal ID, in any state. Do nothing if there is none."""
+        delete_session(self, name)
 
 
 class PrivateServer(Server):

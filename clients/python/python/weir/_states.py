@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Generator, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
@@ -48,6 +48,8 @@ class State:
         Kind of the bound.
     strategy : {"relaxation", "factor_update", "iteration"} or None
         The strategy that updated the solution, or None if none was needed.
+    unsolvable_reason : str or None
+        Why this version cannot be solved, for example because it is singular. A later update may fix it.
     """
 
     x: Vector
@@ -60,6 +62,7 @@ class State:
     error_bound: float
     error_bound_kind: BoundKind
     strategy: str | None
+    unsolvable_reason: str | None = None
 
 
 def parse_time(timestamp: str) -> datetime:
@@ -159,6 +162,7 @@ class Subscription:
     def states(self) -> Generator[State]:
         """Yield the current state and then each new one, until the session is closed."""
         self._session.on_close.add(self.stop)
+        state = None
         try:
             while not self._is_stopped:
                 for frame in self._frames():
@@ -170,7 +174,11 @@ class Subscription:
                         self._end_reason = frame["reason"]
                     elif frame["type"] in ("iteration_update", "solution"):
                         if frame["system_version"] >= self._min_version:
-                            yield parse_state(frame, self._entries.values())
+                            state = parse_state(frame, self._entries.values())
+                            yield state
+                    elif frame["type"] == "error" and state is not None:
+                        reason, version = frame["problem"]["detail"], frame["system_version"]
+                        yield replace(state, version=version, converged=False, unsolvable_reason=reason)
         except Closed:
             pass
         finally:

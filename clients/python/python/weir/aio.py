@@ -214,6 +214,10 @@ class Server:
         """See :meth:`weir.Server.sessions`."""
         return await _threads.run(self._server, self._server.sessions)
 
+    async def delete(self, name: str) -> None:
+        """See :meth:`weir.Server.delete`."""
+        await _threads.run(self._server, partial(self._server.delete, name))
+
 
 def _async_connector(connect: Callable[P, weir.Server]) -> Callable[P, Coroutine[Any, Any, Server]]:
     @wraps(connect)

@@ -75,6 +75,21 @@ fn persistent_session_never_expires_and_survives_failover_while_evicted() {
 }
 
 #[test]
+fn name_without_a_session_does_not_use_up_the_limit() {
+    let redis = Redis::start();
+    let [node] = cluster(&redis, "--lease 1s --max-persistent-sessions 1");
+    let created = node.retry_on_503(|| create(node.address, "old", 5, persistent())).json();
+    let key = redis.command(&["KEYS", "weir:names:*"]);
+    assert_eq!(delete(node.address, "old"), 204);
+    // A command that timed out during an outage can have this effect.
+    let binding = format!("{} 0", created["internal_id"].as_str().unwrap());
+    redis.command(&["HSET", key.trim(), "stale", &binding]);
+    assert_eq!(node.retry_on_503(|| create(node.address, "new", 5, persistent())).status, 201);
+    assert_eq!(create(node.address, "more", 5, persistent()).status, 409);
+    assert_eq!(list_names(node.address, 10), ["new"]);
+}
+
+#[test]
 fn name_is_bound_again_after_redis_loses_its_data() {
     let redis = Redis::start();
     let [owner, other] = cluster(&redis, "--durability sync --lease 2s");
