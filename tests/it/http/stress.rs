@@ -431,9 +431,9 @@ fn http_1_0_response_is_not_chunked() {
 
 #[test]
 fn large_solutions_do_not_block_other_requests() {
-    const SUBSCRIBERS: usize = 40;
-    /// Bytes that each subscriber reads: less than two solutions of 40,000 unknowns.
-    const BYTES: usize = 1_200_000;
+    const SUBSCRIBERS: usize = 60;
+    /// Bytes that each subscriber reads: less than one solution of 40,000 unknowns.
+    const BYTES: usize = 600_000;
     let server = Process::start(&["--store", "none"]);
     let options = json!({"live": true, "max_x_partial_entries": "all"});
     let system = crate::http::systems::poisson(200, "hybrid", options);
