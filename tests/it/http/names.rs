@@ -287,6 +287,8 @@ fn persistent_sessions_are_limited_and_need_a_store() {
     let conflicting = json!({"persistent": true, "time_budget_ms": 1000});
     assert_eq!(create(server.address, "c", 0, conflicting).status, 422);
 
+    // A relay always has a store.
     let server = Process::start(&["--store", "none"]);
-    assert_eq!(create(server.address, "a", 0, persistent()).status, 422);
+    let expected = if crate::http::owner::is_relayed() { 201 } else { 422 };
+    assert_eq!(create(server.address, "a", 0, persistent()).status, expected);
 }
