@@ -76,8 +76,8 @@ fn describe_fault(fault: &NodeFault) -> String {
 }
 
 /// Shrinks a failing simulation of `scenario` with `seed` by removing faults, clients and updates
-/// while the same invariant is still violated. Returns `None` if there is no violation. Takes up to
-/// a few hundred runs.
+/// while the same invariant is still violated. Returns `None` if there is no violation. Needs at
+/// most a few hundred runs.
 ///
 /// # Errors
 /// Same as [`runner::run`].
