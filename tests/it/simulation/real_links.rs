@@ -83,7 +83,7 @@ async fn update_costs(owner: &Node, relay: &Node) -> Vec<Value> {
 }
 
 /// Reads frames until one of type `last` arrives. Returns them as JSON, without the fields that
-/// depend on randomness or time.
+/// depend on randomness or time. Memory usage is as of the last quantum, so it depends on time too.
 async fn read_until(frames: &mut FrameReceiver, last: &str) -> Vec<Value> {
     let mut received: Vec<Value> = vec![];
     while received.iter().all(|frame| frame["type"] != last) {
@@ -92,7 +92,7 @@ async fn read_until(frames: &mut FrameReceiver, last: &str) -> Vec<Value> {
             write_frame(&mut text, frame);
             let mut fields: serde_json::Map<_, _> = serde_json::from_slice(&text).unwrap();
             fields.retain(|name, _| {
-                !["session_id", "internal_id", "timestamp", "_ms", "performance"]
+                !["session_id", "internal_id", "timestamp", "_ms", "_mb", "performance"]
                     .iter()
                     .any(|suffix| name.ends_with(suffix))
             });
