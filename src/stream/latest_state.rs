@@ -15,6 +15,8 @@ pub struct LatestState {
     x: Option<Arc<Vec<f64>>>,
     update: Option<Arc<Frame>>,
     signal: Option<Arc<Frame>>,
+    /// Whether `x` and the system are unchanged since `signal`.
+    is_signal_current: bool,
     verification: Option<Arc<Frame>>,
     /// The `solution` frame, until an iteration update supersedes it.
     solution: Option<Arc<Frame>>,
@@ -28,6 +30,11 @@ impl LatestState {
             FrameBody::IterationUpdate(update) => {
                 (self.update, self.solution) = (Some(Arc::clone(frame)), None);
                 self.apply_changes(&update.x_partial);
+                self.is_signal_current &= update.x_partial.indices.is_empty()
+                    && self
+                        .signal
+                        .as_ref()
+                        .is_some_and(|it| it.system_version == frame.system_version);
             }
             FrameBody::Solution(solution) => {
                 // A live update may say that it is settled, but precedes the `x` that is sent.
@@ -39,7 +46,7 @@ impl LatestState {
                 // A live session's first solution supersedes the previews that led to it.
                 self.update
                     .take_if(|_| self.solution.is_some() && signal.settled_version.is_some());
-                self.signal = Some(Arc::clone(frame));
+                (self.signal, self.is_signal_current) = (Some(Arc::clone(frame)), true);
             }
             FrameBody::VerificationResult(_) => self.verification = Some(Arc::clone(frame)),
             _ => {}
@@ -57,7 +64,8 @@ impl LatestState {
     }
 
     /// Returns the frames that give this state to a subscriber that has all frames before `since`.
-    /// With `include_x`, a snapshot precedes the iteration update, and earlier frames are left out.
+    /// With `include_x`, a snapshot precedes the iteration update and the signal for its `x`, and
+    /// earlier frames are left out.
     pub fn frames(&self, since: FrameSequence, include_x: bool) -> Vec<Arc<Frame>> {
         let latest = [&self.update, &self.signal, &self.verification, &self.solution];
         let mut frames: Vec<_> = latest.into_iter().flatten().cloned().collect();
@@ -66,9 +74,14 @@ impl LatestState {
         if let (Some(frame), Some(x)) = (frames.first().filter(|_| needs_snapshot), &self.x)
             && let Some(update) = frame.update()
         {
-            let split = split_off_snapshot(frame, update, x);
-            frames.retain(|frame| frame.sequence > split[1].sequence);
-            frames.extend(split.map(Arc::new));
+            // A certified session repeats its state after the signal, with the result of the vote.
+            let signal =
+                self.signal.as_ref().filter(|it| self.is_signal_current && it.sequence >= since);
+            let first = signal.map_or(frame.sequence, |signal| signal.sequence.min(frame.sequence));
+            let [snapshot, update] = split_off_snapshot(frame, update, x);
+            let snapshot = Frame { sequence: FrameSequence(first.0 - 1), ..snapshot };
+            frames.retain(|frame| frame.sequence >= first && frame.sequence != update.sequence);
+            frames.extend([snapshot, update].map(Arc::new));
         }
         frames
     }
@@ -91,7 +104,7 @@ fn split_off_snapshot(frame: &Frame, update: &IterationUpdate, x: &Arc<Vec<f64>>
     let update =
         IterationUpdate { x_partial: XPartial { largest, ..XPartial::default() }, ..*update };
     [
-        Frame { body: snapshot, sequence: FrameSequence(frame.sequence.0 - 1), ..*frame },
+        Frame { body: snapshot, ..*frame },
         Frame { body: FrameBody::IterationUpdate(Box::new(update)), ..*frame },
     ]
 }

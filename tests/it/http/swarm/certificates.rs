@@ -251,6 +251,19 @@ fn signal_reports_the_agreement_of_its_own_version_with_two_of_four_validators_d
 }
 
 #[test]
+fn subscriber_that_joins_after_the_vote_gets_its_signal() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let [owner, ..] = &start_four(&redis, &dir);
+    let stream = format!("{}/stream", owner.open(SYSTEM));
+    let has_tally = |frame: &Value| frame["swarm_consensus"]["agreement_level"].is_number();
+    assert!(owner.get(&stream).frames().any(|frame| has_tally(&frame)));
+
+    let catch_up = owner.get(&stream).frames().take_while(|frame| !has_tally(frame));
+    let mut after_snapshot = catch_up.skip_while(|frame| frame["type"] != "snapshot");
+    assert_eq!(next_signal(&mut after_snapshot)[3], true);
+}
+
+#[test]
 fn vote_that_times_out_is_signaled_and_delays_no_read() {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
     let [owner, .., paused] = &start_four(&redis, &dir);
