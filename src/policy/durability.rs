@@ -72,6 +72,17 @@ pub fn epoch_start(epoch: u64) -> u64 {
     epoch.saturating_mul(EPOCH_SIZE)
 }
 
+/// Returns the sequence number that precedes the first frame of a session that is restored into
+/// `epoch` at the given wall-clock time.
+///
+/// A store that loses its latest writes can issue an epoch twice. Like the initial sequence number
+/// of TCP (RFC 9293 §3.4.1), the offset follows the clock, so the second owner does not mistake the
+/// first one's frames for its own when a subscriber resumes.
+pub fn initial_sequence(epoch: u64, unix_microseconds: i64) -> u64 {
+    const CYCLE_MICROSECONDS: i64 = 1_000_000_000;
+    epoch_start(epoch) + unix_microseconds.rem_euclid(CYCLE_MICROSECONDS) as u64
+}
+
 /// Returns the epoch that a frame sequence number or version belongs to.
 pub fn epoch_of(number: u64) -> u64 {
     number / EPOCH_SIZE

@@ -12,8 +12,8 @@ use actix::{
 };
 use tokio::sync::oneshot;
 
-use crate::ids::{FrameSequence, SessionId};
-use crate::policy::durability::{self, Durability, StoreActivity};
+use crate::ids::SessionId;
+use crate::policy::durability::{Durability, StoreActivity};
 use crate::policy::scheduling::Lane;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::cancellable::Cancellable;
@@ -93,9 +93,7 @@ impl Session {
         let mut publisher =
             Publisher::new(id, seed.stream.name, environment.clone(), config.max_history_bytes);
         if let Some(restored) = &seed.restored {
-            let first = durability::epoch_start(restored.epoch);
-            let final_sequence = restored.final_sequence;
-            publisher.resume_after(FrameSequence(first), final_sequence);
+            publisher.resume_after(restored.initial_sequence, restored.final_sequence);
         }
         let context = SessionContext {
             now: environment.clock.now(),

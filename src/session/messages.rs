@@ -60,6 +60,8 @@ pub struct RestoredState {
     pub epochs: EpochHistory,
     pub accepted: IdempotencyTable,
     pub reports: Reports,
+    /// The sequence number that precedes the first frame of this epoch.
+    pub initial_sequence: FrameSequence,
     /// Sequence number of the last frame, if the previous epoch ended cleanly. Subscribers can then
     /// resume without a gap.
     pub final_sequence: Option<FrameSequence>,

@@ -7,7 +7,7 @@
 
 use weir_solver::advanced::{LinearSystem, replay};
 
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::durability;
 use crate::policy::idempotency::AppliedUpdate;
 use crate::protocol::feeds::FeedCursor;
@@ -118,6 +118,10 @@ pub fn restore(
         epochs,
         accepted,
         reports,
+        initial_sequence: FrameSequence(durability::initial_sequence(
+            stored.epoch,
+            now.unix_microseconds,
+        )),
         final_sequence,
         opened_at,
         last_activity,

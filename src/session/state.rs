@@ -220,7 +220,7 @@ impl State {
         let restored = restored.map(|mut restored| {
             let first = durability::epoch_start(restored.epoch);
             (published.sequence, published.system_version) =
-                (FrameSequence(first), SystemVersion(first));
+                (restored.initial_sequence, SystemVersion(first));
             let accepted = std::mem::take(&mut restored.accepted);
             solve.start_at_version(
                 SystemVersion(first),

@@ -111,6 +111,7 @@ fn regression_scenarios_pass() {
         (3020, include_str!("../cases/simulations/drain-after-store-loss-3020.yaml")),
         (3754, include_str!("../cases/simulations/owner-recovers-before-not-found-3754.yaml")),
         (714, include_str!("../cases/simulations/retry-delays-commits-714.yaml")),
+        (2065, include_str!("../cases/simulations/epoch-issued-twice-2065.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

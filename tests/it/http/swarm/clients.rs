@@ -194,7 +194,7 @@ impl SequenceChecker {
         self.missing = match kind {
             "snapshot" | "gap" => 0,
             // After a drain, the stream continues directly with the first frame of the next epoch.
-            _ if sequence % NUMBERS_PER_EPOCH == 1 => 0,
+            "session_opened" if sequence / NUMBERS_PER_EPOCH > self.last / NUMBERS_PER_EPOCH => 0,
             _ => self.missing.saturating_sub(frame["skipped"].as_u64().unwrap_or(0)),
         };
         self.is_overdue &= self.missing > 0;
