@@ -1,6 +1,7 @@
 'use strict';
 // Authentication and authenticated requests. The page uses either the API key stored in this tab or a signed link from
-// the URL, which grants read access to one session.
+// the URL, which grants read access to one session. Each page defines `updateControls`, which is called whenever the
+// credentials or their known permissions change.
 
 const access = {
   key: sessionStorage.getItem('key'),
@@ -20,27 +21,20 @@ function isPermitted(permission) {
   return !denied.has(permission) && !(permission === 'solve' && denied.has('read'));
 }
 
-/** Hides the controls that the user cannot use. Each element declares its requirement in `data-requires`. */
-function updateControls() {
-  const unavailable = ['read', 'change', 'solve'].filter(permission => !isPermitted(permission));
-  if (access.link || !isPermitted('read')) unavailable.push('list');
-  if (access.link) unavailable.push('snippets');
-  // A session that is already displayed stays visible while the page prompts for another key.
-  if (!$('sign-in').hidden && !picture.positions) unavailable.push('all');
-  document.body.dataset.unavailable = unavailable.join(' ');
-  $('sign-out').hidden = !access.key || Boolean(access.link);
-  $('link-notice').hidden = !access.link;
-}
-
 /** Returns the minimum delay between polling requests. It grows as the rate limit nears, to spare other requests. */
 const pollDelayMs = () => 100_000 / (access.remainingRequests + 1);
 
-/** Sends an authenticated request. Retries when rate limited; throws the server's message for any other error. */
-async function apiFetch(path, request = {}) {
+/** Like `fetch`, but adds the signed link or the API key. */
+function fetchWithCredentials(path, request) {
   const headers = { ...request.headers };
   if (access.link) path += `${path.includes('?') ? '&' : '?'}link=${access.link}`;
   else if (access.key) headers.authorization = `Bearer ${access.key}`;
-  const response = await fetch(path, { ...request, headers });
+  return fetch(path, { ...request, headers });
+}
+
+/** Sends an authenticated request. Retries when rate limited; throws the server's message for any other error. */
+async function apiFetch(path, request = {}) {
+  const response = await fetchWithCredentials(path, request);
   if (response.ok) {
     const quotas = (response.headers.get('ratelimit') ?? '').matchAll(/r=(\d+)/g);
     access.remainingRequests = Math.min(...Array.from(quotas, ([, remaining]) => Number(remaining)));

@@ -1,5 +1,5 @@
 'use strict';
-// DOM helpers.
+// DOM helpers, and the status message at the top of a page.
 
 const $ = id => document.getElementById(id);
 
@@ -30,3 +30,18 @@ async function copyToClipboard(button, text, confirmation = 'Copied') {
   button.textContent = confirmation;
   setTimeout(() => { button.textContent = button.dataset.label; }, 1500);
 }
+
+let announcementTimer;
+
+/** Shows a status message. Screen readers announce it once, after it has stopped changing. */
+function showStatus(headline, detail = '', severity = 'info') {
+  if ($('status').textContent === `${headline} ${detail}`) return;
+  $('status').replaceChildren(createElement('strong', {}, headline), ' ', createElement('span', {}, detail));
+  $('status').className = severity;
+  clearTimeout(announcementTimer);
+  announcementTimer = setTimeout(() => { $('status-announcement').textContent = `${headline} ${detail}`; }, 800);
+}
+
+const showError = (headline, detail) => showStatus(headline, detail, 'error');
+
+const showUnreachable = () => showError('Server unreachable.', 'This page will reconnect automatically.');

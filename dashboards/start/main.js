@@ -27,17 +27,6 @@ let layoutVersions;
 
 /** The arguments of the last `setSessionStatus`. */
 let sessionStatus;
-let announcementTimer;
-
-/** Shows a status message. Screen readers announce it only after it has stopped changing. */
-function showStatus(headline, detail = '', severity = 'info') {
-  $('status').replaceChildren(createElement('strong', {}, headline), ' ', createElement('span', {}, detail));
-  $('status').classList.toggle('error', severity === 'error');
-  clearTimeout(announcementTimer);
-  announcementTimer = setTimeout(() => { $('status-announcement').textContent = `${headline} ${detail}`; }, 800);
-}
-
-const showError = (headline, detail) => showStatus(headline, detail, 'error');
 
 /** Shows the status of the session and saves it, so that it can be restored after a temporary error. */
 function setSessionStatus(...status) {
@@ -48,8 +37,6 @@ function setSessionStatus(...status) {
 function restoreSessionStatus() {
   if (sessionStatus) showStatus(...sessionStatus);
 }
-
-const showUnreachable = () => showError('Server unreachable.', 'This page will reconnect automatically.');
 
 const describeBound = ({ kind, absolute }) => ({
   proven: `Error at most ${formatBound(absolute)} (proven).`,
@@ -96,6 +83,18 @@ function showEnd(detail, headline = 'Session ended.') {
   setSessionStatus(headline, toSentence(detail), 'error');
   $('live').classList.add('ended');
   $('reopen').hidden = !canReopen();
+}
+
+/** Hides the controls that the user cannot use. Each element declares its requirement in `data-requires`. */
+function updateControls() {
+  const unavailable = ['read', 'change', 'solve'].filter(permission => !isPermitted(permission));
+  if (access.link || !isPermitted('read')) unavailable.push('list');
+  if (access.link) unavailable.push('snippets');
+  // A session that is already displayed stays visible while the page prompts for another key.
+  if (!$('sign-in').hidden && !picture.positions) unavailable.push('all');
+  document.body.dataset.unavailable = unavailable.join(' ');
+  $('sign-out').hidden = !access.key || Boolean(access.link);
+  $('link-notice').hidden = !access.link;
 }
 
 // ---- Frames ----
