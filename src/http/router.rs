@@ -55,6 +55,7 @@ static ENDPOINTS: &[Endpoint] = &[
     pages::GET_DOCS_SCRIPT,
     pages::GET_START_PAGE,
     pages::HEAD_START_PAGE,
+    pages::GET_STATUS_PAGE,
     examples::GET_EXAMPLE,
     pages::GET_PROBLEM,
 ];

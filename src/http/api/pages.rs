@@ -1,4 +1,5 @@
-//! Human-readable pages: the start page, the API reference and the explanations of problem types.
+//! Human-readable pages: the start page, the status page, the API reference and the explanations of
+//! problem types.
 
 use std::sync::LazyLock;
 
@@ -14,42 +15,50 @@ use crate::http::openapi::Tag;
 use crate::http::transport::text_body::static_text_body;
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// The start page, with its scripts and style sheet inlined.
-static START_PAGE: LazyLock<String> = LazyLock::new(|| {
-    let page = include_str!("../../../dashboards/start.html").to_owned();
-    START_PAGE_ASSETS.iter().fold(page, |page, (file, text)| match file.ends_with(".css") {
+static START_PAGE: LazyLock<String> =
+    LazyLock::new(|| inline_assets(include_str!("../../../dashboards/start.html")));
+
+static STATUS_PAGE: LazyLock<String> =
+    LazyLock::new(|| inline_assets(include_str!("../../../dashboards/status.html")));
+
+/// Replaces the links to scripts and style sheets in `page` with their contents.
+fn inline_assets(page: &str) -> String {
+    ASSETS.iter().fold(page.to_owned(), |page, (file, text)| match file.ends_with(".css") {
         true => {
-            let link = format!(r#"<link rel="stylesheet" href="start/{file}">"#);
+            let link = format!(r#"<link rel="stylesheet" href="{file}">"#);
             page.replace(&link, &format!("<style>\n{text}</style>"))
         }
         false => {
-            let link = format!(r#"<script src="start/{file}"></script>"#);
+            let link = format!(r#"<script src="{file}"></script>"#);
             page.replace(&link, &format!("<script>\n{text}</script>"))
         }
     })
-});
+}
 
-/// Expands to the name and contents of a file in `dashboards/start`.
-macro_rules! part {
+/// Expands to the path and contents of a file in `dashboards`.
+macro_rules! asset {
     ($file:literal) => {
-        ($file, include_str!(concat!("../../../dashboards/start/", $file)))
+        ($file, include_str!(concat!("../../../dashboards/", $file)))
     };
 }
 
-const START_PAGE_ASSETS: [(&str, &str); 13] = [
-    part!("style.css"),
-    part!("dom.js"),
-    part!("format.js"),
-    part!("access.js"),
-    part!("examples.js"),
-    part!("picture.js"),
-    part!("chart.js"),
-    part!("session.js"),
-    part!("editor.js"),
-    part!("snippets.js"),
-    part!("upload.js"),
-    part!("session_list.js"),
-    part!("main.js"),
+const ASSETS: [(&str, &str); 16] = [
+    asset!("start/style.css"),
+    asset!("start/dom.js"),
+    asset!("start/format.js"),
+    asset!("start/access.js"),
+    asset!("start/examples.js"),
+    asset!("start/picture.js"),
+    asset!("start/chart.js"),
+    asset!("start/session.js"),
+    asset!("start/editor.js"),
+    asset!("start/snippets.js"),
+    asset!("start/upload.js"),
+    asset!("start/session_list.js"),
+    asset!("start/main.js"),
+    asset!("status/style.css"),
+    asset!("status/views.js"),
+    asset!("status/main.js"),
 ];
 
 const DOCS_PAGE: &str = include_str!("../../../dashboards/docs.html");
@@ -89,6 +98,26 @@ pub const HEAD_START_PAGE: Endpoint = Endpoint {
 
 async fn start_page() -> HttpResponse {
     html_response(&START_PAGE)
+}
+
+pub const GET_STATUS_PAGE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/status",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(status_page),
+    operation: |operation| {
+        operation
+            .named("getStatusPage", Tag::Server, "Open the status page")
+            .description(
+                "Shows the alerts, nodes, validators, recent latencies and sessions of the server \
+                 or its cluster. The page asks for an API key if the server requires one.",
+            )
+            .text(200, "text/html", "The status page")
+    },
+};
+
+async fn status_page() -> HttpResponse {
+    html_response(&STATUS_PAGE)
 }
 
 pub const GET_DOCS: Endpoint = Endpoint {
@@ -180,10 +209,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn start_page_inlines_all_assets() {
-        assert!(!START_PAGE.contains("start/"), "an asset is missing from `START_PAGE_ASSETS`");
-        START_PAGE_ASSETS
-            .iter()
-            .for_each(|(file, text)| assert!(START_PAGE.contains(text), "{file} is not inlined"));
+    fn pages_inline_all_assets() {
+        let pages = [START_PAGE.as_str(), STATUS_PAGE.as_str()].concat();
+        for link in ["<script src=", r#"<link rel="stylesheet""#] {
+            assert!(!pages.contains(link), "an asset is missing from `ASSETS`");
+        }
+        for (file, text) in ASSETS {
+            assert!(pages.contains(text), "{file} is not inlined");
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Tests `EventSource`, WebSockets and the start page in a real browser, and HTTP/2 from Node.js.
+//! Tests `EventSource`, WebSockets and the web pages in a real browser, and HTTP/2 from Node.js.
 
 mod heavy;
 
@@ -28,6 +28,14 @@ fn run_script(script: &str, arguments: &[&str]) -> Value {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {errors}"))
+}
+
+/// Adds an API key to the access file and returns it.
+fn create_key(file: &str, name: &str, permissions: &str) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_weir"))
+        .args(["key", "--name", name, "--permissions", permissions, "--add", file])
+        .output();
+    String::from_utf8(output.unwrap().stdout).unwrap().trim().to_owned()
 }
 
 #[test]
@@ -231,4 +239,43 @@ fn start_page_solves_a_dropped_edge_table() {
     for (index, expected) in README_POTENTIALS.into_iter().enumerate() {
         assert!((number(&observed["x"][index]) - expected).abs() < 1e-7, "{observed}");
     }
+}
+
+#[test]
+fn status_page_shows_what_the_key_permits_and_recovers_from_an_outage() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, store) = (dir.path().join("access.yaml"), dir.path().join("sessions"));
+    let file = file.to_str().unwrap();
+    let operator = create_key(file, "operator", "metrics,solve");
+    let monitor = create_key(file, "monitor", "metrics");
+    let reader = create_key(file, "reader", "read");
+    // With a store, the server is standalone in relayed mode too.
+    let server = Process::start(&["--access", file, "--store", store.to_str().unwrap()]);
+    let url = format!("http://{}/", server.address);
+    let observed = run_script("status_page.mjs", &[&url, &operator, &monitor, &reader]);
+    for problems in ["errors", "external_requests", "violations", "overflows"] {
+        assert_eq!(observed[problems], json!([]), "{problems}");
+    }
+    let visible = json!({
+        "signed_out": ["sign-in"],
+        "reader": ["sign-in", "sessions", "session-table"],
+        "monitor": ["nodes", "latencies", "sessions"],
+        "operator": ["nodes", "latencies", "sessions", "session-table"],
+        "unreachable": ["stale-notice", "nodes", "latencies", "sessions", "session-table"],
+        "recovered": ["nodes", "latencies", "sessions", "session-table"],
+    });
+    assert_eq!(observed["visible"], visible);
+    let (node, session) = (&observed["nodes"][0], &observed["sessions"][0]);
+    assert_eq!(observed["nodes"].as_array().unwrap().len(), 1, "{observed}");
+    assert_eq!(node["Status"], "Healthy");
+    assert_eq!(node["Version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!((&session["Name"], &session["Unknowns"]), (&json!("grid"), &json!("2")));
+    assert_eq!(observed["linked_session"], "grid");
+    assert_eq!(observed["latencies"].as_array().unwrap().len(), 5, "{observed}");
+    let opening = &observed["latencies"][0];
+    assert_eq!(opening["Target"], "100 ms");
+    assert!(opening["Median"].as_str().unwrap().ends_with('s'), "{opening}");
+    let troubled = &observed["troubled"];
+    assert_eq!(troubled["verdict"], "Cluster unhealthy. 1 node unreachable, no quorum, 1 alert.");
+    assert_eq!(troubled["injected_elements"], 0, "markup from the server is shown as text");
 }

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::{number, run_script};
+use super::{create_key, number, run_script};
 use crate::http::process::Process;
 
 #[test]
@@ -59,16 +59,9 @@ fn start_page_respects_key_and_link_permissions_and_survives_key_revocation() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("access.yaml");
     let file = file.to_str().unwrap();
-    let create_key = |name: &str, permissions: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-        let output = command
-            .args(["key", "--name", name, "--permissions", permissions, "--add", file])
-            .output();
-        String::from_utf8(output.unwrap().stdout).unwrap().trim().to_owned()
-    };
     let grants = [("first", "solve,change"), ("next", "solve,change"), ("reader", "read")];
-    let keys = grants.map(|(name, permissions)| create_key(name, permissions));
-    let meter = create_key("meter", "change");
+    let keys = grants.map(|(name, permissions)| create_key(file, name, permissions));
+    let meter = create_key(file, "meter", "change");
     // The default rate limits apply.
     let server = Process::start(&["--access", file]);
     let url = format!("http://{}/", server.address);

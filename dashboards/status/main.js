@@ -1,0 +1,80 @@
+'use strict';
+// Entry point of the status page: polls the server, and handles missing permissions and outages.
+
+const CLUSTER_INTERVAL_MS = 2000;
+/** With a key, listing sessions is rate limited. This uses 120 of the default 1,000 requests per hour. */
+const SESSIONS_INTERVAL_MS = access.key ? 30_000 : 4000;
+const REQUEST_TIMEOUT_MS = 10_000;
+const MAX_SESSIONS = 20;
+
+/** The time at which the displayed cluster status was received. */
+let receivedAt;
+
+function updateControls() {
+  $('sign-out').hidden = !access.key;
+}
+
+/** Calls `onResponse` with the JSON at `path` or `onError` with the error, repeatedly while the page is visible. */
+async function poll(path, intervalMs, onResponse, onError) {
+  for (;;) {
+    while (document.hidden) await new Promise(resolve => document.addEventListener('visibilitychange', resolve, { once: true }));
+    let delayMs = intervalMs;
+    try {
+      const response = await fetchWithCredentials(path, { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
+      if (!response.ok) throw handleProblem(await response.json(), response);
+      onResponse(await response.json());
+    } catch (error) {
+      onError(error);
+      // Retrying with the same key cannot succeed. Signing in reloads the page.
+      if (error.status === 401 || error.requiredPermission) return;
+      // A request that does not reach the server uses no quota.
+      if (!error.status) delayMs = CLUSTER_INTERVAL_MS;
+    }
+    await new Promise(resolve => setTimeout(resolve, delayMs));
+  }
+}
+
+/** Marks the displayed data as out of date, or as current. */
+function setStale(isStale) {
+  document.body.classList.toggle('stale', isStale);
+  $('stale-notice').hidden = !isStale;
+  if (isStale) $('stale-notice').textContent = `The data below is stale. It was received on ${formatTime(receivedAt)}.`;
+}
+
+poll('/api/v1/cluster', CLUSTER_INTERVAL_MS, cluster => {
+  renderCluster(cluster);
+  showStatus(...summarizeCluster(cluster));
+  receivedAt = Date.now();
+  $('cluster').hidden = false;
+  setStale(false);
+}, error => {
+  if (receivedAt) setStale(true);
+  if (error.requiredPermission) {
+    showStatus('No metrics permission.', 'This API key cannot view the server’s status.');
+    $('sign-in').hidden = false;
+  } else if (!error.status) showUnreachable();
+  else if (error.status !== 401) showStatus('Request failed.', toSentence(error.message), 'error');
+});
+
+poll(`/api/v1/sessions?limit=${MAX_SESSIONS}`, SESSIONS_INTERVAL_MS, page => {
+  renderSessions(page);
+  $('sessions').hidden = false;
+}, error => {
+  if (error.status === 401) return;
+  $('sessions').hidden = false;
+  $('session-note').textContent = error.requiredPermission
+    ? 'This API key cannot list sessions, which requires the read permission.'
+    : `This list could not be refreshed. ${error.status ? toSentence(error.message) : ''}`;
+});
+
+$('sign-in').addEventListener('submit', event => {
+  event.preventDefault();
+  setKey($('api-key').value.trim());
+  location.reload();
+});
+$('sign-out').addEventListener('click', () => {
+  setKey(null);
+  location.reload();
+});
+showStatus('Loading…');
+updateControls();
