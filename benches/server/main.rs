@@ -57,6 +57,11 @@ enum Benchmark {
         #[arg(long, default_value_t = 10_000)]
         requests: u32,
     },
+    /// CPU time per update with and without a scrape of the metrics every second
+    Monitoring {
+        #[arg(long, default_value_t = 30_000)]
+        requests: u32,
+    },
     /// Update latency with each store. Requires redis-server
     Persistence {
         #[arg(long, default_value_t = 2_000)]
@@ -82,6 +87,7 @@ fn main() {
             systems.into_iter().for_each(|system| verification::run(system, seconds));
         }
         Benchmark::Authentication { requests } => requests::authentication(requests),
+        Benchmark::Monitoring { requests } => requests::monitoring(requests),
         Benchmark::Persistence { requests } => requests::persistence(requests),
     }
 }

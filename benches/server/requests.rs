@@ -1,4 +1,7 @@
-//! The overhead of authentication and persistence on a small request.
+//! The overhead of authentication, monitoring and persistence on a small request.
+
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use serde_json::json;
 use weir::protocol::access_file::KeyHash;
@@ -32,6 +35,33 @@ pub fn authentication(requests: u32) {
         let times = interleave(15, contenders.collect());
         print_comparison(&format!("{title}: server CPU time per request"), &times);
     }
+}
+
+pub fn monitoring(requests: u32) {
+    let server = Process::weir(&["--store", "none"]);
+    let contenders =
+        [("no scrape", false), ("a scrape every second", true)].map(|(name, scrapes)| {
+            let (server, mut send) =
+                (&server, repeater(&server, ("POST", "/costs", SMALL_UPDATE), requests));
+            Contender::new(name, move || {
+                let (done, running) = mpsc::channel::<()>();
+                let mut scraper = Client::connect(server.address);
+                std::thread::spawn(move || {
+                    while scrapes
+                        && !scraper.request("GET /metrics", "").is_empty()
+                        && running.recv_timeout(Duration::from_secs(1))
+                            == Err(RecvTimeoutError::Timeout)
+                    {}
+                });
+                let cpu_time = server.cpu_time_during(&mut send).0;
+                drop(done);
+                cpu_time / requests
+            })
+        });
+    print_comparison("server CPU time per update", &interleave(15, contenders.into()));
+    let mut scraper = Client::connect(server.address);
+    let scrape = || (0..1_000).for_each(|_| drop(scraper.request("GET /metrics", "")));
+    println!("server CPU time per scrape: {:.0?}", server.cpu_time_during(scrape).0 / 1_000);
 }
 
 pub fn persistence(requests: u32) {

@@ -192,6 +192,10 @@ fn start_node(
     if let Some(key) = key {
         command.args(["--validators", VALIDATORS_FILE, "--key"]).arg(key);
     }
+    // The nodes share this terminal with the instructions.
+    if std::env::var_os("WEIR_LOG_LEVEL").is_none() {
+        command.args(["--log-level", "warn"]);
+    }
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.spawn().map_err(|error| {
         format!("cannot start a node: {error}; check that the weir executable can be run")

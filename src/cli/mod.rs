@@ -34,6 +34,7 @@ mod serve;
 mod simulate;
 mod solve;
 mod sparsity_plot;
+mod status;
 mod text;
 mod verify_certificate;
 
@@ -54,6 +55,7 @@ pub struct Cli {
 enum Command {
     Serve(Box<serve::ServeArguments>),
     Cluster(cluster::ClusterArguments),
+    Status(status::StatusArguments),
     Key(key::KeyArguments),
     Keygen(keygen::KeygenArguments),
     VerifyCertificate(verify_certificate::VerifyArguments),
@@ -77,6 +79,7 @@ pub fn main() -> ExitCode {
     match cli.command {
         Command::Serve(arguments) => serve::run(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
+        Command::Status(arguments) => status::run(&arguments),
         Command::Key(arguments) => key::run(&arguments),
         Command::Keygen(arguments) => keygen::run(&arguments),
         Command::VerifyCertificate(arguments) => verify_certificate::run(&arguments),

@@ -2,10 +2,12 @@
 
 mod access;
 mod agents;
+mod monitoring;
 mod persistence;
+mod test_hooks;
 mod validator;
 
-use std::io::{self, IsTerminal};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::parent_id;
 use std::path::PathBuf;
@@ -17,9 +19,6 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::{Either, select};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing_subscriber::filter::Targets;
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::cli::address::{parse_address, parse_host};
 use crate::cli::bytes::parse_bytes;
@@ -29,7 +28,7 @@ use crate::cli::serve::persistence::PersistenceArguments;
 use crate::http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
 use crate::http::transport::tls::TlsAcceptor;
 use crate::ids::NodeId;
-use crate::node::{Node, RestoreSummary};
+use crate::node::{Node, NodeParts, RestoreSummary};
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::links::tls::TlsLinks;
@@ -111,6 +110,8 @@ pub struct ServeArguments {
     persistence: PersistenceArguments,
     #[command(flatten)]
     validator: validator::ValidatorArguments,
+    #[command(flatten)]
+    monitoring: monitoring::MonitoringArguments,
 }
 
 #[derive(Debug, Args)]
@@ -246,34 +247,13 @@ impl ServeArguments {
     }
 }
 
-/// The default log filter. It silences `actix_http::h2`, which logs dropped HTTP/2 clients as
-/// errors.
-const DEFAULT_LOG: &str =
-    "weir=warn,weir::http::access=info,weir::http::transport::tls=info,actix_http::h2=off,error";
-
-/// Sets up logging to standard error with the filter in `WEIR_LOG`, such as `info,weir=debug`.
-fn init_logging() -> Result<(), ExitCode> {
-    let filter = std::env::var("WEIR_LOG").unwrap_or_else(|_| DEFAULT_LOG.to_owned());
-    let filter: Targets = filter.parse().map_err(|error| {
-        errln!("weir: invalid log filter WEIR_LOG={filter}: {error}");
-        errln!("hint: use a filter such as WEIR_LOG=info,weir=debug");
-        ExitCode::from(2)
-    })?;
-    // Reporting internal errors would panic once standard error is closed.
-    let log = tracing_subscriber::fmt::layer()
-        .with_writer(io::stderr)
-        .with_ansi(io::stderr().is_terminal())
-        .log_internal_errors(false);
-    tracing_subscriber::registry().with(filter).with(log).init();
-    Ok(())
-}
-
 /// Serves until SIGTERM or SIGINT. Exits with code 0 after a graceful shutdown, 1 on a runtime
 /// failure, and 2 if the configuration is invalid or the address cannot be bound.
 pub fn run(arguments: &ServeArguments) -> ExitCode {
-    if let Err(code) = init_logging() {
-        return code;
-    }
+    let (mut telemetry, _log_guard) = match arguments.monitoring.start() {
+        Ok(started) => started,
+        Err(code) => return code,
+    };
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let (mut node, mut http) = arguments.configs(cores);
     match arguments.agents.as_deref().map(agents::read_roster).transpose() {
@@ -344,13 +324,17 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             Ok(authenticator) => http.authenticator = authenticator,
             Err(code) => return code,
         }
-        let recording = match arguments.recording() {
-            Ok(recording) => recording,
+        match arguments.recording() {
+            Ok(recording) => telemetry.recording = recording,
             Err(code) => return code,
-        };
+        }
+        telemetry.instance = monitoring::instance_name(bound.port());
+        telemetry.alert_interval = test_hooks::alert_interval().unwrap_or(telemetry.alert_interval);
         let links = http.links.clone().map(|links| links as _);
         // The port serves as the node ID, which tells the nodes on one machine apart in logs.
-        let node = Node::launch_with(&node, NodeId(bound.port()), storage, links, keys, recording);
+        let (id, fault_injector) = (NodeId(bound.port()), test_hooks::fault_injector());
+        let parts = NodeParts { id, storage, links, keys, telemetry, fault_injector };
+        let node = Node::launch_with(&node, parts);
         if let Err(code) = restore(&node).await {
             return code;
         }
@@ -361,7 +345,7 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         };
         print_banner(&server, &http);
         for warning in warnings {
-            errln!("weir: warning: {warning}");
+            tracing::warn!(event = "configuration", "{warning}");
         }
         let served = pin!(serve_until_signal(server, terminate, interrupt));
         let parent_exited = pin!(wait_for_parent_exit(arguments.parent));
@@ -387,19 +371,21 @@ async fn restore(node: &Node) -> Result<(), ExitCode> {
     let failed = failed.len();
     if restored + evicted + expired + failed > 0 {
         // The log has the reason for each failure.
-        errln!(
-            "weir: sessions restored: {restored}, expired: {expired}, unreadable (left in the \
+        tracing::info!(
+            event = "store_loaded",
+            "sessions restored: {restored}, expired: {expired}, unreadable (left in the \
              store): {failed}"
         );
     }
     for session in truncated {
-        errln!(
-            "weir: warning: the last write of session {session} was incomplete and has been \
-             discarded"
+        tracing::warn!(event = "write_discarded", %session, "the last write of the session was incomplete and has been discarded"
         );
     }
     if evicted > 0 {
-        errln!("weir: sessions left in the store, to be restored on demand: {evicted}");
+        tracing::info!(
+            event = "store_loaded",
+            "sessions left in the store, to be restored on demand: {evicted}"
+        );
     }
     Ok(())
 }
@@ -415,8 +401,9 @@ fn print_banner(server: &RunningServer, http: &HttpConfig) {
     }
     let is_plaintext = http.tls.is_none() && http.proxies.is_empty();
     if http.authenticator.is_some() && is_plaintext && !address.ip().is_loopback() {
-        errln!(
-            "weir: warning: API keys and data are sent unencrypted; enable TLS with --tls-cert \
+        tracing::warn!(
+            event = "configuration",
+            "API keys and data are sent unencrypted; enable TLS with --tls-cert \
              and --tls-key"
         );
     }
@@ -430,20 +417,21 @@ async fn serve_until_signal(
     mut interrupt: Signal,
 ) -> ExitCode {
     next_signal(&mut terminate, &mut interrupt).await;
-    errln!("weir: draining; send a second signal to exit immediately");
+    tracing::info!(event = "signal", "draining; send a second signal to exit immediately");
     let drained = pin!(server.drain());
     let second_signal = pin!(next_signal(&mut terminate, &mut interrupt));
     match select(drained, second_signal).await {
         Either::Left((Ok(0), _)) => ExitCode::SUCCESS,
         Either::Left((Ok(not_durable), _)) => {
-            errln!(
-                "weir: the store failed during shutdown (sessions that lost their latest updates: \
+            tracing::error!(
+                event = "shutdown_failed",
+                "the store failed during shutdown (sessions that lost their latest updates: \
                  {not_durable}); repair the store, then resend those updates"
             );
             ExitCode::FAILURE
         }
         Either::Left((Err(error), _)) => {
-            errln!("weir: the server failed: {error}");
+            tracing::error!(event = "shutdown_failed", "the server failed: {error}");
             ExitCode::FAILURE
         }
         Either::Right(_) => ExitCode::FAILURE,

@@ -59,6 +59,8 @@ impl ResponseError for HttpProblem {
         if let Some(retry_after) = self.0.retry_after {
             response.insert_header((RETRY_AFTER, retry_after.as_secs_f64().ceil().to_string()));
         }
+        // For the metrics and the log.
+        response.extensions_mut().insert(self.0.kind);
         response.body(self.0.to_json())
     }
 }

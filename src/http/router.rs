@@ -45,6 +45,8 @@ static ENDPOINTS: &[Endpoint] = &[
     agents::REMOVE_AGENT,
     entries::GET_ENTRIES,
     verify::VERIFY,
+    monitoring::GET_METRICS,
+    monitoring::GET_CLUSTER,
     health::GET_LIVENESS,
     health::GET_HEALTH,
     health::HEAD_HEALTH,
@@ -78,11 +80,12 @@ pub(super) fn register(config: &mut ServiceConfig) {
     }));
 }
 
-fn resource(path: &str) -> actix_web::Resource {
+fn resource(path: &'static str) -> actix_web::Resource {
     let endpoints = || ENDPOINTS.iter().filter(|endpoint| endpoint.path == path);
     let allowed = Vec::from_iter(endpoints().map(|it| it.method.as_str())).join(", ");
     let reject_method = move || std::future::ready(method_not_allowed(&allowed));
-    let rules = AccessRules(endpoints().map(|it| (it.method.clone(), it.access)).collect());
+    let by_method = endpoints().map(|it| (it.method.clone(), it.access)).collect();
+    let rules = AccessRules { path, by_method };
     let routes = endpoints().map(|it| (it.handler)(web::method(it.method.clone())));
     let resource = web::resource(path).app_data(rules).default_service(web::to(reject_method));
     routes.fold(resource, actix_web::Resource::route)

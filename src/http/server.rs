@@ -23,9 +23,9 @@ use tokio::sync::{Semaphore, watch};
 use crate::http::access::{self, AccessControl, Authenticator, TrustedProxy};
 use crate::http::api::system::MAX_DOWNLOADS;
 use crate::http::middleware::cors::{self, AllowedOrigins};
-use crate::http::middleware::final_newline;
 use crate::http::middleware::hosts::{self, AllowedHosts};
 use crate::http::middleware::unread_body::{LINGER, TrackedBody, discard_body};
+use crate::http::middleware::{final_newline, observe};
 use crate::http::request::body::BodyLimits;
 use crate::http::request::decoder::RequestDecoder;
 use crate::http::router;
@@ -35,7 +35,11 @@ use crate::http::transport::connection::{Connection, CountedBody};
 use crate::http::transport::tls::{TlsAcceptor, Transport};
 use crate::node::Node;
 use crate::runtime::clock::Clock;
+use crate::runtime::event::Event;
 use crate::runtime::links::tls::TlsLinks;
+use crate::runtime::origin::Scope;
+
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Length of the listen backlog.
 const BACKLOG: i32 = 1_024;
@@ -203,6 +207,9 @@ pub fn serve_on_socket(
         links: config.links.clone(),
         node: node.clone(),
     });
+    if let Some(tls) = &config.tls {
+        actix_rt::spawn(watch_certificate(Arc::clone(tls), node.clone()));
+    }
     let service = move || {
         let app = App::new()
             .app_data(state.clone())
@@ -215,6 +222,7 @@ pub fn serve_on_socket(
             .wrap(middleware::from_fn(hosts::reject_unknown_hosts))
             .wrap(middleware::from_fn(final_newline::append_newline_to_json))
             .wrap(middleware::from_fn(manage_connection))
+            .wrap(middleware::from_fn(observe::observe_request))
             .configure(router::register);
         let app = app.into_factory().map_err(|error| error.error_response());
         let shutdown_signal = shutdown_signal.clone();
@@ -248,6 +256,18 @@ pub fn serve_on_socket(
     let server = server.listen("weir", listener, service)?.run();
     let handle = server.handle();
     Ok(RunningServer { address, node, draining, handle, task: actix_web::rt::spawn(server) })
+}
+
+/// Periodically reports when the TLS certificate expires, which also picks up a replaced one.
+async fn watch_certificate(tls: Arc<TlsAcceptor>, node: Node) {
+    let clock = Clock::system();
+    loop {
+        node.record(
+            &Scope::default(),
+            Event::TlsCertificateChecked { expires_at: tls.expires_at() },
+        );
+        clock.sleep(CERTIFICATE_CHECK_INTERVAL).await;
+    }
 }
 
 /// Raises the soft limit on open files to the hard limit, and returns the connection limit per

@@ -21,6 +21,7 @@ use crate::protocol::status::{NodeStatus, SessionStatus};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 use crate::runtime::moment::Moment;
+use crate::runtime::origin::Origin;
 use crate::runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError};
 use crate::session::messages::{OpenError, RestoredState, RunQuantum, RunSetup, SessionHandle};
 use crate::stream::frame_channel::FrameSender;
@@ -30,6 +31,8 @@ use crate::stream::frame_channel::FrameSender;
 #[derive(Message)]
 #[rtype(result = "Result<SessionId, OpenFailure>")]
 pub struct OpenSession {
+    /// The request that opens or restores the session, if any.
+    pub origin: Option<Arc<Origin>>,
     /// The tenant that owns the session.
     pub tenant: Tenant,
     pub solver: Box<Solver>,

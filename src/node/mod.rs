@@ -13,10 +13,11 @@ mod drift_detector;
 mod failover_supervisor;
 mod feeds;
 pub mod messages;
+mod monitoring;
 mod name_registry;
 mod names;
 mod queries;
-pub mod recorder;
+
 mod relay;
 mod session_directory;
 mod session_store;
@@ -45,11 +46,12 @@ use crate::node::feeds::follower::Follower;
 use crate::node::feeds::hub::FeedHub;
 use crate::node::messages::{
     AcquireSession, CapacityShortfall, CloseStore, Drain, FindSession, FlushStore, GetCapacity,
-    GetEvictedStatus, GetNodeStatus, ListStored, OpenSession, RegisterEvicted, ReleaseSession,
-    RestoreError, RestoreFailed, SessionLookup,
+    GetEvictedStatus, ListStored, OpenSession, RegisterEvicted, ReleaseSession, RestoreError,
+    RestoreFailed, SessionLookup,
 };
 use crate::node::name_registry::Names;
-use crate::node::recorder::{Totals, recorder};
+use crate::runtime::measurement::Measurement;
+
 use crate::node::relay::Relay;
 pub use crate::node::relay::SessionList;
 use crate::node::session_directory::SessionDirectory;
@@ -65,24 +67,24 @@ use crate::policy::admission::Overload;
 use crate::policy::durability::{Durability, StoreActivity};
 use crate::policy::scheduling::{Lane, QueueLength};
 use crate::protocol::record::Checkpoint;
-use crate::protocol::status::{NodeStatus, StoreStatus};
+
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::entropy::Entropy;
-use crate::runtime::environment::Environment;
+use crate::runtime::environment::{Environment, FaultInjector};
 use crate::runtime::event::Event;
 use crate::runtime::keyring::Keyring;
 use crate::runtime::links::Links;
 use crate::runtime::moment::Moment;
+use crate::runtime::origin::{Origin, Scope};
 use crate::runtime::recorder::Recorder;
-use crate::runtime::recording::Recording;
 use crate::runtime::stopwatch::WorkCost;
 use crate::runtime::storage::{AcquireOutcome, Storage, StorageError};
 use crate::session::actor::{Session, SessionLinks, StoreLink};
 use crate::session::inline_dispatcher::InlineDispatcher;
-use crate::session::messages::{DeleteStored, OpenError, SessionHandle, SessionSeed};
+use crate::session::messages::{DeleteStored, OpenError, SessionHandle, SessionSeed, StaleSince};
 use crate::session::prepared::PreparedSession;
 use crate::session::restore::{self, RestoredSession};
 use crate::session::session_index::SessionIndex;
@@ -90,6 +92,7 @@ use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, fra
 use crate::swarm::consensus_coordinator::{ConsensusCoordinator, CoordinatorContext};
 use crate::swarm::message::Subscription;
 pub use crate::swarm::node_error::NodeError;
+use crate::telemetry::{Telemetry, TelemetryConfig};
 
 /// Whether a node's actors run on dedicated threads, as in the server, or all on one thread, as in
 /// a simulation.
@@ -148,7 +151,21 @@ pub struct OpenedSession {
     pub frames: Option<FrameReceiver>,
 }
 
-/// Polling interval while waiting for another node's lease to expire or for the recorder to drain.
+/// The optional components of a node that runs in real time.
+#[derive(Default)]
+pub struct NodeParts {
+    pub id: NodeId,
+    /// Where live sessions are persisted.
+    pub storage: Option<Box<dyn Storage>>,
+    /// The connector to the nodes that share the storage.
+    pub links: Option<Arc<dyn Links>>,
+    /// The validators and this node's signing key.
+    pub keys: Option<Arc<Keyring>>,
+    pub telemetry: TelemetryConfig,
+    pub fault_injector: Option<Arc<dyn FaultInjector>>,
+}
+
+/// Polling interval while waiting for another node's lease to expire.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Maximum time to wait to take over a session from a failed node. It exceeds the longest lease.
@@ -166,9 +183,10 @@ pub struct Node {
     /// The system version that the requested session must not have lost, for read-your-writes
     /// consistency.
     at_least: Option<SystemVersion>,
-    /// The node's cumulative counts of updates, worker failures and other events for the health
-    /// report; `None` if its recorder does not count them.
-    totals: Option<Arc<Totals>>,
+    /// The client request that is being served, if any.
+    origin: Option<Arc<Origin>>,
+    /// `None` in a simulation, which records a trace instead.
+    telemetry: Option<Arc<Telemetry>>,
 }
 
 #[derive(Debug)]
@@ -369,7 +387,7 @@ impl Node {
             environment: node_environment,
             max_session_duration,
             stream_permits: Arc::new(Semaphore::new(max_streams.min(Semaphore::MAX_PERMITS))),
-            max_streams,
+            max_streams: max_streams.min(Semaphore::MAX_PERMITS),
             picture_permit: Semaphore::new(1),
             agents: Agents::new(config.agents.clone()),
         };
@@ -378,7 +396,8 @@ impl Node {
             caller: Caller::anonymous(),
             hops: 0,
             at_least: None,
-            totals: None,
+            origin: None,
+            telemetry: None,
         };
         node.supervise_failover(lease);
         node.watch_lease(lease);
@@ -405,44 +424,50 @@ impl Node {
         supervisor.start();
     }
 
-    /// Starts a node with the system clock, operating system randomness, and a recorder that counts
-    /// and logs events. Must be called inside a running actix system.
+    /// Starts a node with the system clock, operating system randomness, and metrics.
+    /// Must be called inside a running actix system.
     pub fn launch(config: &NodeConfig, node: NodeId) -> Self {
-        Self::launch_with(config, node, None, None, None, None)
+        Self::launch_with(config, NodeParts { id: node, ..NodeParts::default() })
     }
 
-    /// Starts a node like [`launch`](Self::launch), with optional components: `storage` to persist
-    /// live sessions, `links` to reach the nodes that share it, `keys` if the cluster has
-    /// validators, and a `recording` to write events to.
-    pub fn launch_with(
-        config: &NodeConfig,
-        node: NodeId,
-        storage: Option<Box<dyn Storage>>,
-        links: Option<Arc<dyn Links>>,
-        keys: Option<Arc<Keyring>>,
-        recording: Option<Recording>,
-    ) -> Self {
+    /// Starts a node like [`launch`](Self::launch), with optional components.
+    pub fn launch_with(config: &NodeConfig, parts: NodeParts) -> Self {
+        let NodeParts { id: node, storage, links, keys, telemetry, fault_injector } = parts;
         let clock = Clock::system();
-        let (sink, records, totals) = recorder();
-        records.start(clock.clone(), recording);
+        let telemetry = Telemetry::start(telemetry, clock.clone());
         let environment = Environment {
             node,
             entropy: Entropy::system(node),
-            recorder: Recorder::new(node, clock.clone(), sink),
+            recorder: Recorder::new(node, clock.clone(), telemetry.clone()),
             clock,
             work_cost: WorkCost::Measured,
             links,
             keys,
-            fault_injector: None,
+            fault_injector,
         };
         let started = Self::start(config, environment, Placement::Threads, storage);
-        Self { totals: Some(totals), ..started }
+        Self { telemetry: Some(telemetry), ..started }
     }
 
     /// Returns a handle scoped to `caller`. Other tenants' sessions are invisible through it.
     #[must_use]
     pub fn for_caller(&self, caller: Arc<Caller>) -> Self {
         Self { caller, ..self.clone() }
+    }
+
+    /// Returns a handle whose work is attributed to the request `origin`.
+    #[must_use]
+    pub fn with_origin(self, origin: Arc<Origin>) -> Self {
+        Self { origin: Some(origin), ..self }
+    }
+
+    /// Returns the caller's tenant and request, for the events that it causes.
+    pub fn scope(&self) -> Scope {
+        Scope {
+            tenant: Some(self.caller.tenant.clone()),
+            session: None,
+            origin: self.origin.clone(),
+        }
     }
 
     /// Checks that the caller has `permission`. Call this before doing any work for a request.
@@ -488,16 +513,29 @@ impl Node {
         };
         let restored = None;
         let tenant = self.caller.tenant.clone();
-        let open =
-            OpenSession { tenant, solver, stream, warnings, subscriber, restored, checkpoint };
+        let origin = self.origin.clone();
+        let open = OpenSession {
+            tenant,
+            origin,
+            solver,
+            stream,
+            warnings,
+            subscriber,
+            restored,
+            checkpoint,
+        };
         let (is_durable, is_persistent) = (open.checkpoint.is_some(), open.stream.persistent);
         let session = match self.inner.directory.send(open).await? {
             Ok(session) => session,
-            Err(error) => {
-                return Ok(OpenedSession {
-                    session: Box::pin(self.open_on_peer(error)).await?,
-                    frames,
-                });
+            Err(failure) => {
+                let opened = Box::pin(self.open_on_peer(failure)).await;
+                if let (Err(NodeError::Rejected(error)), 0) = (&opened, self.hops) {
+                    self.inner
+                        .environment
+                        .recorder
+                        .measure(Measurement::SessionRejected { reason: error.as_str() });
+                }
+                return Ok(OpenedSession { session: opened?, frames });
             }
         };
         if let Some(store) = self
@@ -561,7 +599,8 @@ impl Node {
 
     fn record_unreadable(&self, store: &StoreHandle, session: SessionId, error: &str) {
         let event = Event::RestoreFailed { session, error: error.to_owned() };
-        self.inner.environment.recorder.record(event);
+        // The session's tenant is in the records that cannot be read.
+        self.record(&Scope { tenant: None, ..self.scope() }, event);
         store.unreadable.fetch_add(1, Ordering::Relaxed);
         store.address.do_send(ReleaseSession(session));
     }
@@ -613,6 +652,7 @@ impl Node {
         }
         let open = OpenSession {
             tenant: tenant.clone(),
+            origin: self.origin.clone(),
             solver,
             stream,
             warnings,
@@ -680,23 +720,6 @@ impl Node {
         Ok((sender, receiver.with_permit(permit)))
     }
 
-    /// Returns the node's session counts, memory usage, event counters and store status.
-    ///
-    /// # Errors
-    /// [`NodeError::Forbidden`], [`NodeError::Stopped`].
-    pub async fn health(&self) -> Result<NodeStatus, NodeError> {
-        self.require(Permission::Metrics)?;
-        let status = self.inner.directory.send(GetNodeStatus).await?;
-        let store = self.inner.store.as_ref().map(|store| StoreStatus {
-            durability: store.durability.as_str(),
-            failing: store.health.is_failing() || self.outdated_ms().is_some(),
-            unreadable_sessions: store.unreadable.load(Ordering::Relaxed),
-            restored_sessions: store.restored.load(Ordering::Relaxed),
-            warnings: self.store_warnings(),
-        });
-        Ok(NodeStatus { totals: self.totals.as_deref().map(Totals::snapshot), store, ..status })
-    }
-
     /// Shuts down gracefully: stops admitting sessions and ends the running ones. Resolves when
     /// every stream has received its end frame or the drain timeout has expired, and a final commit
     /// has been attempted.
@@ -718,9 +741,7 @@ impl Node {
         };
         OptionFuture::from(relay.map(Relay::close_links)).await;
         // Events still queued when the process exits would be lost.
-        while !self.inner.environment.recorder.is_drained() {
-            self.inner.environment.clock.sleep(POLL_INTERVAL).await;
-        }
+        OptionFuture::from(self.telemetry().map(Telemetry::flush)).await;
         not_durable
     }
 
@@ -862,7 +883,14 @@ fn session_factory(
         opened.set(opened.get().wrapping_add(1));
         let is_persisted = seed.checkpoint.is_some();
         let (session, has_departed) = (seed.session, Arc::<AtomicBool>::default());
+        let stale_since = StaleSince::default();
+        let scope = Arc::new(Scope {
+            tenant: Some(tenant.clone()),
+            session: Some(name),
+            origin: seed.origin.clone(),
+        });
         let mut links = SessionLinks {
+            stale_since: stale_since.clone(),
             coordinator: None,
             has_departed: Arc::clone(&has_departed),
             inline: inline.clone(),
@@ -881,12 +909,16 @@ fn session_factory(
                 store_activity: store.store_activity.clone(),
             }),
         };
-        let (environment, config) = (environment.clone(), config.clone());
+        let recorder = environment.recorder.scoped(Arc::clone(&scope));
+        let (environment, config) =
+            (Environment { recorder, ..environment.clone() }, config.clone());
         let (follower, progress) = Follower::new(&seed, &feeds).unzip();
         let coordinators = coordinators.clone().filter(|_| seed.stream.swarm_enabled);
         let address = executor.start(move |ctx: &mut Context<Session>| {
             links.coordinator = coordinators.map(|(executor, dependencies)| {
                 let session_address = actix::AsyncContext::address(ctx).recipient();
+                let dependencies =
+                    CoordinatorContext { environment: environment.clone(), ..dependencies };
                 executor
                     .start(move |_| {
                         ConsensusCoordinator::new(dependencies, session, session_address)
@@ -920,6 +952,8 @@ fn session_factory(
             evict: address.clone().recipient(),
             stop: address.recipient(),
             has_departed,
+            stale_since,
+            scope,
         }
     }
 }

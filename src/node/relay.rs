@@ -28,6 +28,7 @@ use crate::ids::SessionId;
 use crate::node::messages::{RefreshPeers, RevokeLease};
 use crate::node::{Node, Placement, StoreHandle};
 use crate::policy::access::Permission;
+use crate::protocol::cluster::NodeReport;
 use crate::protocol::status::{
     ListPosition, ListedSession, RejectedLinks, SessionPage, SessionStatus,
 };
@@ -42,6 +43,7 @@ use crate::swarm::connection::{LinkContext, LinkError};
 use crate::swarm::message::{Operation, Query, Reply, Request, Response};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::peers::{Call, Peers};
+use crate::telemetry::LatencyCounts;
 use owner_lookup::{Owner, OwnerLookup};
 use spillover::TransitBudget;
 
@@ -301,6 +303,22 @@ impl Node {
         Ok(listing)
     }
 
+    /// Returns each other node with its report, unless it does not respond within `REPORT_TIMEOUT`.
+    pub(super) async fn peer_reports(&self) -> Vec<(Peer, Option<(NodeReport, LatencyCounts)>)> {
+        const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+        let Some(relay) = &self.inner.relay else { return vec![] };
+        let request = async |peer: &Peer| {
+            let response = self.request_peer(relay, peer.contact()?, Operation::Report);
+            match relay.clock().timeout(REPORT_TIMEOUT, response).await? {
+                Ok(Response::Report(report)) => Some(*report),
+                _ => None,
+            }
+        };
+        let peers = relay.other_nodes();
+        let reports = join_all(peers.iter().map(request)).await;
+        peers.into_iter().zip(reports).collect()
+    }
+
     /// Executes a query on the session's owner, which may be this node.
     pub(super) async fn query(&self, session: SessionId, query: Query) -> Reply {
         self.require(query.required_permission())?;
@@ -384,6 +402,7 @@ impl Node {
             caller: Arc::clone(&self.caller),
             hops: self.hops.saturating_add(1),
             at_least: self.at_least,
+            origin: self.origin.clone(),
             operation,
         };
         let mut call = relay.peers.call(peer, request).await.map_err(|error| {

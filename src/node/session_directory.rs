@@ -231,9 +231,12 @@ impl SessionDirectory {
     }
 
     fn remove(&mut self, session: SessionId, cause: RemovalReason) {
+        let scope = self.sessions.get(&session).map(|entry| Arc::clone(&entry.handle.scope));
         if self.remove_entry(session) {
             self.names.release(session);
-            self.environment.recorder.record(Event::SessionRemoved { session, cause });
+            self.environment
+                .recorder
+                .record_in(&scope.unwrap_or_default(), Event::SessionRemoved { session, cause });
         }
     }
 
@@ -330,7 +333,9 @@ impl Handler<DeleteSession> for SessionDirectory {
         entry.is_deleted = true;
         entry.handle.stop.do_send(StopSession(EndReason::Deleted));
         let cause = RemovalReason::Deleted;
-        self.environment.recorder.record(Event::SessionRemoved { session, cause });
+        self.environment
+            .recorder
+            .record_in(&entry.handle.scope, Event::SessionRemoved { session, cause });
         self.update_index(session);
         self.remove_if_deleted(session);
         MessageResult(DeleteOutcome::Deleted)

@@ -25,6 +25,7 @@ use crate::policy::roster::Roster;
 use crate::protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
+use crate::runtime::measurement::{Measurement, StoreOperation};
 use crate::runtime::moment::Moment;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::{
@@ -125,6 +126,9 @@ pub struct SessionStore {
     /// storage is unresponsive.
     store_activity: StoreActivity,
     is_closed: bool,
+    /// Why the last commit and the last lease renewal failed, if they did.
+    commit_error: Option<StorageError>,
+    renewal_error: Option<StorageError>,
     pending: Vec<StorageWrite>,
     /// For each session, the sequence number of its latest unacknowledged write and the recipient
     /// of the acknowledgment.
@@ -174,6 +178,8 @@ impl SessionStore {
             is_quarantine_timer_set: false,
             store_activity,
             is_closed: false,
+            commit_error: None,
+            renewal_error: None,
             pending: Vec::new(),
             pending_acks: BTreeMap::new(),
             owned: BTreeMap::new(),
@@ -261,7 +267,10 @@ impl SessionStore {
         let acks: Vec<_> = acks.collect();
         self.fence_taken_over();
         let is_failing = !self.failed.is_empty() || self.pending.iter().any(|it| !is_update(it));
-        self.health.is_failing.store(is_failing, Ordering::Relaxed);
+        // A retried deletion has its error in `errors` only.
+        let error = self.failed.values().chain(errors.values()).next().filter(|_| is_failing);
+        self.commit_error = error.cloned();
+        self.update_health();
         // One acknowledgement per session and commit. It is dropped if the session has stopped.
         let send_acks = move || acks.into_iter().for_each(|(to, ack)| to.do_send(ack));
         match self.storage.commit_latency() {
@@ -271,6 +280,36 @@ impl SessionStore {
             }
         }
         errors
+    }
+
+    fn update_health(&self) {
+        let error = self.commit_error.as_ref().or(self.renewal_error.as_ref());
+        if self.health.is_failing.swap(error.is_some(), Ordering::Relaxed) != error.is_some() {
+            self.environment.recorder.record(match error {
+                Some(error) => Event::StoreFailing { error: error.to_string() },
+                None => Event::StoreRecovered,
+            });
+        }
+    }
+
+    fn measure(&self, operation: StoreOperation, started: Duration, has_failed: bool) {
+        let elapsed = self.now() - started;
+        self.environment.recorder.measure(Measurement::StoreCall {
+            operation,
+            elapsed,
+            has_failed,
+        });
+    }
+
+    fn acquire(
+        &mut self,
+        session: SessionId,
+        allow_takeover: bool,
+    ) -> Result<AcquireOutcome, StorageError> {
+        let started = self.now();
+        let acquired = self.storage.acquire(session, allow_takeover);
+        self.measure(StoreOperation::Acquire, started, acquired.is_err());
+        acquired
     }
 
     /// Stops writing sessions that other nodes have taken over. The storage would reject their
@@ -290,9 +329,12 @@ impl SessionStore {
         if writes.is_empty() {
             return WriteFailures::new();
         }
-        self.store_activity.begin(self.now());
+        let started = self.now();
+        self.store_activity.begin(started);
         let mut errors = self.storage.commit(&writes).err().unwrap_or_default();
         self.store_activity.end();
+        let has_failed = errors.values().any(|error| *error != StorageError::Fenced);
+        self.measure(StoreOperation::Commit, started, has_failed);
         errors.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
         let errors =
             errors.into_iter().map(|(session, error)| (session, self.classify_error(error)));
@@ -410,6 +452,9 @@ impl SessionStore {
         self.store_activity.begin(sent);
         let renewal = self.storage.renew_lease();
         self.store_activity.end();
+        self.measure(StoreOperation::RenewLease, sent, renewal.is_err());
+        self.renewal_error = renewal.as_ref().err().cloned();
+        self.update_health();
         self.last_renewal_attempt =
             Moment::default().after(if renewal.is_ok() { sent } else { self.now() });
         if let Ok(LeaseRenewal { local, peers, store_was_reset }) = renewal {
@@ -672,9 +717,9 @@ impl Handler<AcquireSession> for SessionStore {
             return Ok(AcquireOutcome::Missing);
         }
         self.end_epoch(message.0, ctx);
-        let acquired = match self.storage.acquire(message.0, false)? {
+        let acquired = match self.acquire(message.0, false)? {
             AcquireOutcome::RetryLater if self.lease_permits(LeaseState::can_take_over, ctx) => {
-                self.storage.acquire(message.0, true)?
+                self.acquire(message.0, true)?
             }
             AcquireOutcome::Missing if !self.lease_permits(LeaseState::can_report_missing, ctx) => {
                 AcquireOutcome::RetryLater

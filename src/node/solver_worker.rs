@@ -5,7 +5,8 @@
 //! In a simulation, code takes no virtual time. The worker therefore delays each result by the time
 //! that the work would have taken, so that faults can occur in the middle of a solve.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::panic::resume_unwind;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::fut::{ActorFutureExt, wrap_future};
@@ -17,6 +18,8 @@ use crate::node::messages::WorkerReady;
 use crate::policy::scheduling::{Lane, QuantumBudget, QueueLength};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
+use crate::runtime::origin::Scope;
+use crate::runtime::panics;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::messages::{QuantumDone, RunQuantum, RunSetup, SetupDone};
 use crate::session::solve::{FinishedSetup, Quantum, QuantumReport, Solve, WorkerFailure};
@@ -62,21 +65,27 @@ impl SolverWorker {
     }
 
     fn deliver(&self, finished: FinishedQuantum, ctx: &Context<Self>) {
-        let FinishedQuantum { session, reply_to, result } = finished;
+        let FinishedQuantum { session, scope, reply_to, result } = finished;
         let worker = self.worker;
-        self.environment.recorder.record(match &result {
-            Ok((solve, report)) => Event::QuantumDone {
-                session,
-                worker,
-                iteration: solve.solver().iteration(),
-                updates: report.reports.len() as u64,
-                elapsed: report.elapsed,
-                state: solve.last_state(report),
+        self.environment.recorder.record_in(
+            &scope,
+            match &result {
+                Ok((solve, report)) => Event::QuantumDone {
+                    session,
+                    worker,
+                    iteration: solve.solver().iteration(),
+                    updates: report.reports.len() as u64,
+                    elapsed: report.elapsed,
+                    state: solve.last_state(report),
+                },
+                Err(WorkerFailure { message, backtrace }) => Event::QuantumFailed {
+                    session,
+                    worker,
+                    message: message.clone(),
+                    backtrace: backtrace.clone(),
+                },
             },
-            Err(WorkerFailure { message }) => {
-                Event::QuantumFailed { session, worker, message: message.clone() }
-            }
-        });
+        );
         // Exactly one reply per request. It is dropped if the session has stopped.
         reply_to.do_send(QuantumDone { result });
         self.report_ready(ctx);
@@ -86,22 +95,31 @@ impl SolverWorker {
 impl SolverWorker {
     fn deliver_setup(
         &self,
-        session: SessionId,
+        (session, scope): (SessionId, &Scope),
         strategy: Strategy,
         reply_to: &Recipient<SetupDone>,
         finished: Option<FinishedSetup>,
         ctx: &Context<Self>,
     ) {
         let worker = self.worker;
-        self.environment.recorder.record(match &finished {
-            Some(FinishedSetup { result: Err(WorkerFailure { message }), .. }) => {
-                Event::SetupFailed { session, worker, strategy, message: message.clone() }
-            }
-            Some(FinishedSetup { result: Ok(_), elapsed }) => {
-                Event::SetupDone { session, worker, strategy, elapsed: *elapsed }
-            }
-            None => Event::SetupDone { session, worker, strategy, elapsed: Duration::ZERO },
-        });
+        self.environment.recorder.record_in(
+            scope,
+            match &finished {
+                Some(FinishedSetup {
+                    result: Err(WorkerFailure { message, backtrace }), ..
+                }) => Event::SetupFailed {
+                    session,
+                    worker,
+                    strategy,
+                    message: message.clone(),
+                    backtrace: backtrace.clone(),
+                },
+                Some(FinishedSetup { result: Ok(_), elapsed }) => {
+                    Event::SetupDone { session, worker, strategy, elapsed: *elapsed }
+                }
+                None => Event::SetupDone { session, worker, strategy, elapsed: Duration::ZERO },
+            },
+        );
         // Exactly one reply per request. It is dropped if the session has stopped.
         reply_to.do_send(SetupDone { finished });
         self.report_ready(ctx);
@@ -129,6 +147,7 @@ impl SolverWorker {
 /// worker's failure. It is held back until the slice's simulated duration has elapsed.
 struct FinishedQuantum {
     session: SessionId,
+    scope: Arc<Scope>,
     reply_to: Recipient<QuantumDone>,
     result: Result<(Box<Solve>, QuantumReport), WorkerFailure>,
 }
@@ -146,7 +165,7 @@ impl Handler<RunQuantum> for SolverWorker {
     type Result = ();
 
     fn handle(&mut self, quantum: RunQuantum, ctx: &mut Self::Context) {
-        let RunQuantum { quantum, reply_to } = quantum;
+        let RunQuantum { quantum, scope, reply_to } = quantum;
         let Quantum {
             session,
             mut solve,
@@ -179,17 +198,14 @@ impl Handler<RunQuantum> for SolverWorker {
             solve.solver_mut().inject_fault(fault);
         }
         let inject_panic = solve.solver().is_settled() && self.environment.should_fail_worker();
-        let outcome = catch_unwind(AssertUnwindSafe(|| match cancel.is_cancelled() {
+        let result = panics::catch(|| match cancel.is_cancelled() {
             // `resume_unwind` skips the panic hook, so the injected panic is not printed.
             _ if inject_panic => resume_unwind(Box::new("injected worker failure")),
             true => QuantumReport::default(),
             false => solve.run(input, &budget, &mut stopwatch, &cancel),
-        }));
-        let result = match outcome {
-            Ok(report) => Ok((solve, report)),
-            Err(panic) => Err(WorkerFailure { message: panic_message(panic.as_ref()) }),
-        };
-        let finished = FinishedQuantum { session, reply_to, result };
+        })
+        .map(|report| (solve, report));
+        let finished = FinishedQuantum { session, scope, reply_to, result };
         self.after_simulated_time(&stopwatch, ctx, move |worker, ctx| {
             worker.deliver(finished, ctx)
         });
@@ -200,7 +216,7 @@ impl Handler<RunSetup> for SolverWorker {
     type Result = ();
 
     fn handle(&mut self, setup: RunSetup, ctx: &mut Self::Context) {
-        let RunSetup { session, job, requested_at, cancel, reply_to } = setup;
+        let RunSetup { session, job, scope, requested_at, cancel, reply_to } = setup;
         let (strategy, waited) = (job.strategy(), self.environment.clock.now().since(requested_at));
         let started = Event::SetupStarted { session, worker: self.worker, strategy, waited };
         self.environment.recorder.record(started);
@@ -208,36 +224,27 @@ impl Handler<RunSetup> for SolverWorker {
         let mut stopwatch = self.environment.stopwatch();
         let result = match cancel.is_cancelled() {
             true => None,
-            false => Some(catch_unwind(AssertUnwindSafe(|| Box::new(job.run())))),
+            false => Some(panics::catch(|| Box::new(job.run()))),
         };
         let finished = result.map(|result| match result {
             Ok(result) => {
                 let elapsed = stopwatch.lap(result.work());
                 FinishedSetup { result: Ok(result), elapsed }
             }
-            Err(panic) => {
+            Err(failure) => {
                 let elapsed = stopwatch.lap(Work::default());
-                let failure = WorkerFailure { message: panic_message(panic.as_ref()) };
+
                 FinishedSetup { result: Err(failure), elapsed }
             }
         });
         self.after_simulated_time(&stopwatch, ctx, move |worker, ctx| {
-            worker.deliver_setup(session, strategy, &reply_to, finished, ctx);
+            worker.deliver_setup((session, &scope), strategy, &reply_to, finished, ctx);
         });
     }
 }
 
-fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
-    let text = panic
-        .downcast_ref::<&str>()
-        .map(|text| (*text).to_owned())
-        .or_else(|| panic.downcast_ref::<String>().cloned());
-    text.unwrap_or_else(|| "panic without a message".to_owned())
-}
-
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use tokio::sync::mpsc;
 
@@ -267,7 +274,7 @@ mod tests {
     struct EventLog(Arc<std::sync::Mutex<Vec<&'static str>>>);
 
     impl EventSink for EventLog {
-        fn accept(&self, record: Record) {
+        fn accept(&self, record: Record, _: &Scope) {
             if let Event::QuantumStarted { .. } = record.event {
                 self.0.lock().unwrap().push("started");
             }

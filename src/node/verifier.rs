@@ -8,6 +8,7 @@ use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
 use crate::ids::ProbeId;
+use crate::runtime::measurement::Measurement;
 
 use crate::protocol::verification::VerificationResult;
 use crate::runtime::cancellable::Cancellable;
@@ -21,11 +22,12 @@ use crate::session::query::{ProbeResult, RowSample};
 /// `A x = b`, and all rows if the sample looks suspicious.
 pub struct Verifier {
     rng: ChaCha8Rng,
+    environment: Environment,
 }
 
 impl Verifier {
     pub fn new(environment: &Environment) -> Self {
-        Self { rng: environment.entropy.stream("verifier") }
+        Self { rng: environment.entropy.stream("verifier"), environment: environment.clone() }
     }
 }
 
@@ -44,6 +46,8 @@ impl Handler<Verify> for Verifier {
             Challenge::Rows(rows) => RowSample::Rows(rows),
             Challenge::Exhaustive => RowSample::All,
         };
+        let Environment { clock, recorder, .. } = self.environment.clone();
+        let started = clock.now();
         Cancellable::new(async move {
             let probe = |sample| async {
                 let response = probes.send(ProbeRows(sample)).await;
@@ -55,6 +59,8 @@ impl Handler<Verify> for Verifier {
             if escalated {
                 state = probe(RowSample::All).await?;
             }
+            let (outcome, elapsed) = (state.outcome(), clock.now().since(started));
+            recorder.measure(Measurement::Verification { outcome, elapsed });
             Ok(Verification {
                 probe_id,
                 probe: state,

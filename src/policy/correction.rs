@@ -37,6 +37,8 @@ pub enum DriftKind {
 }
 
 impl DriftKind {
+    pub const ALL: [Self; 4] = [Self::Trend, Self::Gap, Self::Untracked, Self::Corrupted];
+
     /// Returns the API name of this kind of drift, such as `residual_trend` or `corrupted_rows`.
     pub fn as_str(self) -> &'static str {
         match self {

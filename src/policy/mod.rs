@@ -18,4 +18,5 @@ pub mod reports;
 pub mod residuals;
 pub mod roster;
 pub mod scheduling;
+pub mod slow_iteration;
 pub mod verification;

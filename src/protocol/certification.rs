@@ -97,7 +97,7 @@ pub struct SwarmConsensus {
 
 /// The name and public key of a validator (a server that checks and signs solutions), and its
 /// address if the responding server knows it.
-#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ValidatorStatus {
     pub name: String,
     pub public_key: String,

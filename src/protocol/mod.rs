@@ -6,6 +6,7 @@ pub mod accuracy;
 pub mod agents;
 pub mod certificate;
 pub mod certification;
+pub mod cluster;
 pub mod costs;
 pub mod duration;
 pub mod entries;

@@ -189,7 +189,7 @@ pub struct Health {
     pub node: Option<NodeStatus>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HealthStatus {
     Ok,
@@ -302,7 +302,7 @@ pub struct StoreStatus {
     /// When updates are persisted: before they are acknowledged (`sync`), or periodically
     /// (`interval`).
     pub durability: &'static str,
-    /// Whether the latest write to the store failed or the node's lease has expired.
+    /// Whether the latest write or lease renewal failed, or the node's lease has expired.
     pub failing: bool,
     /// Number of persisted sessions that could not be restored. Their data is left untouched in the
     /// store.
@@ -368,8 +368,6 @@ pub struct SwarmNode {
 /// and failed writes to the store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct NodeTotals {
-    pub quanta_total: u64,
-    pub updates_total: u64,
     /// Number of cost updates accepted.
     pub costs_accepted_total: u64,
     pub worker_failures_total: u64,
@@ -383,5 +381,4 @@ pub struct NodeTotals {
     pub store_failures_total: u64,
     pub frames_conflated_total: u64,
     pub subscribers_stalled_total: u64,
-    pub records_dropped_total: u64,
 }

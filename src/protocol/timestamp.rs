@@ -1,15 +1,15 @@
 //! Wall-clock timestamps, serialized in JSON as RFC 3339 in UTC with millisecond precision.
 
+use std::fmt;
 use std::time::Duration;
 
 use jiff::fmt::StdIoWrite;
 use jiff::fmt::temporal::DateTimePrinter;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Microseconds since the Unix epoch.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
-#[serde(transparent)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, JsonSchema)]
 #[schemars(with = "String", description = "An RFC 3339 timestamp in UTC.", extend("format" = "date-time"))]
 pub struct Timestamp {
     pub unix_microseconds: i64,
@@ -44,6 +44,35 @@ impl Serialize for Timestamp {
         }
         let text = self.to_rfc3339();
         serializer.serialize_str(std::str::from_utf8(&text).expect("RFC 3339 text is ASCII"))
+    }
+}
+
+impl<'de> Deserialize<'de> for Timestamp {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // Inside a tagged enum, serde reports even a binary format as human-readable.
+        #[derive(Deserialize)]
+        #[serde(untagged)]
+        enum Encoded {
+            Microseconds(i64),
+            Text(String),
+        }
+        let encoded = match deserializer.is_human_readable() {
+            true => Encoded::deserialize(deserializer)?,
+            false => Encoded::Microseconds(i64::deserialize(deserializer)?),
+        };
+        let unix_microseconds = match encoded {
+            Encoded::Microseconds(microseconds) => microseconds,
+            Encoded::Text(text) => {
+                text.parse::<jiff::Timestamp>().map_err(serde::de::Error::custom)?.as_microsecond()
+            }
+        };
+        Ok(Self { unix_microseconds })
+    }
+}
+
+impl fmt::Display for Timestamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&String::from_utf8_lossy(&self.to_rfc3339()))
     }
 }
 

@@ -22,21 +22,31 @@ use crate::runtime::stopwatch::{Stopwatch, WorkCost};
 /// once.
 pub trait FaultInjector: fmt::Debug + Send + Sync {
     /// Returns the corruptions of the session's memory that are due at `now`.
-    fn memory_faults(&self, session: SessionId, now: Moment) -> Vec<MemoryFault>;
+    fn memory_faults(&self, _session: SessionId, _now: Moment) -> Vec<MemoryFault> {
+        vec![]
+    }
 
     /// Returns the factor by which an injected fault multiplies the simulated duration of solver
     /// work at `now`; 1 means normal speed.
-    fn slowdown(&self, now: Moment) -> u32;
+    fn slowdown(&self, _now: Moment) -> u32 {
+        1
+    }
 
     /// Returns whether the simulation makes a solver worker panic at `now`.
-    fn should_fail_worker(&self, now: Moment) -> bool;
+    fn should_fail_worker(&self, _now: Moment) -> bool {
+        false
+    }
 
     /// Returns whether every session's update queue should be treated as full at `now`.
-    fn should_fill_queues(&self, now: Moment) -> bool;
+    fn should_fill_queues(&self, _now: Moment) -> bool {
+        false
+    }
 
     /// Returns the deliberate bug, if any, that this simulation enables to test that the invariant
     /// checker detects it.
-    fn seeded_bug(&self) -> Option<SeededBug>;
+    fn seeded_bug(&self) -> Option<SeededBug> {
+        None
+    }
 
     /// Receives the `x` of each state that a live session publishes, as the oracle for the
     /// subscribers' copies.
@@ -120,12 +130,13 @@ impl Environment {
 #[cfg(test)]
 pub mod tests {
     use super::*;
+    use crate::runtime::origin::Scope;
     use crate::runtime::recorder::{EventSink, Record};
 
     struct NullSink;
 
     impl EventSink for NullSink {
-        fn accept(&self, _: Record) {}
+        fn accept(&self, _: Record, _: &Scope) {}
     }
 
     /// Returns an environment for unit-testing an actor, with a fixed seed and a recorder that

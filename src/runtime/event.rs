@@ -2,21 +2,33 @@
 //! stream.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::MethodName;
 use weir_solver::advanced::{Correction, Strategy};
 
-use crate::ids::{SessionId, SubscriptionId, SystemVersion, WorkerId};
+use crate::ids::{FeedName, SessionId, SubscriptionId, SystemVersion, WorkerId};
 use crate::policy::correction::DriftKind;
 use crate::protocol::frame::EndReason;
+use crate::protocol::problem::ProblemKind;
+use crate::protocol::timestamp::Timestamp;
+use crate::runtime::measurement::Measurement;
 
 /// Something that happened on a node, such as a session opening, a time slice finishing or a peer
 /// being lost. Logs, metrics, traces and the simulator's checks are built from these.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
+    Measured(Measurement),
+    RequestServed(Box<ServedRequest>),
+    /// A WebSocket message was denied for its caller's credential, permissions or rate limit.
+    MessageDenied(ProblemKind),
+    /// The periodic reading of the TLS certificate's expiry.
+    TlsCertificateChecked {
+        expires_at: Timestamp,
+    },
     SessionOpened {
         session: SessionId,
         unknowns: usize,
@@ -54,6 +66,7 @@ pub enum Event {
         session: SessionId,
         worker: WorkerId,
         message: String,
+        backtrace: String,
     },
     /// A worker has started a background setup, such as a factorization, for a live session.
     SetupStarted {
@@ -76,6 +89,7 @@ pub enum Event {
         worker: WorkerId,
         strategy: Strategy,
         message: String,
+        backtrace: String,
     },
     Prepared {
         session: SessionId,
@@ -123,11 +137,30 @@ pub enum Event {
         session: SessionId,
         durable_version: SystemVersion,
         epoch: u64,
+        /// Whether another node owned the session before.
+        is_takeover: bool,
     },
     /// A session could not be restored from its stored records.
     RestoreFailed {
         session: SessionId,
         error: String,
+    },
+    /// Writes to the store or lease renewals have started to fail.
+    StoreFailing {
+        error: String,
+    },
+    StoreRecovered,
+    /// An iteration took much longer than is `usual` for its session.
+    SlowIteration {
+        session: SessionId,
+        elapsed: Duration,
+        usual: Duration,
+    },
+    /// A session may have missed updates at `count` places of a feed.
+    FeedGap {
+        session: SessionId,
+        feed: FeedName,
+        count: u64,
     },
     /// The store failed to persist a session.
     DurabilityLost {
@@ -194,12 +227,16 @@ pub enum Event {
         session: SessionId,
         validator: String,
     },
-    /// Too few validators signed a session's proposed solution for a certificate to be issued. Not
-    /// reported again until a certificate has been issued.
+    /// Too few validators signed in a session's routine ballot for a certificate to be issued. Not
+    /// reported again before `QuorumRecovered`.
     QuorumMissed {
         session: SessionId,
         signed: usize,
         quorum: usize,
+    },
+    /// A session that had missed its quorum has been certified, or has ended.
+    QuorumRecovered {
+        session: SessionId,
     },
     /// A peer claims to be a validator, but its signature does not match this node's validator
     /// list.
@@ -228,6 +265,9 @@ impl Event {
             | Self::SolutionConfirmed { session, .. }
             | Self::ReplicaMismatch { session, .. }
             | Self::QuorumMissed { session, .. }
+            | Self::QuorumRecovered { session }
+            | Self::SlowIteration { session, .. }
+            | Self::FeedGap { session, .. }
             | Self::ValidatorsMissing { session }
             | Self::ValidatorContradicted { session, .. }
             | Self::SubscriberLeft { session, .. }
@@ -251,6 +291,12 @@ impl Event {
             | Self::SessionEvicted { session, .. }
             | Self::SessionRemoved { session, .. } => Some(*session),
             Self::SessionRejected { .. }
+            | Self::Measured(_)
+            | Self::RequestServed(_)
+            | Self::MessageDenied(_)
+            | Self::TlsCertificateChecked { .. }
+            | Self::StoreFailing { .. }
+            | Self::StoreRecovered
             | Self::DrainStarted { .. }
             | Self::LinkRejected { .. }
             | Self::LedgerFailed { .. }
@@ -259,6 +305,21 @@ impl Event {
             | Self::PeerLost { .. } => None,
         }
     }
+}
+
+/// An HTTP request, as of the start of its response.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServedRequest {
+    pub method: &'static str,
+    /// The path template, such as `/api/v1/sessions/{id}`.
+    pub route: &'static str,
+    pub status: u16,
+    pub problem: Option<ProblemKind>,
+    pub elapsed: Duration,
+    /// Whether the response is a stream of frames or acknowledgements, or a WebSocket.
+    pub opens_stream: bool,
+    pub user: Option<Arc<str>>,
+    pub client: Option<IpAddr>,
 }
 
 /// A summary of a solver state that a session published: its system version, its residual norm and
@@ -282,7 +343,7 @@ pub enum LeaveReason {
     Disconnected,
     /// The node that relayed the stream lost its link or shut down. The subscriber may reconnect.
     Aborted,
-    /// The subscriber consumed no frames within the stall timeout.
+    /// The subscriber consumed no frames within the stall timeout, or its queue overflowed.
     Stalled,
 }
 
@@ -304,6 +365,21 @@ impl fmt::Display for Event {
             Self::SessionOpened { session, unknowns, nonzeros, method } => {
                 write!(f, "session_opened {session} n={unknowns} nnz={nonzeros} {method}")
             }
+            Self::Measured(measurement) => write!(f, "measured {measurement:?}"),
+            Self::RequestServed(it) => {
+                write!(f, "request {} {} {}", it.method, it.route, it.status)
+            }
+            Self::MessageDenied(problem) => write!(f, "message_denied {}", problem.code()),
+            Self::TlsCertificateChecked { expires_at } => write!(f, "tls_expiry {expires_at}"),
+            Self::StoreFailing { error } => write!(f, "store_failing {error}"),
+            Self::StoreRecovered => write!(f, "store_recovered"),
+            Self::SlowIteration { session, elapsed, usual } => {
+                write!(f, "slow_iteration {session} took {elapsed:?} instead of {usual:?}")
+            }
+            Self::FeedGap { session, feed, count } => {
+                write!(f, "feed_gap {session} {feed} {count}")
+            }
+            Self::QuorumRecovered { session } => write!(f, "quorum_recovered {session}"),
             Self::SessionRejected { reason } => write!(f, "session_rejected {reason}"),
             Self::SubscriberJoined { session, subscription } => {
                 write!(f, "subscriber_joined {session} #{}", subscription.0)
@@ -318,7 +394,7 @@ impl fmt::Display for Event {
                 f,
                 "quantum_done {session} {worker} iteration {iteration} updates {updates} took {elapsed:?}"
             ),
-            Self::QuantumFailed { session, worker, message } => {
+            Self::QuantumFailed { session, worker, message, .. } => {
                 write!(f, "quantum_failed {session} {worker} {message}")
             }
             Self::SetupStarted { session, worker, strategy, waited } => {
@@ -327,7 +403,7 @@ impl fmt::Display for Event {
             Self::SetupDone { session, worker, strategy, elapsed } => {
                 write!(f, "setup_done {session} {worker} {strategy} took {elapsed:?}")
             }
-            Self::SetupFailed { session, worker, strategy, message } => {
+            Self::SetupFailed { session, worker, strategy, message, .. } => {
                 write!(f, "setup_failed {session} {worker} {strategy} {message}")
             }
             Self::Prepared { session, description, elapsed } => {
@@ -348,7 +424,7 @@ impl fmt::Display for Event {
             Self::FramesConflated { session, subscription, count } => {
                 write!(f, "frames_conflated {session} #{} {count}", subscription.0)
             }
-            Self::SessionRestored { session, durable_version, epoch } => {
+            Self::SessionRestored { session, durable_version, epoch, .. } => {
                 write!(
                     f,
                     "session_restored {session} at version {} epoch {epoch}",
@@ -398,18 +474,10 @@ impl fmt::Display for Event {
                 write!(f, "quorum_missed {session}: {signed} signed, {quorum} required")
             }
             Self::ValidatorUnverified { peer } => {
-                write!(
-                    f,
-                    "validator_unverified {peer}: its validator list differs; use the same \
-                     --validators file on all nodes"
-                )
+                write!(f, "validator_unverified {peer}")
             }
             Self::ValidatorsMissing { session } => {
-                write!(
-                    f,
-                    "validators_missing {session}: cannot certify the session; start the server \
-                     with --validators"
-                )
+                write!(f, "validators_missing {session}")
             }
             Self::LedgerFailed { error } => write!(f, "ledger_failed {error}"),
             Self::PeerFound { peer } => write!(f, "peer_found {peer}"),

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::ids::NodeId;
 use crate::runtime::clock::Clock;
 use crate::runtime::event::Event;
+use crate::runtime::measurement::Measurement;
 use crate::runtime::moment::Moment;
+use crate::runtime::origin::Scope;
 
 /// An event emitted by an actor, stamped with the monotonic time and the ID of the node on which it
 /// happened.
@@ -19,13 +21,7 @@ pub struct Record {
 
 /// A consumer of event records. It is called from actors, so it must not block.
 pub trait EventSink: Send + Sync {
-    fn accept(&self, record: Record);
-
-    /// Returns whether the sink has finished processing every event that it has accepted, so that
-    /// none would be lost if the process exited.
-    fn is_drained(&self) -> bool {
-        true
-    }
+    fn accept(&self, record: Record, scope: &Scope);
 }
 
 /// The handle through which actors emit events. It stamps each with the time and node ID and passes
@@ -35,20 +31,35 @@ pub struct Recorder {
     node: NodeId,
     clock: Clock,
     sink: Arc<dyn EventSink>,
+    scope: Arc<Scope>,
 }
 
 impl Recorder {
     pub fn new(node: NodeId, clock: Clock, sink: Arc<dyn EventSink>) -> Self {
-        Self { node, clock, sink }
+        Self { node, clock, sink, scope: Arc::default() }
     }
 
-    /// Returns whether the sink has processed all recorded events.
-    pub fn is_drained(&self) -> bool {
-        self.sink.is_drained()
+    /// Returns a recorder whose events belong to `scope`.
+    #[must_use]
+    pub fn scoped(&self, scope: Arc<Scope>) -> Self {
+        Self { scope, ..self.clone() }
+    }
+
+    pub fn scope(&self) -> &Arc<Scope> {
+        &self.scope
     }
 
     pub fn record(&self, event: Event) {
-        self.sink.accept(Record { at: self.clock.now(), node: self.node, event });
+        self.record_in(&self.scope, event);
+    }
+
+    /// Records an event that belongs to `scope` instead of this recorder's own.
+    pub fn record_in(&self, scope: &Scope, event: Event) {
+        self.sink.accept(Record { at: self.clock.now(), node: self.node, event }, scope);
+    }
+
+    pub fn measure(&self, measurement: Measurement) {
+        self.record(Event::Measured(measurement));
     }
 }
 

@@ -98,7 +98,7 @@ impl RecordedEvent {
                 iteration: *iteration,
                 state: state.filter(|state| state.residual_norm.is_finite()),
             },
-            Event::QuantumFailed { session, worker, message } => Self::QuantumFailed {
+            Event::QuantumFailed { session, worker, message, .. } => Self::QuantumFailed {
                 session: *session,
                 worker: worker.to_string(),
                 message: message.clone(),

@@ -56,6 +56,8 @@ pub struct StoredSession {
     /// Whether the last record was incomplete. If a crash interrupted the write, the record was
     /// never acknowledged as durable.
     pub is_truncated: bool,
+    /// Whether the session was last owned by another node, or released to all nodes.
+    pub is_takeover: bool,
 }
 
 /// The result of trying to take ownership of a stored session: its records, or that it is missing,

@@ -26,8 +26,8 @@ use crate::session::messages::{
     FromCoordinator, GetSessionStatus, Observe, Outdated, Persist, PersistDone, ProbeRows,
     QuantumDone, QueryEntries, QueryError, QuerySystem, ReadSolution, RequestCertificate,
     RunQuantum, RunSetup, SessionEnded, SessionError, SessionIdleChanged, SessionMemoryChanged,
-    SessionSeed, SetupDone, SolutionError, StopSession, Subscribe, SubscriberGone, ToCoordinator,
-    Verify,
+    SessionSeed, SetupDone, SolutionError, StaleSince, StopSession, Subscribe, SubscriberGone,
+    ToCoordinator, Verify,
 };
 use crate::session::query::{EntriesResult, ProbeResult, Query, QueryResult};
 use crate::session::seeded_bugs::SeededBugs;
@@ -59,6 +59,7 @@ pub struct SessionLinks {
     /// Set when the session leaves this node by eviction or takeover, so that lookups stop
     /// returning it. Shared with its [`SessionHandle`](crate::session::messages::SessionHandle).
     pub has_departed: Arc<AtomicBool>,
+    pub stale_since: StaleSince,
 }
 
 /// The mailboxes through which a session persists and deletes its records, with the durability
@@ -142,6 +143,7 @@ impl Session {
             }
             inputs.extend(self.seeded_bugs.pop_premature());
         }
+        self.links.stale_since.set(self.state.stale_since());
     }
 
     /// Carries out one action that the session's state machine requested, such as publishing frames
@@ -163,7 +165,8 @@ impl Session {
             Effect::Unsubscribe(subscription) => self.publisher.unsubscribe(subscription),
             Effect::RunQuantum(quantum) => {
                 let lane = quantum.lane;
-                let run = RunQuantum { quantum, reply_to: ctx.address().recipient() };
+                let scope = Arc::clone(self.environment.recorder.scope());
+                let run = RunQuantum { quantum, scope, reply_to: ctx.address().recipient() };
                 match lane {
                     Lane::Inline => self.links.inline.send(run),
                     Lane::Short | Lane::Heavy => self.links.queue.do_send(run),
@@ -172,6 +175,7 @@ impl Session {
             Effect::RunSetup(job, cancel) => self.links.setups.do_send(RunSetup {
                 session,
                 job,
+                scope: Arc::clone(self.environment.recorder.scope()),
                 requested_at: self.environment.clock.now(),
                 cancel,
                 reply_to: ctx.address().recipient(),
@@ -284,14 +288,14 @@ impl Handler<ApplyUpdates> for Session {
     type Result = ();
 
     fn handle(&mut self, request: ApplyUpdates, ctx: &mut Self::Context) {
-        let ApplyUpdates { updates, reply_to } = request;
+        let ApplyUpdates { updates, span, reply_to } = request;
         if self.environment.should_fill_queues() && self.state.update_rejection().is_none() {
             let (pending, max_pending) = (MAX_PENDING_EDITS, MAX_PENDING_EDITS);
             let full = SessionError::TooManyPending { pending, max_pending };
             // A failed send only means that the caller has disconnected.
             return drop(reply_to.send(Err(full)));
         }
-        self.dispatch(Input::Updates { updates, reply_to }, ctx);
+        self.dispatch(Input::Updates { updates, span, reply_to }, ctx);
     }
 }
 

@@ -12,6 +12,7 @@ use crate::policy::correction::Drift;
 use crate::policy::residuals::Observation;
 use crate::protocol::frame::{EndReason, FrameBody};
 use crate::runtime::event::{Event, LeaveReason};
+use crate::runtime::origin::SpanIds;
 use crate::runtime::storage::StorageError;
 use crate::session::messages::{
     ApplyFeed, Challenge, FromCoordinator, QueryError, ReadResult, RequestCertificate,
@@ -30,6 +31,7 @@ pub enum Input {
     /// A client's batch of updates to `A` or `b`, each to be applied atomically.
     Updates {
         updates: Vec<SourcedUpdate>,
+        span: Option<SpanIds>,
         reply_to: oneshot::Sender<UpdateReply>,
     },
     Query {

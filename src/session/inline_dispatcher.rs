@@ -111,7 +111,7 @@ pub(crate) mod tests {
             requested_at: Moment::default(),
             cancel: CancelToken::new(),
         };
-        RunQuantum { quantum: Box::new(quantum), reply_to }
+        RunQuantum { quantum: Box::new(quantum), scope: Default::default(), reply_to }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! Messages between a node's other actors are in `node/messages.rs`.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use actix::{Message, Recipient};
@@ -38,6 +38,7 @@ use crate::protocol::warning::Warning;
 use crate::runtime::event::LeaveReason;
 use crate::runtime::feed_log::FeedId;
 use crate::runtime::moment::Moment;
+use crate::runtime::origin::{Origin, Scope, SpanIds};
 use crate::runtime::storage::{NodeAddress, StorageError};
 use crate::session::query::{EntriesQuery, EntriesResult, ProbeResult, RowSample};
 use crate::session::solve::{
@@ -55,6 +56,8 @@ pub struct RestoredState {
     /// The session's new epoch, which counts its restores from the store: 1 after the first
     /// restore.
     pub epoch: u64,
+    /// Whether another node owned the session before.
+    pub is_takeover: bool,
     /// The last persisted system version, in the numbering of the previous epoch.
     pub durable_version: SystemVersion,
     pub epochs: EpochHistory,
@@ -79,6 +82,30 @@ pub enum OpenError {
     Overloaded(#[from] Overload),
     #[error("the server is shutting down; retry later or use another server")]
     Draining,
+}
+
+impl OpenError {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Overloaded(_) => "overloaded",
+            Self::Draining => "draining",
+        }
+    }
+}
+
+/// The arrival time of the oldest update that a session's settled solution lacks. The session sets
+/// it, and any thread can read it.
+#[derive(Debug, Clone, Default)]
+pub struct StaleSince(Arc<AtomicU64>);
+
+impl StaleSince {
+    pub fn set(&self, since: Option<Moment>) {
+        self.0.store(since.map_or(0, |since| since.nanoseconds() + 1), Ordering::Relaxed);
+    }
+
+    pub fn get(&self) -> Option<Moment> {
+        self.0.load(Ordering::Relaxed).checked_sub(1).map(Moment::from_nanoseconds)
+    }
 }
 
 /// The mailboxes and fixed properties of one session.
@@ -111,12 +138,16 @@ pub struct SessionHandle {
     /// Whether the session is leaving this node because it is evicting itself or was taken over.
     /// Set before the departure becomes visible, so that lookups fall back to the directory.
     pub has_departed: Arc<AtomicBool>,
+    pub stale_since: StaleSince,
+    pub scope: Arc<Scope>,
 }
 
 /// SessionDirectory → session factory: everything needed to create a session.
 pub struct SessionSeed {
     pub session: SessionId,
     pub tenant: Tenant,
+    /// The request that opens or restores the session, if any.
+    pub origin: Option<Arc<Origin>>,
     pub solver: Box<Solver>,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
@@ -220,6 +251,8 @@ pub enum SolutionError {
 #[rtype(result = "()")]
 pub struct ApplyUpdates {
     pub updates: Vec<SourcedUpdate>,
+    /// The enclosing span, if the updates are traced.
+    pub span: Option<SpanIds>,
     pub reply_to: oneshot::Sender<Result<UpdateVerdicts, SessionError>>,
 }
 
@@ -231,12 +264,13 @@ impl ApplyUpdates {
     /// After [`SessionError::InDoubt`] the outcome is unknown.
     pub async fn send(
         updates: Vec<SourcedUpdate>,
+        span: Option<SpanIds>,
         session: &Recipient<Self>,
     ) -> Result<UpdateVerdicts, SessionError> {
         let (reply_to, reply) = oneshot::channel();
         // The mailbox stays bounded: each sender awaits its reply, and abandoned requests are
         // skipped.
-        session.do_send(Self { updates, reply_to });
+        session.do_send(Self { updates, span, reply_to });
         reply.await.unwrap_or(Err(SessionError::Stopped))
     }
 }
@@ -630,6 +664,7 @@ pub struct ClearResiduals(pub SessionId);
 #[rtype(result = "()")]
 pub struct RunQuantum {
     pub quantum: Box<Quantum>,
+    pub scope: Arc<Scope>,
     pub reply_to: Recipient<QuantumDone>,
 }
 
@@ -648,6 +683,7 @@ pub struct QuantumDone {
 pub struct RunSetup {
     pub session: SessionId,
     pub job: Box<SetupJob>,
+    pub scope: Arc<Scope>,
     pub requested_at: Moment,
     /// Cancelled when the session ends, so that the worker can skip the remaining work.
     pub cancel: CancelToken,

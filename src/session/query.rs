@@ -11,6 +11,7 @@ use crate::layout::picture::Picture;
 use crate::policy::verification::{Claim, Verdict};
 use crate::protocol::entries::EntriesOptions;
 use crate::protocol::system::SystemSnapshot;
+use crate::runtime::measurement::VerificationOutcome;
 
 /// A request to a session for selected entries of `x`, a check of sampled rows, or its system.
 #[derive(Debug, Clone, PartialEq)]
@@ -90,6 +91,16 @@ pub struct ProbeResult {
     /// Whether faulty rows were found and the session will correct them.
     pub is_being_corrected: bool,
     pub elapsed: Duration,
+}
+
+impl ProbeResult {
+    pub fn outcome(&self) -> VerificationOutcome {
+        match self.verdict.faults.first_row {
+            Some(_) => VerificationOutcome::Faulty,
+            None if self.claim.is_settled => VerificationOutcome::Passed,
+            None => VerificationOutcome::Unconverged,
+        }
+    }
 }
 
 /// The layout for drawing a session's `x`.

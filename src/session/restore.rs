@@ -114,6 +114,7 @@ pub fn restore(
         session,
         tenant,
         epoch: stored.epoch,
+        is_takeover: stored.is_takeover,
         durable_version,
         epochs,
         accepted,

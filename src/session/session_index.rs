@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::ids::SessionId;
+use crate::runtime::moment::Moment;
 use crate::session::messages::SessionHandle;
 
 /// The handles of resident sessions, which excludes those that are departing, evicted or deleted.
@@ -26,6 +27,12 @@ impl SessionIndex {
         let is_resident =
             |handle: &&Arc<SessionHandle>| !handle.has_departed.load(Ordering::Relaxed);
         sessions.get(&session).filter(is_resident).cloned()
+    }
+
+    /// Returns the arrival time of the oldest unsettled update of any session. O(sessions).
+    pub fn stale_since(&self) -> Option<Moment> {
+        let sessions = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        sessions.values().filter_map(|handle| handle.stale_since.get()).min()
     }
 
     /// Sets a session's handle, or removes it if `handle` is `None`.

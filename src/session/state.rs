@@ -11,6 +11,7 @@ mod corrections;
 mod eviction;
 mod feeds;
 mod frames;
+mod latencies;
 mod lifecycle;
 mod queries;
 mod reads;
@@ -54,6 +55,7 @@ use crate::session::update_log::UpdateLog;
 use certification::CertificationState;
 use corrections::Corrections;
 use eviction::EvictionState;
+use latencies::Latencies;
 use lifecycle::{Lifecycle, WorkerTask};
 use queries::PendingQueries;
 use reads::{PendingRead, XCache};
@@ -107,6 +109,7 @@ pub struct State {
     verification: VerificationState,
     certification: Option<CertificationState>,
     corrections: Corrections,
+    latencies: Latencies,
     eviction: EvictionState,
     readers: Vec<PendingRead>,
 
@@ -190,6 +193,7 @@ impl State {
         let epochs = seed.epochs();
         let SessionSeed {
             session,
+            origin: _,
             tenant,
             solver,
             stream,
@@ -268,6 +272,7 @@ impl State {
             certification: validators
                 .map(|count| CertificationState::new(count, stream.swarm_agreement)),
             corrections: Corrections::default(),
+            latencies: Latencies::default(),
             eviction: EvictionState::new(now, config),
             readers: vec![],
 
@@ -289,7 +294,7 @@ impl State {
         self.now = now;
         match input {
             Input::Started => self.start(),
-            Input::Updates { updates, reply_to } => self.on_updates(updates, reply_to),
+            Input::Updates { updates, span, reply_to } => self.on_updates(updates, span, reply_to),
             Input::Feed(request) => self.on_feed(request),
             Input::Query { query, reply_to } => self.on_query(query, reply_to),
             Input::Read { min_version, reply_to } => self.on_read(min_version, reply_to),
@@ -419,6 +424,7 @@ impl State {
         self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
         self.convergence.set_threshold(self.summary.residual_threshold);
         self.published.system_version = solve.system_version();
+        let iterations = solve.solver().iteration().saturating_sub(self.progress.iteration);
         self.progress.iteration = solve.solver().iteration();
         self.progress.settled_version = solve.settled_version();
         self.run_costs.record(solve.flops() - self.progress.flops, solve.solver().is_settled());
@@ -429,6 +435,7 @@ impl State {
         self.lifecycle = Lifecycle::Local(solve);
         self.observe(&report, growth_means_divergence);
         self.complete_queries(&mut report, is_ending);
+        self.measure_quantum(iterations, report.accepted.updates, &report.reports);
         let mut bodies: Vec<FrameBody> = self.complete_updates(&mut report).into_iter().collect();
         bodies.append(&mut self.feed.errors);
         for report in report.reports {

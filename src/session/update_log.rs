@@ -328,6 +328,12 @@ impl UpdateLog {
         self.pending_edits_gauge.set(0);
     }
 
+    /// Returns the arrival time of the oldest batch that has no verdicts yet.
+    pub fn oldest_arrival(&self) -> Option<Moment> {
+        let in_flight = self.in_flight.first().map(|_| self.in_flight_since);
+        in_flight.or(self.pending.front().map(|batch| batch.received_at))
+    }
+
     /// Returns the arrival time of the oldest batch of updates among those last handed to a worker.
     pub fn in_flight_since(&self) -> Moment {
         self.in_flight_since

@@ -10,6 +10,7 @@ use futures_util::future::{Either, select};
 use crate::ids::{SessionId, SubscriptionId};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::{Event, LeaveReason};
+use crate::runtime::measurement::Measurement;
 use crate::session::messages::SubscriberGone;
 use crate::stream::frame_channel::SubscriberMonitor;
 
@@ -28,10 +29,25 @@ impl SubscriberWatchdog {
         let Self { session, subscription, monitor, gone } = self;
         let recorder = &environment.recorder;
         recorder.record(Event::SubscriberJoined { session, subscription });
-        let cause = wait_for_disconnect(&monitor, &environment, stall_timeout).await;
-        let count = monitor.conflated();
-        if count > 0 {
-            recorder.record(Event::FramesConflated { session, subscription, count });
+        let (mut conflated, mut was_slow) = (0, false);
+        let mut count_conflated = || {
+            let count = monitor.conflated() - conflated;
+            conflated += count;
+            if count > 0 {
+                recorder.record(Event::FramesConflated { session, subscription, count });
+            }
+            count
+        };
+        let on_check = |is_blocked| {
+            let is_slow = count_conflated() > 0 || is_blocked;
+            if std::mem::replace(&mut was_slow, is_slow) != is_slow {
+                recorder.measure(Measurement::SubscriberLag { is_slow });
+            }
+        };
+        let cause = wait_for_disconnect(&monitor, &environment, stall_timeout, on_check).await;
+        count_conflated();
+        if was_slow {
+            recorder.measure(Measurement::SubscriberLag { is_slow: false });
         }
         recorder.record(Event::SubscriberLeft { session, subscription, cause });
         gone.do_send(SubscriberGone { subscription, cause });
@@ -39,11 +55,12 @@ impl SubscriberWatchdog {
 }
 
 /// Resolves when a subscriber leaves, or aborts it once it has made no progress for
-/// `stall_timeout`.
+/// `stall_timeout`. Each check calls `on_check` with whether it has been blocked since the last one.
 pub async fn wait_for_disconnect(
     monitor: &SubscriberMonitor,
     environment: &Environment,
     stall_timeout: Duration,
+    mut on_check: impl FnMut(bool),
 ) -> LeaveReason {
     let clock = &environment.clock;
     let (mut last_writes, mut last_progress) = (0, clock.now());
@@ -54,11 +71,15 @@ pub async fn wait_for_disconnect(
         match select(closed.as_mut(), next_check).await {
             Either::Left((true, _)) => return LeaveReason::Completed,
             Either::Left((false, _)) if monitor.is_interrupted() => return LeaveReason::Aborted,
+            // Its queue overflowed, or another subscription on the same socket stalled.
+            Either::Left((false, _)) if monitor.is_aborted() => return LeaveReason::Stalled,
             Either::Left((false, _)) => return LeaveReason::Disconnected,
             Either::Right(((), _)) => {}
         }
         let (now, writes) = (clock.now(), monitor.write_count());
-        if monitor.is_idle() || writes != last_writes {
+        let has_progressed = monitor.is_idle() || writes != last_writes;
+        on_check(!has_progressed);
+        if has_progressed {
             (last_writes, last_progress) = (writes, now);
         } else if now.since(last_progress) >= stall_timeout {
             monitor.abort();

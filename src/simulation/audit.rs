@@ -181,7 +181,7 @@ impl Auditor {
         for entry in trace.entries() {
             let TraceEntry::Event(Record { node, event, .. }) = entry else { continue };
             match event {
-                Event::SessionRestored { session, durable_version, epoch } => {
+                Event::SessionRestored { session, durable_version, epoch, .. } => {
                     state
                         .histories
                         .entry(*session)

@@ -26,6 +26,7 @@ use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
 use crate::runtime::links::Links;
 use crate::runtime::moment::Moment;
+use crate::runtime::origin::Scope;
 use crate::runtime::recorder::{EventSink, Record, Recorder};
 use crate::runtime::storage::Storage;
 use crate::runtime::watched::Watched;
@@ -150,10 +151,10 @@ struct ProcessSink {
 }
 
 impl EventSink for ProcessSink {
-    fn accept(&self, record: Record) {
+    fn accept(&self, record: Record, scope: &Scope) {
         if self.is_alive.load(Ordering::Relaxed) {
             self.phases.lock().unwrap_or_else(PoisonError::into_inner).observe(&record.event);
-            self.trace.accept(record);
+            self.trace.accept(record, scope);
         }
     }
 }

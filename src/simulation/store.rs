@@ -615,6 +615,7 @@ impl Storage for MountedStore {
             checkpoint: snapshot.to_vec(),
             updates: updates.values().map(|record| record.to_vec()).collect(),
             is_truncated: false,
+            is_takeover: owner.node != node,
         }))
     }
 

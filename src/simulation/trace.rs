@@ -11,6 +11,7 @@ use crate::policy::durability::epoch_of;
 use crate::protocol::frame::{Frame, FrameBody, XPartial};
 use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
+use crate::runtime::origin::Scope;
 use crate::runtime::recorder::{EventSink, Record};
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::frame_format::describe;
@@ -308,7 +309,10 @@ impl PartialEq for TraceLog {
 impl Eq for TraceLog {}
 
 impl EventSink for Trace {
-    fn accept(&self, record: Record) {
+    fn accept(&self, record: Record, _: &Scope) {
+        if let Event::Measured(_) = record.event {
+            return;
+        }
         self.with_report(|report| report.record_event(&record));
         self.with(|inner| inner.log.entries.push(TraceEntry::Event(record)));
     }

@@ -276,6 +276,11 @@ impl SubscriberMonitor {
         }
     }
 
+    /// Returns whether the client's socket was disconnected for being too slow.
+    pub fn is_aborted(&self) -> bool {
+        self.socket.0.is_aborted.load(Ordering::Relaxed)
+    }
+
     /// Signals the socket's task to disconnect a stalled client.
     pub fn abort(&self) {
         self.socket.abort();

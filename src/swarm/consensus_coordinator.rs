@@ -31,6 +31,8 @@ use crate::protocol::frame::ConvergenceSignal;
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::keyring::Keyring;
+use crate::runtime::measurement::Measurement;
+use crate::runtime::moment::Moment;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::tasks::race;
 use crate::session::messages::{
@@ -90,6 +92,8 @@ pub struct ConsensusCoordinator {
     routine: RoutineState,
     /// The latest version on which a routine ballot reached the required agreement.
     agreed_version: Option<SystemVersion>,
+    /// Whether the latest routine ballot closed without a certificate.
+    lacks_quorum: bool,
     /// The counter from which IDs are assigned to validator ballots and to clients waiting for a
     /// certificate; holds the last ID used.
     last_id: u64,
@@ -112,6 +116,8 @@ enum RoutineState {
 
 struct OpenBallot {
     ballot: Ballot,
+    /// When the ballot was opened, until it has reached its quorum.
+    opened_at: Option<Moment>,
     /// The convergence signal that awaits the result of a routine ballot.
     signal: Option<ConvergenceSignal>,
     /// Keeps the proposal and its replica alive. Validator links skip a proposal that has been
@@ -167,6 +173,7 @@ impl ConsensusCoordinator {
             last_votes: BTreeMap::new(),
             routine: RoutineState::AwaitingState,
             agreed_version: None,
+            lacks_quorum: false,
             last_id: 0,
             ballots: BTreeMap::new(),
             clients: BTreeMap::new(),
@@ -300,8 +307,11 @@ impl ConsensusCoordinator {
         let round =
             Arc::new(Round { ballot: self.last_id, proposal, replica: replica.clone(), reply_to });
         self.links.iter().for_each(|link| link.propose(&round));
-        self.ballots
-            .insert(self.last_id, OpenBallot { ballot, signal, _round: Arc::clone(&round) });
+        let opened_at = Some(environment.clock.now());
+        self.ballots.insert(
+            self.last_id,
+            OpenBallot { ballot, opened_at, signal, _round: Arc::clone(&round) },
+        );
         round
     }
 
@@ -311,6 +321,12 @@ impl ConsensusCoordinator {
         let Some(OpenBallot { ballot, signal, .. }) = self.ballots.remove(&id) else { return };
         let outcome = ballot.outcome();
         let vote = signal.map(|signal| self.tally(signal, &outcome));
+        if !outcome.certified {
+            self.context.environment.recorder.measure(Measurement::BallotFailed);
+        }
+        if signal.is_some() {
+            self.report_quorum(Some(&outcome).filter(|it| !it.certified));
+        }
         if outcome.is_superseded() {
             // Delay the request, because the next epoch may be superseded too.
             self.schedule(BALLOT_INTERVAL, ctx, |coordinator, _| {
@@ -341,14 +357,6 @@ impl ConsensusCoordinator {
             self.respond_to_readers(ctx);
         }
         if is_latest(&self.decided) {
-            let Certification { certified, signed, quorum, .. } = outcome;
-            if !certified && self.decided.as_ref().is_none_or(|(_, previous)| previous.certified) {
-                self.context.environment.recorder.record(Event::QuorumMissed {
-                    session: self.id,
-                    signed,
-                    quorum,
-                });
-            }
             self.decided = Some((id, outcome));
         }
         if self.routine == RoutineState::AwaitingVotes(id) && !needs_more_votes {
@@ -357,6 +365,19 @@ impl ConsensusCoordinator {
                 coordinator.close_ballot(id, ctx);
                 coordinator.routine = RoutineState::AwaitingState;
                 coordinator.notify_session(FromCoordinator::WantsState);
+            });
+        }
+    }
+
+    /// Records an event if the session has lost its quorum in the ballot `missed`, or regained it.
+    fn report_quorum(&mut self, missed: Option<&Certification>) {
+        if std::mem::replace(&mut self.lacks_quorum, missed.is_some()) != missed.is_some() {
+            let session = self.id;
+            self.context.environment.recorder.record(match missed {
+                Some(&Certification { signed, quorum, .. }) => {
+                    Event::QuorumMissed { session, signed, quorum }
+                }
+                None => Event::QuorumRecovered { session },
             });
         }
     }
@@ -453,6 +474,7 @@ impl ConsensusCoordinator {
         (self.session, self.replica, self.decided) = (Err(reason), None, None);
         self.certified.take_if(|_| reason != SessionError::Ended);
         self.links.clear();
+        self.report_quorum(None);
         self.ballots.clear();
         self.respond(|_, _| true, &Err(reason.into()), ctx);
     }
@@ -533,12 +555,16 @@ impl Handler<ValidatorReplied> for ConsensusCoordinator {
         ValidatorReplied { ballot: id, result }: ValidatorReplied,
         ctx: &mut Self::Context,
     ) {
-        let Some(OpenBallot { ballot, .. }) = self.ballots.get_mut(&id) else { return };
-        let CoordinatorContext { keys, evidence, .. } = &self.context;
+        let Some(OpenBallot { ballot, opened_at, .. }) = self.ballots.get_mut(&id) else { return };
+        let CoordinatorContext { environment, keys, evidence, .. } = &self.context;
         if let Some(vote) = ballot.record(result, &keys.validators) {
             let previous = self.last_votes.insert(vote.signed.validator.clone(), vote.clone());
             evidence.check_contradiction(&vote, previous.as_slice());
             ballot.report_outvoted(evidence);
+        }
+        if let Some(opened_at) = opened_at.take_if(|_| ballot.is_certified()) {
+            let elapsed = environment.clock.now().since(opened_at);
+            environment.recorder.measure(Measurement::Certificate { elapsed });
         }
         if ballot.is_complete() {
             self.close_ballot(id, ctx);

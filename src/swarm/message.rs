@@ -18,17 +18,20 @@ use crate::policy::admission::FreeCapacity;
 use crate::policy::residuals::ResidualHistory;
 use crate::protocol::certificate::ValidatorSignature;
 use crate::protocol::certification::{CertificateRequest, Certification};
+use crate::protocol::cluster::NodeReport;
 use crate::protocol::follow::Follow;
 use crate::protocol::frame::Frame;
 use crate::protocol::status::{ListPosition, SessionStatus};
 use crate::protocol::system::SystemSnapshot;
 use crate::protocol::warning::Warning;
+use crate::runtime::origin::Origin;
 use crate::session::messages::{Challenge, ReadResult, UpdateVerdicts, Verification};
 use crate::session::query::{EntriesQuery, EntriesResult, SessionPicture};
 use crate::session::solve::SourcedUpdate;
 use crate::swarm::chunk::{MAX_CHUNK_BYTES, MessageError};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
+use crate::telemetry::LatencyCounts;
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
 pub const VERSION: u32 = 3;
@@ -73,6 +76,8 @@ pub struct Request {
     /// The system version that the session must not have lost, for read-your-writes consistency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<SystemVersion>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Arc<Origin>>,
     pub operation: Operation,
 }
 
@@ -102,6 +107,8 @@ pub enum Operation {
         limit: usize,
     },
     GetCapacity,
+    /// Requests the node's load, alerts and recent latencies.
+    Report,
     /// Requests a signature that proves the node is a validator, if it is one.
     Identify,
     Validator(SessionId, ValidatorRequest),
@@ -159,6 +166,7 @@ pub enum Response {
     Frames(Vec<Arc<Frame>>),
     Sessions(Vec<SessionStatus>),
     FreeCapacity(FreeCapacity),
+    Report(Box<(NodeReport, LatencyCounts)>),
     Certification(Box<Certification>),
     Identity(Option<ValidatorSignature>),
     Validator(ValidatorReply),
@@ -184,13 +192,43 @@ impl Operation {
             | Self::List { .. }
             | Self::GetCapacity => 1,
             Self::Identify | Self::Validator(..) => 2,
+            Self::Report => 3,
         }
+    }
+
+    /// Returns the name of the operation if it is part of a client's request for a session.
+    pub fn client_request_name(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Query(_, Query::Status | Query::CatchUp) => "status",
+            Self::Query(_, Query::Residuals) => "residuals",
+            Self::Query(_, Query::Read { .. }) => "read",
+            Self::Query(_, Query::Update(_)) => "update",
+            Self::Query(_, Query::Entries(_)) => "entries",
+            Self::Query(_, Query::Verify(_)) => "verify",
+            Self::Query(_, Query::Certificate(_)) => "certificate",
+            Self::Query(_, Query::Picture) => "picture",
+            Self::Query(_, Query::System) => "system",
+            Self::Query(_, Query::Delete) => "delete",
+            Self::Subscribe(_) => "subscribe",
+            Self::Open { .. } => "open",
+            Self::TakeOver(_)
+            | Self::Find(_)
+            | Self::List { .. }
+            | Self::GetCapacity
+            | Self::Report
+            | Self::Identify
+            | Self::Validator(..) => return None,
+        })
     }
 
     pub fn traffic_class(&self) -> TrafficClass {
         let is_short = match self {
             Self::Query(_, query) => query.is_short(),
-            Self::TakeOver(_) | Self::Find(_) | Self::GetCapacity | Self::Identify => true,
+            Self::TakeOver(_)
+            | Self::Find(_)
+            | Self::GetCapacity
+            | Self::Report
+            | Self::Identify => true,
             Self::Subscribe(_) | Self::Open { .. } | Self::List { .. } | Self::Validator(..) => {
                 false
             }

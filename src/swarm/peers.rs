@@ -331,8 +331,13 @@ mod tests {
             ),
             (Operation::Identify, None),
         ] {
-            let request =
-                Request { caller: Caller::anonymous(), hops: 1, at_least: None, operation };
+            let request = Request {
+                caller: Caller::anonymous(),
+                hops: 1,
+                at_least: None,
+                origin: None,
+                operation,
+            };
             assert_eq!(
                 peers.call(Contact { address, key: PublicKey([0; 32]) }, request).await.err(),
                 error

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use tempfile::TempDir;
 use weir::ids::{FrameSequence, NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
-use weir::node::{NewSession, Node, NodeError};
+use weir::node::{NewSession, Node, NodeError, NodeParts};
 use weir::policy::admission::Overload;
 use weir::policy::durability::Durability;
 use weir::protocol::follow::Follow;
@@ -52,7 +52,10 @@ fn config() -> NodeConfig {
 }
 
 fn launch_node(config: &NodeConfig, storage: &SharedStorage) -> Node {
-    Node::launch_with(config, NodeId::default(), Some(Box::new(storage.clone())), None, None, None)
+    Node::launch_with(
+        config,
+        NodeParts { storage: Some(Box::new(storage.clone())), ..NodeParts::default() },
+    )
 }
 
 /// Launches a node with capacity for two running sessions, and returns it with its store.

@@ -13,7 +13,7 @@ const LEVELS: [&[&str]; 12] = [
     &["policy"],
     &["protocol"],
     &["runtime"],
-    &["stream"],
+    &["stream", "telemetry"],
     &["session"],
     &["swarm"],
     &["node"],
@@ -152,8 +152,17 @@ fn node_actors_do_not_import_each_other() {
         // `mod.rs` wires the actors together. These other modules are parts of `Node` itself, not
         // actors.
         let is_actor = |module: &String| {
-            !["agents", "consistency", "creation", "feeds", "names", "queries", "relay"]
-                .contains(&module.as_str())
+            ![
+                "agents",
+                "consistency",
+                "creation",
+                "feeds",
+                "monitoring",
+                "names",
+                "queries",
+                "relay",
+            ]
+            .contains(&module.as_str())
         };
         let Some(module) = source.module().filter(is_actor) else { continue };
         for (number, line) in source.lines() {

@@ -113,7 +113,7 @@ impl PeerConnection {
 fn request_message(call: u64, operation: Operation) -> Message {
     Message::Request(
         CallId(call),
-        Request { caller: Caller::anonymous(), hops: 1, at_least: None, operation },
+        Request { caller: Caller::anonymous(), hops: 1, at_least: None, origin: None, operation },
     )
 }
 

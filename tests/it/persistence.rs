@@ -3,8 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
-use weir::ids::{NodeId, SystemVersion};
-use weir::node::{NewSession, Node, NodeError};
+use weir::ids::SystemVersion;
+use weir::node::{NewSession, Node, NodeError, NodeParts};
 use weir::policy::durability::{Durability, Persistence};
 use weir::protocol::frame::FrameBody;
 use weir::protocol::record::{SessionRecord, UpdateRecord};
@@ -40,11 +40,7 @@ async fn session_survives_store_outage_and_is_fully_persisted_again() {
     let config = NodeConfig { durability: Durability::Sync, ..NodeConfig::for_cores(2) };
     let node = Node::launch_with(
         &config,
-        NodeId::default(),
-        Some(Box::new(storage.clone())),
-        None,
-        None,
-        None,
+        NodeParts { storage: Some(Box::new(storage.clone())), ..NodeParts::default() },
     );
 
     let system = gallery::diagonally_dominant(100, 500, 2).unwrap();

@@ -240,8 +240,13 @@ fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>
     };
     storage.commit(&[checkpoint]).unwrap();
     let stored = storage.acquire(first, false).unwrap().acquired().unwrap();
-    let expected =
-        StoredSession { epoch: 3, checkpoint: vec![5; 4], updates: vec![], is_truncated: false };
+    let expected = StoredSession {
+        epoch: 3,
+        checkpoint: vec![5; 4],
+        updates: vec![],
+        is_truncated: false,
+        is_takeover: false,
+    };
     assert_eq!(stored, expected);
     storage.commit(&[StorageWrite::Delete(first)]).unwrap();
     let found = storage.acquire(first, true).unwrap();

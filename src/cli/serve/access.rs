@@ -51,8 +51,9 @@ impl AccessArguments {
         let key = std::env::var("WEIR_KEY").ok().filter(|key| !key.is_empty());
         if self.no_auth {
             if key.is_some() {
-                errln!(
-                    "weir: warning: --no-auth disables authentication, so WEIR_KEY is ignored; \
+                tracing::warn!(
+                    event = "configuration",
+                    "--no-auth disables authentication, so WEIR_KEY is ignored; \
                      remove --no-auth to require the key"
                 );
             }

@@ -130,8 +130,9 @@ fn default_storage(port: u16) -> Option<Box<dyn Storage>> {
     match FolderStorage::open(&path) {
         Ok(storage) => Some(Box::new(storage)),
         Err(error) => {
-            errln!(
-                "weir: warning: sessions will not survive a restart, because the store in {} \
+            tracing::warn!(
+                event = "configuration",
+                "sessions will not survive a restart, because the store in {} \
                  cannot be opened: {error}; choose another location with --store",
                 path.display()
             );

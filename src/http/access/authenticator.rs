@@ -228,6 +228,7 @@ impl Authenticator {
         let file = file.display();
         if let Some(error) = error.as_ref().filter(|_| state.last_error != error) {
             tracing::warn!(
+                event = "access_reload_failed",
                 "cannot reload {file}; the previous settings stay active, including any removed \
                  keys, until the file is fixed: {error}"
             );
@@ -236,7 +237,7 @@ impl Authenticator {
         if let Ok(config) = config
             && !Arc::ptr_eq(&config, &state.config)
         {
-            tracing::info!("reloaded the access settings from {file}");
+            tracing::info!(event = "access_reloaded", "reloaded the access settings from {file}");
             if config.settings.limits != state.config.settings.limits {
                 self.rate_limiter().reset();
             }

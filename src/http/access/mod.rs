@@ -3,12 +3,14 @@
 
 mod authenticator;
 mod proxies;
+mod request_context;
 mod rule;
 mod signatures;
 mod signed_link;
 mod tokens;
 
 use std::future::pending;
+use std::net::IpAddr;
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::{Arc, Once};
@@ -25,6 +27,7 @@ use futures_util::future::LocalBoxFuture;
 
 pub use authenticator::{Authenticator, Credential, KeySource, KeySourceError, StreamPermit};
 pub use proxies::TrustedProxy;
+pub use request_context::{REQUEST_ID, RequestContext};
 pub use rule::{AccessRule, AccessRules};
 pub use signed_link::LinkSecret;
 
@@ -34,12 +37,15 @@ use crate::http::error::HttpProblem;
 use crate::http::state::AppState;
 use crate::ids::{SessionId, SessionName, SystemVersion};
 use crate::node::{Node, NodeError};
-use crate::policy::access::{Permission, Tenant};
+use crate::policy::access::{Caller, Permission, Tenant};
 use crate::policy::quota::{QuotaState, Subject};
 use crate::protocol::frame::{End, EndReason};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::status::Health;
+use crate::runtime::event::Event;
+use crate::runtime::measurement::Measurement;
 use crate::runtime::moment::Moment;
+use crate::runtime::origin::Scope;
 
 /// Interval at which the credential of an open stream or a long request is revalidated.
 const REVALIDATION_INTERVAL: Duration = Duration::from_secs(5);
@@ -70,6 +76,22 @@ impl AccessControl {
         self.authenticator.is_none()
     }
 
+    /// Returns the context of a request that has been routed, creating it on first use.
+    pub fn request_context(&self, request: &HttpRequest) -> Rc<RequestContext> {
+        let create = || Rc::new(RequestContext::new(request, self.node.telemetry()));
+        Rc::clone(request.extensions_mut().get_or_insert_with(create))
+    }
+
+    /// Returns the client's address, as reported by trusted proxies.
+    pub fn client_address(&self, request: &HttpRequest) -> Option<IpAddr> {
+        client_address(request, &self.proxies)
+    }
+
+    /// Adds an event to the node's event stream.
+    pub fn record(&self, scope: &Scope, event: Event) {
+        self.node.record(scope, event);
+    }
+
     /// Returns the node's health without its details. Needs no credential.
     ///
     /// # Errors
@@ -89,6 +111,7 @@ pub struct Access {
     pub state: Data<AppState>,
     rule: AccessRule,
     auth: Option<Rc<AuthContext>>,
+    request: Rc<RequestContext>,
 }
 
 /// The credential, caller identity and client address of an authenticated request, saved so that a
@@ -146,6 +169,16 @@ impl Access {
         Self { node: self.node.at_least(version), ..self }
     }
 
+    /// Prepares to send the request's next batch of updates, of which only a sample is traced.
+    #[must_use]
+    pub fn for_update_batch(self) -> Self {
+        Self { node: self.node.with_origin(self.request.next_batch_origin()), ..self }
+    }
+
+    pub fn measure(&self, measurement: Measurement) {
+        self.node.record(&Scope::default(), Event::Measured(measurement));
+    }
+
     /// Authenticates a request to an endpoint that allows anonymous callers. Returns `None`, and
     /// charges no quota, if authentication is enabled and the request has no credential.
     ///
@@ -168,18 +201,23 @@ impl Access {
         let (control, state) =
             control.zip(state).expect("`AccessControl` and `AppState` are registered at startup");
         let (state, rule) = (state.clone(), AccessRule::for_request(request));
+        let context = control.request_context(request);
+        let origin = Arc::clone(&context.origin);
         let Some(authenticator) = &control.authenticator else {
             if request.headers().contains_key("x-forwarded-for") {
                 static PROXY_WARNING: Once = Once::new();
                 PROXY_WARNING.call_once(|| {
                     tracing::warn!(
+                        event = "unprotected_proxy",
                         "requests arrive through a proxy, but authentication is disabled, so \
                          every client of the proxy has full access; start the server with \
                          `--access`"
                     );
                 });
             }
-            return Ok(Self { node: control.node.clone(), state, rule, auth: None });
+            context.set_caller(&Caller::anonymous());
+            let node = control.node.clone().with_origin(origin);
+            return Ok(Self { node, state, rule, auth: None, request: context });
         };
         let header = request.headers().get(AUTHORIZATION);
         let credential = Credential::from_request_parts(header, request.query_string());
@@ -194,7 +232,8 @@ impl Access {
             result => (credential?, result?),
         };
         let authenticator = Arc::clone(authenticator);
-        let node = control.node.for_caller(Arc::clone(&identity.caller));
+        context.set_caller(&identity.caller);
+        let node = control.node.for_caller(Arc::clone(&identity.caller)).with_origin(origin);
         let authenticated_at = state.clock.now();
         let credential = credential.expect("authentication fails without a credential");
         let auth = Some(Rc::new(AuthContext {
@@ -204,7 +243,7 @@ impl Access {
             address,
             authenticated_at,
         }));
-        Ok(Self { node, state, rule, auth })
+        Ok(Self { node, state, rule, auth, request: context })
     }
 
     /// Returns the same caller's access under a new token, which replaces one that is about to
@@ -243,7 +282,7 @@ impl Access {
             address,
             authenticated_at,
         }));
-        Ok(Self { node, state: self.state.clone(), rule: self.rule, auth })
+        Ok(Self { node, auth, ..self.clone() })
     }
 
     /// Checks that the credential is still valid, unless the request was authenticated less than

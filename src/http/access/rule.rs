@@ -52,11 +52,18 @@ impl AccessRule {
     /// Returns the authentication, permission and rate limit requirements of the endpoint that a
     /// request was routed to.
     pub(super) fn for_request(request: &HttpRequest) -> Self {
-        let rules = request.app_data::<AccessRules>().into_iter().flat_map(|rules| &rules.0);
-        let mut rules = rules.filter(|(method, _)| method == request.method());
-        rules.next().expect("the router stores a rule for every endpoint").1
+        Self::find(request).expect("the router stores a rule for every endpoint")
+    }
+
+    /// Like [`for_request`](Self::for_request), but also for a request that matches no endpoint.
+    pub(super) fn find(request: &HttpRequest) -> Option<Self> {
+        let mut rules = request.app_data::<AccessRules>()?.by_method.iter();
+        rules.find(|(method, _)| method == request.method()).map(|(_, rule)| *rule)
     }
 }
 
 /// The access rules of one path by HTTP method, stored as the resource's app data.
-pub struct AccessRules(pub Vec<(Method, AccessRule)>);
+pub struct AccessRules {
+    pub path: &'static str,
+    pub by_method: Vec<(Method, AccessRule)>,
+}

@@ -176,6 +176,7 @@ impl JwtValidator {
                 }
                 Err(error) => {
                     tracing::warn!(
+                        event = "issuer_failing",
                         "cannot fetch the signing keys of issuer {}: {error}; check the \
                          issuer's URL in the access file, and that this server can reach it",
                         self.issuer.url
@@ -260,6 +261,7 @@ pub async fn introspect(
     let response = receive_json(request.send_form(&form), clock).await;
     let IntrospectionResponse { active, claims } = response.map_err(|error| {
         tracing::warn!(
+            event = "issuer_failing",
             "token introspection at {url} failed: {error}; check `introspection` in the access \
              file, and that this server can reach the URL"
         );

@@ -44,6 +44,7 @@ use crate::protocol::costs::{
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{self, CostRequest};
 use crate::protocol::warning::Warning;
+use crate::runtime::measurement::Measurement;
 use crate::session::messages::SessionError;
 
 /// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
@@ -193,7 +194,8 @@ async fn handle_updates(
     let decoder = &access.decoder;
     let estimate_bytes = |text: &[u8]| BYTES_PER_ITEM * max_json_items(text);
     let received =
-        decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await?;
+        decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await;
+    let received = received.inspect_err(|problem| count_unreadable(&access, problem))?;
     access.revalidate().await?;
     match received {
         CostBody::One(update) => handle_single(&access, Ok(update), params).await,
@@ -229,10 +231,15 @@ async fn handle_npz(
         BYTES_PER_ITEM * (inflated / 2).min(MAX_EDITS as u64)
     };
     let encoding = BodyEncoding::Plain;
-    let update =
-        decoder.read_and_decode(request, payload, encoding, estimate_bytes, decode).await?;
+    let update = decoder.read_and_decode(request, payload, encoding, estimate_bytes, decode).await;
+    let update = update.inspect_err(|problem| count_unreadable(access, problem))?;
     access.revalidate().await?;
     handle_single(access, Ok(update), params).await
+}
+
+/// Counts a body that cannot be decoded as one rejected update.
+fn count_unreadable(access: &Access, problem: &Problem) {
+    access.measure(Measurement::UpdateRejected(problem.kind));
 }
 
 /// Checks that `session` accepts updates by sending it an empty batch, so that a stream can fail

@@ -8,6 +8,7 @@ pub(super) mod costs;
 pub(super) mod entries;
 pub(super) mod examples;
 pub(super) mod health;
+pub(super) mod monitoring;
 pub(super) mod pages;
 pub(super) mod picture;
 pub(super) mod sessions;

@@ -18,9 +18,11 @@ use tokio::io::{AsyncWriteExt, copy, sink};
 use tokio_rustls::StartHandshake;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
+use x509_cert::der::Decode;
 
 use crate::http::transport::connection::ConnectionIo;
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::timestamp::Timestamp;
 use crate::runtime::clock::Clock;
 use crate::runtime::file_version::FileVersion;
 
@@ -45,11 +47,17 @@ struct ReloadState {
     /// successfully.
     config: Arc<ServerConfig>,
     /// The server's own TLS certificate (the first in its chain) that is currently in use.
-    leaf: CertificateDer<'static>,
+    leaf: Leaf,
     /// Versions of the certificate and key files at the last read, or `None` to force a reload.
     file_versions: Option<[FileVersion; 2]>,
     /// Why the last reload of the TLS certificate and key files failed, if it did.
     last_error: Option<TlsError>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Leaf {
+    der: CertificateDer<'static>,
+    expires_at: Timestamp,
 }
 
 /// An error in loading a TLS certificate or private key.
@@ -94,6 +102,12 @@ impl TlsAcceptor {
         Ok((Transport::Right(Box::new(encrypted)), protocol))
     }
 
+    /// Returns the end of the current certificate's validity, reloading the files if they have changed.
+    pub fn expires_at(&self) -> Timestamp {
+        self.config();
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).leaf.expires_at
+    }
+
     /// Returns the current TLS configuration, reloading the files if they have changed.
     fn config(&self) -> Arc<ServerConfig> {
         // Ignoring poison is safe: no panic can leave the state partially updated.
@@ -107,6 +121,7 @@ impl TlsAcceptor {
                 Ok((config, leaf)) => {
                     if leaf != state.leaf {
                         tracing::info!(
+                            event = "tls_reloaded",
                             "reloaded the TLS certificate from {}",
                             self.certificate.display()
                         );
@@ -116,6 +131,7 @@ impl TlsAcceptor {
                 Err(error) if state.last_error.as_ref() == Some(&error) => {}
                 Err(error) => {
                     tracing::warn!(
+                        event = "tls_reload_failed",
                         "cannot reload the TLS certificate, so the previous one stays active: {error}"
                     );
                     state.last_error = Some(error);
@@ -128,15 +144,20 @@ impl TlsAcceptor {
 
 /// Reads the PEM certificate chain and private key files, and returns the TLS server configuration
 /// and its leaf certificate.
-fn load(
-    certificate: &Path,
-    key: &Path,
-) -> Result<(Arc<ServerConfig>, CertificateDer<'static>), TlsError> {
+fn load(certificate: &Path, key: &Path) -> Result<(Arc<ServerConfig>, Leaf), TlsError> {
     let chain = read_pem(certificate, "a PEM certificate", |text| {
         let chain: Vec<_> = CertificateDer::pem_slice_iter(text).collect::<Result<_, _>>()?;
         if chain.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(chain) }
     })?;
-    let leaf = chain[0].clone();
+    let parsed =
+        x509_cert::Certificate::from_der(&chain[0]).map_err(|error| TlsError::Unreadable {
+            file: certificate.to_owned(),
+            found: error.to_string(),
+            expected: "an X.509 certificate",
+        })?;
+    let expiry = parsed.tbs_certificate().validity().not_after.to_unix_duration();
+    let expires_at = Timestamp { unix_microseconds: expiry.as_micros() as i64 };
+    let leaf = Leaf { der: chain[0].clone(), expires_at };
     let private_key =
         read_pem(key, "an unencrypted PEM private key", PrivateKeyDer::from_pem_slice)?;
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))

@@ -47,6 +47,7 @@ use crate::protocol::socket::{
 use crate::protocol::verification::VerifyRequest;
 use crate::protocol::warning::Warning;
 use crate::runtime::clock::Sleep;
+use crate::runtime::event;
 use crate::runtime::moment::Moment;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 
@@ -672,6 +673,10 @@ impl SocketContext {
         envelope: &RequestEnvelope,
         problem: Problem,
     ) -> Result<(), Disconnected> {
+        if matches!(problem.kind.status(), 401 | 403 | 429) {
+            let node = self.access().node;
+            node.record(&node.scope(), event::Event::MessageDenied(problem.kind));
+        }
         self.reply(envelope, &Reply::Error { problem: Box::new(problem) }, &[]).await
     }
 

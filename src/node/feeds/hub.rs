@@ -167,6 +167,8 @@ impl FeedHub {
                 }
                 Err(error) if is_first_failure => {
                     tracing::warn!(
+                        event = "feed_unreadable",
+                        tenant = feed.tenant.as_str(),
                         "cannot read feed `{}`, retrying: {error}; if this persists, check the \
                          store",
                         feed.name

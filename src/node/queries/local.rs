@@ -60,7 +60,9 @@ impl Node {
                     replacement.allowance =
                         self.inner.directory.send(GetMemoryAllowance(session)).await?;
                 }
-                Response::Verdicts(ApplyUpdates::send(updates, &handle.updates).await?)
+                let span =
+                    self.origin.as_ref().and_then(|it| it.span).filter(|_| !updates.is_empty());
+                Response::Verdicts(ApplyUpdates::send(updates, span, &handle.updates).await?)
             }
             Query::Entries(request) => {
                 let send =

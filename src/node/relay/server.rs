@@ -13,6 +13,8 @@ use crate::node::{Node, OpenedSession};
 use crate::policy::access::Permission;
 use crate::runtime::event::Event;
 use crate::runtime::links::ByteStream;
+use crate::runtime::measurement::Measurement;
+use crate::runtime::origin::Origin;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::Contact;
 use crate::runtime::tasks::race;
@@ -59,9 +61,10 @@ impl Node {
         let Some(peer) = relay.peer_with_key(key).await else {
             return relay.link_context.record_disconnect(None, &LinkError::UnknownKey);
         };
-        let handler = |Request { caller, hops, at_least, operation }, responder| {
+        let handler = |Request { caller, hops, at_least, origin, operation }, responder| {
+            let origin = origin.map(|origin| self.relayed_origin(origin));
             let (node, relay) =
-                (Self { caller, hops, at_least, ..self.clone() }, Arc::clone(relay));
+                (Self { caller, hops, at_least, origin, ..self.clone() }, Arc::clone(relay));
             actix_rt::spawn(async move { node.serve_call(&relay, operation, responder).await });
         };
         let error =
@@ -69,10 +72,29 @@ impl Node {
         relay.link_context.record_disconnect(Some(peer.address.socket), &error);
     }
 
+    /// Returns the origin of a relayed request on this node, where it has a span of its own.
+    fn relayed_origin(&self, origin: Arc<Origin>) -> Arc<Origin> {
+        match origin.span.zip(self.telemetry()) {
+            Some((parent, telemetry)) => {
+                Arc::new(Origin { span: telemetry.child_span(parent), ..(*origin).clone() })
+            }
+            None => origin,
+        }
+    }
+
     async fn serve_call(&self, relay: &Relay, operation: Operation, responder: Responder) {
         let mut stream = None;
         let serve = async {
-            responder.reply(self.execute(relay, operation, &mut stream).await).await;
+            let (name, started) = (operation.client_request_name(), relay.clock().now());
+            let reply = self.execute(relay, operation, &mut stream).await;
+            if let Some(operation) = name {
+                let elapsed = relay.clock().now().since(started);
+                self.record(
+                    &self.scope(),
+                    Event::Measured(Measurement::RelayedRequest { operation, elapsed }),
+                );
+            }
+            responder.reply(reply).await;
             send_frames(stream.as_mut()?, &responder).await;
             pending().await
         };
@@ -125,6 +147,7 @@ impl Node {
             Operation::List { after, limit } => {
                 self.list_local(after, limit).await.map(Response::Sessions)
             }
+            Operation::Report => Ok(Response::Report(Box::new(self.report().await?))),
             Operation::Identify => Ok(Response::Identity(relay.sign_identity())),
             Operation::Validator(session, request) => relay
                 .call_local_validator(session, request)

@@ -191,9 +191,11 @@ impl Relay {
             call.detach();
             pending().await
         };
-        let cause =
-            race(forwarding, wait_for_disconnect(&watch, environment, self.config.stall_timeout))
-                .await;
+        let cause = race(
+            forwarding,
+            wait_for_disconnect(&watch, environment, self.config.stall_timeout, |_| {}),
+        )
+        .await;
         if cause == LeaveReason::Stalled {
             let subscription = SubscriptionId::RELAYED;
             environment.recorder.record(Event::SubscriberLeft { session, subscription, cause });

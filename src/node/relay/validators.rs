@@ -200,7 +200,13 @@ impl Relay {
     /// Sends `operation` to another node on this node's own behalf rather than a client's. Returns
     /// the response, or `None` on any failure.
     async fn request(&self, peer: Contact, operation: Operation) -> Option<Response> {
-        let request = Request { caller: Caller::anonymous(), hops: 1, at_least: None, operation };
+        let request = Request {
+            caller: Caller::anonymous(),
+            hops: 1,
+            at_least: None,
+            origin: None,
+            operation,
+        };
         self.peers.call(peer, request).await.ok()?.reply().await.ok()?.ok()
     }
 }

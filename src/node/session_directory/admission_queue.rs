@@ -17,6 +17,7 @@ use crate::node::session_directory::{Entry, SessionDirectory};
 use crate::policy::admission::{self, Admission, Overload, SESSION_VECTORS};
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::event::Event;
+
 use crate::runtime::seeded_bug::SeededBug;
 use crate::session::messages::{OpenError, SessionSeed};
 use crate::session::timer::run_later;
@@ -72,17 +73,21 @@ impl SessionDirectory {
 
     fn reject(&mut self, error: OpenError, open: Box<OpenSession>) -> OpenResult {
         self.rejected_total += 1;
-        let reason = match error {
-            OpenError::Overloaded(_) => "overloaded",
-            OpenError::Draining => "draining",
-        };
-        self.environment.recorder.record(Event::SessionRejected { reason });
+        self.environment.recorder.record(Event::SessionRejected { reason: error.as_str() });
         Err(OpenFailure { error, request: Some(open) })
     }
 
     fn open(&mut self, open: OpenSession) -> SessionId {
-        let OpenSession { tenant, solver, stream, warnings, subscriber, restored, checkpoint } =
-            open;
+        let OpenSession {
+            tenant,
+            origin,
+            solver,
+            stream,
+            warnings,
+            subscriber,
+            restored,
+            checkpoint,
+        } = open;
         let memory_bytes = solver.memory_bytes();
         let vector_bytes = SESSION_VECTORS * 8 * solver.order() as u64;
         // `hybrid` adapts to the free memory. An explicit method cannot, but a persisted session
@@ -98,6 +103,7 @@ impl SessionDirectory {
         let seed = SessionSeed {
             session,
             tenant,
+            origin,
             solver,
             stream,
             warnings,

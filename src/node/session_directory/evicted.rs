@@ -16,6 +16,7 @@ use crate::policy::admission::Overload;
 use crate::protocol::status::SessionStatus;
 use crate::runtime::event::{Event, RemovalReason};
 use crate::runtime::moment::Moment;
+use crate::runtime::origin::Scope;
 use crate::session::messages::{
     DeleteStored, Evict, EvictedSession, EvictionRequested, SessionIdleChanged,
 };
@@ -83,7 +84,9 @@ impl SessionDirectory {
         let waiters = entry.eviction_waiters.take().unwrap_or_default();
         let Entry { stopped_at_bytes, is_deleted, .. } = *entry;
         let memory_bytes = (evicted.status.memory_usage_mb * 1e6) as u64;
-        self.environment.recorder.record(Event::SessionEvicted { session, memory_bytes });
+        self.environment
+            .recorder
+            .record_in(&entry.handle.scope, Event::SessionEvicted { session, memory_bytes });
         self.remove_entry(session);
         if is_deleted {
             // The session was already evicting itself when the deletion arrived, so its records
@@ -177,7 +180,8 @@ impl SessionDirectory {
 
     /// Removes an evicted session and deletes its records from the store.
     fn remove_evicted(&mut self, session: SessionId, cause: RemovalReason) {
-        self.evicted.remove(&session);
+        let status = self.evicted.remove(&session).and_then(|entry| entry.status);
+        let (tenant, name) = status.map(|status| (status.tenant, status.session_id)).unzip();
         // A deleted session's name is released once the deletion is committed.
         if cause != RemovalReason::Deleted {
             self.names.release(session);
@@ -185,7 +189,8 @@ impl SessionDirectory {
         if let Some(store) = &self.delete_stored {
             store.do_send(DeleteStored(session));
         }
-        self.environment.recorder.record(Event::SessionRemoved { session, cause });
+        let scope = Scope { tenant, session: name, origin: None };
+        self.environment.recorder.record_in(&scope, Event::SessionRemoved { session, cause });
     }
 
     pub(super) fn remove_expired_evicted(&mut self, now: Moment) {

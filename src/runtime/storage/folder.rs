@@ -379,7 +379,7 @@ impl Storage for FolderStorage {
                 file.sync_data()?;
                 lengths.insert(session, end);
             }
-            Ok(StoredSession { epoch, checkpoint, updates, is_truncated })
+            Ok(StoredSession { epoch, checkpoint, updates, is_truncated, is_takeover: false })
         };
         match acquire() {
             Ok(stored) => Ok(AcquireOutcome::Acquired(stored)),

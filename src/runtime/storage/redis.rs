@@ -502,6 +502,7 @@ impl Storage for RedisStorage {
                         checkpoint,
                         updates,
                         is_truncated,
+                        is_takeover: owner.is_none_or(|it| it.address != self.identity.address),
                     })
                 }
                 None => {

@@ -154,7 +154,4 @@ pub struct FinishedSetup {
 }
 
 /// A worker panic, in which the solve or setup was lost.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WorkerFailure {
-    pub message: String,
-}
+pub type WorkerFailure = crate::runtime::panics::Panic;

@@ -8,6 +8,8 @@ use crate::protocol::costs::Receipt;
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::{FrameBody, StreamError};
 use crate::protocol::problem::ProblemKind;
+use crate::runtime::event::Event;
+use crate::session::effect::Effect;
 use crate::session::messages::{ApplyFeed, FeedStep};
 use crate::session::solve::UpdateVerdict;
 use crate::session::state::State;
@@ -51,7 +53,7 @@ impl State {
             end = position;
         }
         let number = self.log.batches_received() + 1;
-        self.on_updates(updates, reply_to);
+        self.on_updates(updates, None, reply_to);
         if self.log.batches_received() == number {
             self.feed.batch = Some(Batch { number, cursor, end, positions, gaps });
         }
@@ -64,7 +66,12 @@ impl State {
         let Some(verdicts) = self.log.batch_verdicts(batch.number, verdicts) else { return vec![] };
         let cursor = &mut self.stream.feeds[batch.cursor];
         cursor.position = batch.end;
-        cursor.gaps += batch.gaps.len() as u64;
+        let count = batch.gaps.len() as u64;
+        cursor.gaps += count;
+        if count > 0 {
+            let (session, feed) = (self.id, cursor.feed.clone());
+            self.effects.push(Effect::Record(Event::FeedGap { session, feed, count }));
+        }
         self.feed.errors.extend(batch.gaps.first().map(|after| gap_frame(&cursor.feed, *after)));
         let decided = batch.positions.iter().zip(verdicts);
         let mut rejected =

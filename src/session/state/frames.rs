@@ -170,7 +170,8 @@ impl State {
     /// one reconnects in time.
     pub(super) fn publish_restored(&mut self, restored: &session::messages::RestoredState) {
         let (durable_version, epoch) = (restored.durable_version, restored.epoch);
-        self.record(Event::SessionRestored { session: self.id, durable_version, epoch });
+        let (session, is_takeover) = (self.id, restored.is_takeover);
+        self.record(Event::SessionRestored { session, durable_version, epoch, is_takeover });
         let body = Restored { durable_version, epoch };
         self.publish(vec![FrameBody::Restored(body)]);
         if self.is_attached {

@@ -183,6 +183,7 @@ impl State {
         solution: Option<SolutionState>,
     ) {
         let (session, iteration) = (self.id, self.progress.iteration);
+        self.measure_solve(reason.as_str());
         self.record(Event::SessionEnded { session, reason, iteration, residual_norm });
         self.cancel.cancel();
         self.ended_after = Some(self.uptime());

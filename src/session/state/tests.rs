@@ -58,6 +58,7 @@ impl TestSession {
         let (session, subscriber, checkpoint) = (id(), None, Some(checkpoint));
         let tenant = Tenant::default();
         let seed = SessionSeed {
+            origin: None,
             session,
             tenant,
             solver,
@@ -140,7 +141,10 @@ impl TestSession {
 
     fn run(&self, quantum: Quantum) -> Input {
         if self.worker_panics {
-            return Input::QuantumDone(Err(WorkerFailure { message: "lost".to_owned() }));
+            return Input::QuantumDone(Err(WorkerFailure {
+                message: "lost".to_owned(),
+                backtrace: String::new(),
+            }));
         }
         let Quantum { mut solve, input, lane, budget, cancel, .. } = quantum;
         let (queue, edits) = (QueueLength::default(), QueueLength::default());
@@ -155,7 +159,13 @@ impl TestSession {
             (StoreWrite::Checkpoint(record), stored) => {
                 let epoch = durability::epoch_of(record.checkpoint.version.0);
                 let (checkpoint, updates) = (record.to_bytes(), vec![]);
-                *stored = Some(StoredSession { epoch, checkpoint, updates, is_truncated: false });
+                *stored = Some(StoredSession {
+                    epoch,
+                    checkpoint,
+                    updates,
+                    is_truncated: false,
+                    is_takeover: false,
+                });
             }
             (StoreWrite::Updates(updates, _), Some(stored)) => {
                 stored.updates.push(UpdateRecord::to_bytes(id(), &updates));
@@ -168,7 +178,7 @@ impl TestSession {
     fn finish_setup(&mut self, is_lost: bool) {
         let job = self.setups.pop_front().expect("a setup is pending");
         let result = match is_lost {
-            true => Err(WorkerFailure { message: "lost".to_owned() }),
+            true => Err(WorkerFailure { message: "lost".to_owned(), backtrace: String::new() }),
             false => Ok(Box::new(job.run())),
         };
         let elapsed = Duration::from_millis(3);
@@ -181,7 +191,7 @@ impl TestSession {
             .iter()
             .map(|updates| {
                 let (reply_to, reply) = oneshot::channel();
-                (Input::Updates { updates: updates.clone(), reply_to }, reply)
+                (Input::Updates { updates: updates.clone(), span: None, reply_to }, reply)
             })
             .unzip();
         self.dispatch(inputs);
@@ -240,7 +250,7 @@ fn worker_panic_releases_session_memory() {
 fn updates_from_disconnected_sender_are_skipped() {
     let mut session = TestSession::with_system(grid(30), false);
     let (reply_to, _) = oneshot::channel();
-    session.dispatch([Input::Updates { updates: vec![cost_update(0)], reply_to }]);
+    session.dispatch([Input::Updates { updates: vec![cost_update(0)], span: None, reply_to }]);
     session.add_to(1);
     assert_eq!(session.version(), 1);
 }
@@ -323,7 +333,7 @@ fn queries_see_the_system_that_was_current_when_they_arrived() {
     // The first update sends the solve to a worker, so that everything else is queued.
     for update in [cost_update(0), replacement(grid(2), None)] {
         let (reply_to, acknowledgement) = oneshot::channel();
-        inputs.push(Input::Updates { updates: vec![update], reply_to });
+        inputs.push(Input::Updates { updates: vec![update], span: None, reply_to });
         acknowledgements.push(acknowledgement);
         let (reply_to, reply) = oneshot::channel();
         inputs.push(Input::Query { query: Query::Probes(RowSample::Rows(vec![8])), reply_to });

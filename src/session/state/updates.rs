@@ -5,6 +5,7 @@ use tokio::sync::oneshot;
 use crate::protocol::frame::{CostsAccepted, DurabilityChanged, EndReason, FrameBody};
 use crate::protocol::record::{Checkpoint, SessionRecord};
 use crate::runtime::event::Event;
+use crate::runtime::origin::SpanIds;
 use crate::runtime::storage::StorageError;
 use crate::session::effect::{Effect, Timer, UpdateReply};
 use crate::session::messages::SessionError;
@@ -17,6 +18,7 @@ impl State {
     pub(super) fn on_updates(
         &mut self,
         updates: Vec<SourcedUpdate>,
+        span: Option<SpanIds>,
         reply_to: oneshot::Sender<UpdateReply>,
     ) {
         if reply_to.is_closed() {
@@ -28,6 +30,7 @@ impl State {
         }
         if self.log.enqueue(updates, reply_to, self.now, &mut self.effects) {
             self.record_activity();
+            span.into_iter().for_each(|span| self.trace_batch(span));
             // If the solve is on a worker, the updates go with the next quantum.
             self.request_quantum();
         }

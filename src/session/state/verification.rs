@@ -15,6 +15,7 @@ use crate::policy::verification::{
 use crate::protocol::frame::{FrameBody, LastVerification};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::verification::VerificationResult;
+use crate::runtime::measurement::Measurement;
 use crate::session::effect::Effect;
 use crate::session::messages::{Challenge, Verification};
 use crate::session::query::ProbeResult;
@@ -136,6 +137,10 @@ impl State {
     /// Builds the frame for the exhaustive verification of a solve's final state.
     pub(super) fn verification_frame(&mut self, probe: ProbeResult) -> FrameBody {
         self.verification.record(&probe);
+        self.measure(Measurement::Verification {
+            outcome: probe.outcome(),
+            elapsed: probe.elapsed,
+        });
         let verification = Verification {
             probe_id: self.verification.final_probe_id,
             probe,

@@ -33,6 +33,15 @@ pub enum Correction {
 }
 
 impl Correction {
+    pub const ALL: [Self; 6] = [
+        Self::Measure,
+        Self::Damp,
+        Self::Precondition,
+        Self::Restart,
+        Self::SwitchMethod,
+        Self::Repair,
+    ];
+
     /// Returns the name of this corrective action in JSON, such as `restart`.
     pub fn as_str(self) -> &'static str {
         match self {

@@ -169,7 +169,7 @@ fn anchors(document: &str) -> Vec<String> {
     let headings = document.lines().filter(|line| line.starts_with('#'));
     let anchor = |heading: &str| {
         let title = heading.trim_start_matches('#').trim().to_lowercase();
-        let slug = title.chars().filter(|it| it.is_alphanumeric() || [' ', '-'].contains(it));
+        let slug = title.chars().filter(|it| it.is_alphanumeric() || [' ', '-', '_'].contains(it));
         slug.collect::<String>().replace(' ', "-")
     };
     headings.map(anchor).collect()

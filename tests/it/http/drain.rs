@@ -70,8 +70,14 @@ fn draining_server_reports_it_and_rejects_new_sessions() {
             break;
         }
     }
+    let live =
+        post_json(address, "/api/v1/solve-stream", &poisson(2, "cg", json!({ "live": true })));
+    let stream = format!("/api/v1/sessions/{}/stream", live.header("weir-session-id").unwrap());
     process.signal("-TERM");
     let health = await_draining(address);
+    // The stream continues after a restart, so resuming it must not report that it is complete.
+    let next = live.frames().last().unwrap()["sequence"].as_u64().unwrap() + 1;
+    assert_eq!(get(address, &format!("{stream}?from_sequence={next}")).status, 503);
     assert_eq!(
         (&health["status"], &health["node"]["draining"]),
         (&"draining".into(), &true.into())
@@ -166,18 +172,6 @@ fn unsupported_store_url_is_rejected_without_creating_a_directory() {
     assert_eq!(output.status.code(), Some(2), "{stderr}");
     assert!(stderr.contains("http://store.example") && stderr.contains("redis://HOST"), "{stderr}");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
-}
-
-#[test]
-fn invalid_log_filter_is_rejected() {
-    let output = Command::new(env!("CARGO_BIN_EXE_weir"))
-        .args(["serve", "--bind", "192.0.2.1:9"])
-        .env("WEIR_LOG", "info,weir=loud")
-        .output()
-        .unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(2), "{stderr}");
-    assert!(stderr.contains("invalid log filter WEIR_LOG=info,weir=loud"), "{stderr}");
 }
 
 /// The parent is killed with SIGKILL, so it has no chance to stop the server itself.

@@ -292,3 +292,32 @@ fn persistent_sessions_are_limited_and_need_a_store() {
     let expected = if crate::http::owner::is_relayed() { 201 } else { 422 };
     assert_eq!(create(server.address, "a", 0, persistent()).status, expected);
 }
+
+#[test]
+fn creation_that_races_with_a_deletion_never_responds_with_404() {
+    let server = TestServer::start();
+    std::thread::scope(|scope| {
+        let creator = scope.spawn(|| {
+            for _ in 0..300 {
+                let status = create(server.address, "grid", 0, live()).status;
+                assert!([200, 201, 409].contains(&status), "{status}");
+            }
+        });
+        while !creator.is_finished() {
+            delete(server.address, "grid");
+        }
+    });
+}
+
+#[test]
+fn deleting_a_live_session_sends_no_final_signal() {
+    let server = TestServer::start();
+    create(server.address, "grid", 0, live());
+    assert_eq!(first_entry(server.address, "grid"), 0.0);
+    let mut frames = get(server.address, "/api/v1/sessions/grid/stream").frames();
+    frames.next();
+    assert_eq!(delete(server.address, "grid"), 204);
+    assert!(
+        frames.all(|frame| frame["type"] != "convergence_signal" || frame["converged"] == true)
+    );
+}

@@ -357,11 +357,11 @@ fn sessions_and_streams_resume_after_graceful_restart() {
     assert!(server.wait().unwrap().success());
 
     let mut server = Process::start(&args);
-    let mut stderr = String::new();
-    server.stderr().read_line(&mut stderr).unwrap();
-    assert_eq!(
-        stderr,
-        "weir: sessions restored: 1, expired: 0, unreadable (left in the store): 0\n"
+    let stderr =
+        server.stderr().lines().map(Result::unwrap).find(|it| it.contains("store_loaded")).unwrap();
+    assert!(
+        stderr.contains("sessions restored: 1, expired: 0, unreadable (left in the store): 0"),
+        "{stderr}"
     );
     for removed in [&ended, &deleted] {
         let id = removed["session_id"].as_str().unwrap();
@@ -448,11 +448,13 @@ fn corrupt_records_are_reported_and_never_served() {
     drop(storage);
 
     let mut server = Process::start(&args);
-    let stderr: Vec<String> = server.stderr().lines().take(4).map(Result::unwrap).collect();
+    let lines = server.stderr().lines().map(Result::unwrap);
+    let stderr: Vec<String> = lines
+        .filter(|line| !line.contains(" session=") || line.contains("ERROR"))
+        .take(4)
+        .collect();
     assert!(
-        stderr.contains(
-            &"weir: sessions restored: 1, expired: 0, unreadable (left in the store): 3".to_owned()
-        ),
+        stderr.iter().any(|line| line.contains("restored: 1, expired: 0, unreadable (left in the store): 3")),
         "{stderr:?}"
     );
     for (session, error) in sessions.iter().zip([

@@ -69,7 +69,7 @@ impl Process {
         arguments: &[&str],
         log: Option<&str>,
     ) -> Self {
-        command.envs(log.map(|level| ("WEIR_LOG", level))).args([
+        command.envs(log.map(|level| ("WEIR_LOG_LEVEL", level))).args([
             "serve",
             "--bind",
             &address.to_string(),

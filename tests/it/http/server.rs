@@ -6,8 +6,7 @@ use std::sync::{Arc, Mutex, Once, mpsc};
 use std::thread::JoinHandle;
 
 use weir::http::server::{HttpConfig, bind, serve_on_socket};
-use weir::ids::NodeId;
-use weir::node::Node;
+use weir::node::{Node, NodeParts};
 use weir::runtime::config::NodeConfig;
 use weir::runtime::links::tls::TlsLinks;
 
@@ -66,7 +65,8 @@ impl TestServer {
         let thread = std::thread::spawn(move || {
             actix::System::new().block_on(async move {
                 let links = http.links.clone().map(|links| links as _);
-                let node = Node::launch_with(&node, NodeId(0), storage, links, None, None);
+                let node =
+                    Node::launch_with(&node, NodeParts { storage, links, ..NodeParts::default() });
                 node.restore().await.unwrap();
                 let running = serve_on_socket(socket, &http, node.clone()).unwrap();
                 started_tx.send(()).unwrap();

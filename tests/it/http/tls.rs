@@ -36,14 +36,14 @@ use crate::storage::Redis;
 const JSON: &str = "content-type: application/json";
 
 /// A self-signed TLS certificate for 127.0.0.1, and its private key.
-struct Certificate {
+pub struct Certificate {
     dir: TempDir,
     path: PathBuf,
     key: PathBuf,
 }
 
 impl Certificate {
-    fn generate() -> Self {
+    pub fn generate() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let [path, key] = ["cert.pem", "key.pem"].map(|name| dir.path().join(name));
         let certificate = Self { dir, path, key };
@@ -53,6 +53,10 @@ impl Certificate {
 
     /// Replaces the certificate and key with a new pair. The two files briefly do not match.
     fn renew(&self) {
+        self.renew_for_days(2);
+    }
+
+    pub fn renew_for_days(&self, days: u32) {
         let output = Command::new("openssl")
             .args([
                 "req",
@@ -63,7 +67,14 @@ impl Certificate {
                 "ec_paramgen_curve:P-256",
                 "-nodes",
             ])
-            .args(["-days", "2", "-subj", "/CN=weir", "-addext", "subjectAltName=IP:127.0.0.1"])
+            .args([
+                "-days",
+                &days.to_string(),
+                "-subj",
+                "/CN=weir",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+            ])
             .args(["-addext", "basicConstraints=critical,CA:FALSE"])
             .args(["-keyout".as_ref(), self.key.as_os_str()])
             .args(["-out".as_ref(), self.path.as_os_str()])
@@ -73,12 +84,12 @@ impl Certificate {
     }
 
     /// Returns the server flags for serving this certificate.
-    fn args(&self) -> [&str; 4] {
+    pub fn args(&self) -> [&str; 4] {
         ["--tls-cert", self.path.to_str().unwrap(), "--tls-key", self.key.to_str().unwrap()]
     }
 
     /// Runs curl, trusting only this certificate.
-    fn curl(&self, args: &[&str]) -> String {
+    pub fn curl(&self, args: &[&str]) -> String {
         curl(&[&["--cacert", self.path.to_str().unwrap()], args].concat())
     }
 }

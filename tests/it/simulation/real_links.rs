@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use weir::http::server::{HttpConfig, RunningServer, bind, serve_on_socket};
-use weir::ids::{FrameSequence, NodeId, SessionId};
-use weir::node::{NewSession, Node, OpenedSession};
+use weir::ids::{FrameSequence, SessionId};
+use weir::node::{NewSession, Node, NodeParts, OpenedSession};
 use weir::policy::publish_interval::UpdateEvery;
 use weir::protocol::follow::Follow;
 use weir::protocol::ndjson::write_frame;
@@ -110,8 +110,10 @@ fn real_node(redis: &Redis) -> (Node, RunningServer) {
     let identity = NodeIdentity { address, is_encrypted: false, host, run: 1, key, lease };
     let storage = Box::new(RedisStorage::open(&redis.address(), HOUR, identity).unwrap());
     let config = NodeConfig::for_cores(2);
-    let node =
-        Node::launch_with(&config, NodeId(0), Some(storage), Some(links.clone()), None, None);
+    let node = Node::launch_with(
+        &config,
+        NodeParts { storage: Some(storage), links: Some(links.clone()), ..NodeParts::default() },
+    );
     let http = HttpConfig { links: Some(links), ..HttpConfig::new(address, 1) };
     (node.clone(), serve_on_socket(socket, &http, node).unwrap())
 }

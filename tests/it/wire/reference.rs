@@ -9,6 +9,7 @@ use std::{env, fs};
 use serde_json::Value;
 use weir::http::router::OPENAPI_DOCUMENT;
 use weir::protocol::problem::ProblemKind;
+use weir::telemetry::Telemetry;
 
 use super::openapi::fields;
 
@@ -22,6 +23,7 @@ fn reference_pages_are_up_to_date() {
         ("frames.md", frames()),
         ("errors.md", problems()),
         ("command-line.md", commands()),
+        ("metrics.md", metrics()),
     ];
     for (name, generated) in pages {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference").join(name);
@@ -33,6 +35,14 @@ fn reference_pages_are_up_to_date() {
             assert!(current == generated, "{name} is out of date; rerun with INSTA_UPDATE=always");
         }
     }
+}
+
+fn metrics() -> String {
+    let rows = Telemetry::metric_reference().into_iter().map(|metric| {
+        let labels = Vec::from_iter(metric.labels.iter().map(|label| format!("`{label}`")));
+        [format!("`{}`", metric.name), metric.kind.to_owned(), labels.join(", "), metric.help]
+    });
+    table(["Metric", "Type", "Labels", "Meaning"], rows)
 }
 
 fn endpoints() -> String {

@@ -27,8 +27,17 @@ T = TypeVar("T")
 MAX_STARTS = 3
 """An operation fails after the private server has exited this many times during it."""
 
-SHARED_SERVER_VARIABLES = {"WEIR_KEY", "WEIR_ACCESS", "WEIR_NO_AUTH", "WEIR_TLS_CERT", "WEIR_TLS_KEY"}
-"""Variables that configure a shared server. The private server needs no authentication, and does not get them."""
+SHARED_SERVER_VARIABLES = {
+    "WEIR_KEY",
+    "WEIR_ACCESS",
+    "WEIR_NO_AUTH",
+    "WEIR_TLS_CERT",
+    "WEIR_TLS_KEY",
+    "WEIR_ALERTMANAGER",
+    "OTEL_EXPORTER_OTLP_ENDPOINT",
+    "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
+}
+"""Variables that configure a shared server. The private server needs no authentication or monitoring."""
 
 
 class Server(Client):
@@ -221,6 +230,7 @@ def _default_limits() -> dict[str, str]:
         "WEIR_MAX_SESSION_DURATION": "87600h",
         "WEIR_MAX_IDLE": "87600h",
         "WEIR_RETENTION": "1m",
+        "WEIR_LOG_LEVEL": "error",
     }
 
 

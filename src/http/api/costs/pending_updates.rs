@@ -28,6 +28,7 @@ use crate::protocol::costs::{
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
+use crate::runtime::measurement::Measurement;
 use crate::session::messages::{OpenError, SessionError, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 
@@ -282,11 +283,28 @@ impl PendingUpdates {
         loop {
             self.send(|target, updates| deliver(access.clone(), target, updates, timeout));
             if self.in_flight.is_empty() {
-                return self.take_completed();
+                let completed = self.take_completed();
+                count_outcomes(access, &completed);
+                return completed;
             }
             self.wait_for_batch(&access.clock).await;
         }
     }
+}
+
+/// Adds the outcomes that a client is about to receive to the metrics.
+pub fn count_outcomes(access: &Access, completed: &[CompletedUpdate]) {
+    let (mut accepted, mut duplicate) = (0, 0);
+    for (_, _, outcome) in completed {
+        match outcome {
+            CostOutcome::Accepted(..) | CostOutcome::Published(..) => accepted += 1,
+            CostOutcome::Duplicate(..) | CostOutcome::AlreadyPublished(..) => duplicate += 1,
+            CostOutcome::Rejected(problem) => {
+                access.measure(Measurement::UpdateRejected(problem.kind))
+            }
+        }
+    }
+    access.measure(Measurement::UpdatesAcknowledged { accepted, duplicate });
 }
 
 /// Sends a batch of updates to its session or feed. While a session's queue is full, the batch is
@@ -298,9 +316,11 @@ pub fn deliver(
     timeout: Duration,
 ) -> LocalBoxFuture<'static, BatchResult> {
     match target {
-        Target::Session(session) => apply_with_retry(access, session, updates, timeout)
-            .map(BatchResult::Session)
-            .boxed_local(),
+        Target::Session(session) => {
+            apply_with_retry(access.for_update_batch(), session, updates, timeout)
+                .map(BatchResult::Session)
+                .boxed_local()
+        }
         Target::Feed(feed) => {
             async move { BatchResult::Feed(access.node.publish(feed, updates).await) }.boxed_local()
         }

@@ -17,7 +17,9 @@ use tokio::sync::mpsc;
 
 use crate::http::access::{Access, StreamPermit};
 use crate::http::api::costs::params::{AckMode, CostParams};
-use crate::http::api::costs::pending_updates::{CompletedUpdate, PendingUpdates, deliver};
+use crate::http::api::costs::pending_updates::{
+    CompletedUpdate, PendingUpdates, count_outcomes, deliver,
+};
 use crate::http::middleware::unread_body::{LINGER, discard_body};
 use crate::http::request::body::BodyMeter;
 use crate::http::request::decoder::MAX_INLINE_DECODE_BYTES;
@@ -212,6 +214,7 @@ impl CostStream {
     /// permanently rejects updates, if any.
     async fn flush_pending(&mut self) -> Result<Option<Problem>, Disconnected> {
         let completed = self.pending.take_completed();
+        count_outcomes(&self.access, &completed);
         self.acknowledge(completed).await?;
         let access = &self.access;
         self.pending

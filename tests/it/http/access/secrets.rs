@@ -20,7 +20,7 @@ fn credentials_never_appear_in_logs_recordings_or_responses() {
     let key = ApiKey::new("operator", "grid", "solve, change");
     fs::write(&access, access_yaml(&[&key], UNLIMITED)).unwrap();
     let args = ["--access", access.to_str().unwrap(), "--record", recording.to_str().unwrap()];
-    let mut server = Process::start_with_shell_prelude("export WEIR_LOG=trace", &args);
+    let mut server = Process::start_with_shell_prelude("export WEIR_LOG_LEVEL=trace", &args);
     let mut log = server.stderr();
     let log_reader = std::thread::spawn(move || {
         let mut log_text = String::new();

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::http::access::problem_code;
 use crate::http::client::{get, post_json};
 use crate::http::feeds::{COSTS, first_error, increment, system_with_feeds};
+use crate::http::monitoring::Scrape;
 use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node, eventually};
 use crate::storage::Redis;
 use crate::support::TestRng;
@@ -136,4 +137,5 @@ fn redis_outage_and_feed_loss_are_reported() {
     assert_eq!(send(&node, &json!([first, second]))["accepted"], 2);
     assert_eq!(node.additions(&session), 3);
     assert_eq!(problem_code(&first_error(node.address, &session)), "feed-gap");
+    assert_eq!(Scrape::of(node.address).sum("weir_feed_gaps_total"), 1.0);
 }

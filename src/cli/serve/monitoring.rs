@@ -1,0 +1,105 @@
+//! The flags of `weir serve` for logs, alerts and traces.
+
+use std::process::ExitCode;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, ValueEnum};
+use rustix::system::uname;
+use tracing::level_filters::LevelFilter;
+use tracing_appender::non_blocking::WorkerGuard;
+
+use crate::telemetry::{Destination, LogFormat, LogWriter, TelemetryConfig, TraceExporter};
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Monitoring")]
+pub struct MonitoringArguments {
+    /// Least severe level to log to standard error
+    #[arg(long, value_name = "LEVEL", default_value = "info", env = "WEIR_LOG_LEVEL", value_parser = level_parser())]
+    log_level: LevelFilter,
+    /// Format of the log; json is one object per line
+    #[arg(long, value_name = "FORMAT", default_value = "text", env = "WEIR_LOG_FORMAT")]
+    log_format: Format,
+    /// Alertmanager to send error reports to, such as http://HOST:9093. The URL may include a user
+    /// and password
+    #[arg(long, value_name = "URL", env = "WEIR_ALERTMANAGER", hide_env_values = true)]
+    alertmanager: Option<String>,
+    /// OpenTelemetry collector to send traces to, with OTLP over HTTP, such as http://HOST:4318
+    #[arg(long, value_name = "URL", env = "OTEL_EXPORTER_OTLP_ENDPOINT", hide_env_values = true)]
+    otlp_endpoint: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Format {
+    Text,
+    Json,
+}
+
+fn level_parser() -> impl TypedValueParser<Value = LevelFilter> {
+    PossibleValuesParser::new(["off", "error", "warn", "info", "debug", "trace"])
+        .try_map(|name| name.parse::<LevelFilter>())
+}
+
+impl MonitoringArguments {
+    /// Starts logging. The log is complete once the returned guard has been dropped.
+    ///
+    /// # Errors
+    /// Prints the error and returns exit code 2 if a destination is invalid.
+    pub fn start(&self) -> Result<(TelemetryConfig, WorkerGuard), ExitCode> {
+        let destinations = self.alertmanager().and_then(|it| Ok((it, self.traces()?)));
+        let (alertmanager, traces) = destinations.map_err(|error| {
+            errln!("weir: {error}");
+            ExitCode::from(2)
+        })?;
+        let format = match self.log_format {
+            Format::Text => LogFormat::Text,
+            Format::Json => LogFormat::Json,
+        };
+        let (log, guard) = LogWriter::install(self.log_level, format);
+        Ok((TelemetryConfig { log: Some(log), alertmanager, traces, ..Default::default() }, guard))
+    }
+
+    fn alertmanager(&self) -> Result<Option<Destination>, String> {
+        let url = self.alertmanager.as_deref().filter(|url| !url.is_empty());
+        url.map(|url| Destination::parse(url, "/api/v2/alerts")).transpose().map_err(|error| {
+            format!(
+                "invalid URL for --alertmanager: {error}\nhint: use a URL like http://HOST:9093"
+            )
+        })
+    }
+
+    /// Follows the OpenTelemetry specification of the `OTEL_*` variables.
+    fn traces(&self) -> Result<Option<TraceExporter>, String> {
+        const FULL_URL: &str = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
+        let (source, parsed) = match (variable(FULL_URL), self.otlp_endpoint.as_deref()) {
+            (Some(url), _) => (FULL_URL, Destination::parse(&url, "")),
+            (None, None | Some("")) => return Ok(None),
+            (None, Some(url)) => (
+                "--otlp-endpoint (OTEL_EXPORTER_OTLP_ENDPOINT)",
+                Destination::parse(url, "/v1/traces"),
+            ),
+        };
+        let destination = parsed.map_err(|error| {
+            format!("invalid URL for {source}: {error}\nhint: use a URL like http://HOST:4318")
+        })?;
+        let protocol = variable("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL")
+            .or_else(|| variable("OTEL_EXPORTER_OTLP_PROTOCOL"));
+        if let Some(protocol) = protocol.filter(|name| name != "http/protobuf") {
+            return Err(format!(
+                "the OTLP protocol `{protocol}` is not supported\nhint: set \
+                 OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf, and use the collector's port 4318"
+            ));
+        }
+        let service_name = variable("OTEL_SERVICE_NAME").unwrap_or_else(|| "weir".to_owned());
+        let exporter = TraceExporter::new(destination, service_name);
+        exporter.map(Some).map_err(|error| format!("cannot export traces: {error}"))
+    }
+}
+
+/// Returns the name by which alerts and spans identify the server on `port`.
+pub fn instance_name(port: u16) -> String {
+    format!("{}:{port}", uname().nodename().to_string_lossy())
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}

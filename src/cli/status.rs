@@ -1,0 +1,244 @@
+//! `weir status`: prints the nodes, validators, latencies and sessions of a running server.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use awc::Client;
+use clap::Args;
+use comfy_table::{CellAlignment, Table};
+use serde_json::{Value, json};
+use weir_solver::advanced::ByteSize;
+
+use crate::cli::text::{format_count, format_duration, table};
+use crate::cli::{OutputFormat, fail};
+use crate::protocol::cluster::{ClusterNode, ClusterStatus, NodeReport, Severity};
+use crate::protocol::status::HealthStatus;
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
+
+/// Show the nodes, validators, recent latencies and sessions of a running server or cluster
+///
+/// The API key or token is read from the environment variable WEIR_KEY. It needs the permission
+/// `metrics`, and `read` for the list of sessions. The server shows the same at /status.
+///
+/// Exits with code 0 if all is well, 1 if a node is unhealthy, a critical alert is active or the
+/// validators have no quorum, and 2 if the status cannot be read.
+#[derive(Debug, Args)]
+pub struct StatusArguments {
+    /// URL of any node
+    #[arg(default_value = "http://127.0.0.1:3000", env = "WEIR_URL")]
+    url: String,
+    /// Maximum number of sessions to list
+    #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    sessions: u16,
+    /// Print one JSON document
+    #[arg(long)]
+    json: bool,
+}
+
+pub fn run(arguments: &StatusArguments) -> ExitCode {
+    let format = OutputFormat::from_json_flag(arguments.json);
+    let (cluster, page) = match actix::System::new().block_on(fetch(arguments)) {
+        Ok(fetched) => fetched,
+        Err(error) => return fail(format, &error),
+    };
+    match format {
+        OutputFormat::Json => outln!("{}", to_json(&cluster, page)),
+        OutputFormat::Text => print(&cluster, &page),
+    }
+    if problems(&cluster).is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// The first page of sessions, or why it cannot be read.
+type Page = Result<Value, String>;
+
+async fn fetch(arguments: &StatusArguments) -> Result<(ClusterStatus, Page), String> {
+    let base = arguments.url.trim_end_matches('/');
+    let base = if base.contains("://") { base.to_owned() } else { format!("http://{base}") };
+    let cluster = serde_json::from_value(get(&base, "/api/v1/cluster").await?)
+        .map_err(|error| format!("unexpected response from {base}: {error}"))?;
+    Ok((cluster, get(&base, &format!("/api/v1/sessions?limit={}", arguments.sessions)).await))
+}
+
+async fn get(base: &str, path: &str) -> Result<Value, String> {
+    let client = Client::builder().timeout(TIMEOUT).disable_redirects().finish();
+    let mut request = client.get(format!("{base}{path}"));
+    if let Some(key) = std::env::var("WEIR_KEY").ok().filter(|key| !key.is_empty()) {
+        request = request.bearer_auth(key);
+    }
+    let response = request.send().await.map_err(|error| {
+        format!("cannot reach {base}: {error}\nhint: start `weir serve`, or pass the server's URL")
+    })?;
+    let status = response.status();
+    let body = response.timeout(TIMEOUT).json::<Value>().limit(MAX_RESPONSE_BYTES).await;
+    let body =
+        body.map_err(|_| format!("{base} is not a weir server: it responded with {status}"))?;
+    match status.as_u16() {
+        200 => Ok(body),
+        401 | 403 => {
+            Err(format!("{}\nhint: set WEIR_KEY to a suitable key", text(&body["detail"])))
+        }
+        _ => Err(format!("{base} responded with {status}: {}", text(&body["detail"]))),
+    }
+}
+
+fn to_json(cluster: &ClusterStatus, page: Page) -> Value {
+    let mut document = json!(cluster);
+    document["problems"] = json!(problems(cluster));
+    match page {
+        Ok(mut page) => document["sessions"] = page["sessions"].take(),
+        Err(error) => document["sessions_error"] = error.into(),
+    }
+    document
+}
+
+fn problems(cluster: &ClusterStatus) -> Vec<String> {
+    let mut problems = vec![];
+    for node in &cluster.nodes {
+        let name = node_name(node);
+        let Some(NodeReport { status, alerts, .. }) = &node.report else {
+            problems.push(format!("{name} is unreachable"));
+            continue;
+        };
+        let critical = alerts.iter().filter(|alert| alert.severity == Severity::Critical);
+        problems.extend(critical.map(|alert| format!("{name} reports {}", alert.name)));
+        if *status != HealthStatus::Ok {
+            problems.push(format!("{name} has the status {}", text(&json!(status))));
+        }
+    }
+    if cluster.quorum.is_some_and(|quorum| reachable_validators(cluster) < quorum) {
+        problems.push("the validators have no quorum".to_owned());
+    }
+    problems
+}
+
+fn reachable_validators(cluster: &ClusterStatus) -> usize {
+    cluster.validators.iter().filter(|validator| validator.address.is_some()).count()
+}
+
+fn node_name(node: &ClusterNode) -> &str {
+    node.address.as_deref().unwrap_or(&node.host)
+}
+
+fn print(cluster: &ClusterStatus, page: &Page) {
+    match problems(cluster).as_slice() {
+        [] => outln!("Healthy"),
+        problems => outln!("Needs attention: {}", problems.join("; ")),
+    }
+    print_alerts(cluster);
+    section("Nodes", nodes_table(cluster));
+    if let Some(quorum) = cluster.quorum {
+        let (reachable, all) = (reachable_validators(cluster), cluster.validators.len());
+        let mut table = table(["name", "address"]);
+        for validator in &cluster.validators {
+            table.add_row([&validator.name, validator.address.as_deref().unwrap_or("unreachable")]);
+        }
+        section(&format!("Validators: {reachable} of {all} reachable, {quorum} needed"), table);
+    }
+    let minutes = cluster.latency_window_ms / 60_000;
+    section(&format!("Latencies of the last {minutes} minutes"), latencies_table(cluster));
+    match page {
+        Ok(page) if page["sessions"] == json!([]) => outln!("\nSessions: none"),
+        Ok(page) if page["next"].is_null() => section("Sessions", sessions_table(page)),
+        Ok(page) => section("Sessions (use --sessions to list more)", sessions_table(page)),
+        Err(error) => outln!("\nSessions cannot be listed: {error}"),
+    }
+}
+
+fn section(title: &str, table: Table) {
+    outln!("\n{title}\n{}", table.trim_fmt());
+}
+
+fn print_alerts(cluster: &ClusterStatus) {
+    for node in &cluster.nodes {
+        for alert in node.report.iter().flat_map(|report| &report.alerts) {
+            let (severity, name) = (text(&json!(alert.severity)), &alert.name);
+            let (count, since) = (format_count(alert.occurrences as usize), alert.since);
+            outln!("\n{severity}: {name} on {}, {count} × since {since}", node_name(node));
+            outln!("  {}\n  hint: {}", alert.description, alert.hint);
+        }
+    }
+}
+
+fn nodes_table(cluster: &ClusterStatus) -> Table {
+    let mut table = table([
+        "node",
+        "status",
+        "version",
+        "uptime",
+        "sessions",
+        "subscribers",
+        "memory",
+        "staleness",
+    ]);
+    for node in &cluster.nodes {
+        let Some(report) = &node.report else {
+            table.add_row([node_name(node), "unreachable"]);
+            continue;
+        };
+        let (used, limit) = (ByteSize(report.memory_bytes), ByteSize(report.memory_limit_bytes));
+        table.add_row([
+            node_name(node).to_owned(),
+            text(&json!(report.status)),
+            report.version.clone(),
+            format_uptime(report.uptime_ms / 1_000),
+            format_count(report.sessions.active + report.sessions.idle),
+            format_count(report.subscribers),
+            format!("{used} of {limit}"),
+            format_ms(Some(report.staleness_ms).filter(|ms| *ms > 0.0)),
+        ]);
+    }
+    table
+}
+
+fn latencies_table(cluster: &ClusterStatus) -> Table {
+    let mut table = table(["operation", "count", "p50", "p99", "target", "within target"]);
+    for latency in &cluster.latencies {
+        table.add_row([
+            text(&json!(latency.operation)).replace('_', " "),
+            format_count(latency.count as usize),
+            format_ms(latency.p50_ms),
+            format_ms(latency.p99_ms),
+            format!("{} ms", latency.target_ms),
+            latency.within_target.map_or("-".to_owned(), |it| format!("{:.1} %", 100.0 * it)),
+        ]);
+    }
+    table
+}
+
+fn sessions_table(page: &Value) -> Table {
+    let fields = ["session_id", "state", "unknowns", "system_version", "last_activity", "owner"];
+    let sessions = page["sessions"].as_array().map_or(&[][..], Vec::as_slice);
+    let has_owners = sessions.iter().any(|session| session["owner"].is_string());
+    let columns = fields.len() - usize::from(!has_owners);
+    let header = ["session", "state", "unknowns", "version", "last activity", "owner"];
+    let mut table = table(header.into_iter().take(columns));
+    table.column_iter_mut().take(2).for_each(|it| it.set_cell_alignment(CellAlignment::Left));
+    for session in sessions {
+        table.add_row(fields[..columns].iter().map(|field| text(&session[field])));
+    }
+    table
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Null => "-".to_owned(),
+        value => value.to_string(),
+    }
+}
+
+fn format_ms(milliseconds: Option<f64>) -> String {
+    let duration = milliseconds.and_then(|ms| Duration::try_from_secs_f64(ms / 1e3).ok());
+    duration.map_or("-".to_owned(), format_duration)
+}
+
+fn format_uptime(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        _ => format!("{} d", seconds / 86_400),
+    }
+}

@@ -1,0 +1,61 @@
+//! `GET /metrics` and `GET /api/v1/cluster`. Neither is rate limited, so that monitoring keeps
+//! working when its key has no quota left.
+
+use actix_web::http::Method;
+use actix_web::{HttpRequest, HttpResponse};
+
+use crate::http::access::{Access, AccessRule};
+use crate::http::endpoint::Endpoint;
+use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
+use crate::http::request::negotiation::negotiate;
+use crate::policy::access::Permission;
+use crate::protocol::cluster::ClusterStatus;
+use crate::protocol::problem::ProblemKind;
+
+const MONITORING: AccessRule = AccessRule::requires(Permission::Metrics).without_rate_limit();
+
+pub const GET_METRICS: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/metrics",
+    access: MONITORING,
+    handler: |route| route.to(metrics),
+    operation: |operation| {
+        operation
+            .named("getMetrics", Tag::Server, "Get Prometheus metrics")
+            .description("Returns the metrics of this node only. Scrape every node of a cluster.")
+            .text(200, "text/plain", "The metrics, in the Prometheus text format")
+    },
+};
+
+async fn metrics(access: Access) -> Result<HttpResponse, HttpProblem> {
+    access.authorize()?;
+    Ok(HttpResponse::Ok()
+        .content_type("text/plain; version=0.0.4; charset=utf-8")
+        .insert_header(("cache-control", "no-store"))
+        .body(access.node.metrics().await?))
+}
+
+pub const GET_CLUSTER: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/cluster",
+    access: MONITORING,
+    handler: |route| route.to(cluster),
+    operation: |operation| {
+        operation
+            .named("getCluster", Tag::Server, "Get the cluster's status")
+            .description(
+                "Returns the load and alerts of every node, the validators, and the latencies of \
+                 the last five minutes.",
+            )
+            .json::<ClusterStatus>(200, "The status")
+            .problems(&[ProblemKind::NotAcceptable])
+    },
+};
+
+async fn cluster(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
+    negotiate(&request, &["application/json"])?;
+    access.authorize()?;
+    let status = access.node.cluster_status().await?;
+    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
+}

@@ -1,0 +1,120 @@
+//! What a node reports about itself and its cluster: health, metrics and status.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use rustix::system::uname;
+
+use crate::node::messages::GetNodeStatus;
+use crate::node::{Node, NodeError};
+use crate::policy::access::Permission;
+use crate::policy::quorum::quorum_size;
+use crate::protocol::cluster::{ClusterNode, ClusterStatus, NodeReport, SessionCounts};
+use crate::protocol::status::{Health, NodeStatus, StoreStatus};
+use crate::runtime::event::Event;
+use crate::runtime::origin::Scope;
+use crate::telemetry::{Gauges, LATENCY_WINDOW, LatencyCounts, Telemetry};
+
+impl Node {
+    /// Returns the node's session counts, memory usage, event counters and store status.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`], [`NodeError::Stopped`].
+    pub async fn health(&self) -> Result<NodeStatus, NodeError> {
+        self.require(Permission::Metrics)?;
+        let status = self.inner.directory.send(GetNodeStatus).await?;
+        let store = self.inner.store.as_ref().map(|store| StoreStatus {
+            durability: store.durability.as_str(),
+            failing: store.health.is_failing() || self.outdated_ms().is_some(),
+            unreadable_sessions: store.unreadable.load(Ordering::Relaxed),
+            restored_sessions: store.restored.load(Ordering::Relaxed),
+            warnings: self.store_warnings(),
+        });
+        Ok(NodeStatus { totals: self.telemetry().map(Telemetry::totals), store, ..status })
+    }
+
+    /// Returns this node's metrics in the Prometheus text format. O(sessions).
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`], or [`NodeError::Stopped`], also in a simulation.
+    pub async fn metrics(&self) -> Result<String, NodeError> {
+        let (status, validators) = (self.health().await?, self.validators());
+        let gauges = Gauges {
+            max_sessions: status.max_running_sessions,
+            max_subscribers: self.inner.max_streams,
+            is_draining: status.draining,
+            has_lease_expired: self.outdated_ms().is_some(),
+            peers: self.membership().map_or(0, |membership| membership.others.len()),
+            validators: validators.len(),
+            reachable_validators: validators.iter().filter(|it| it.address.is_some()).count(),
+            report: self.to_report(status),
+        };
+        Ok(self.telemetry().ok_or(NodeError::Stopped)?.render(&gauges))
+    }
+
+    /// Asks every node of the cluster for its report.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`], [`NodeError::Stopped`].
+    pub async fn cluster_status(&self) -> Result<ClusterStatus, NodeError> {
+        let (report, mut latencies) = self.report().await?;
+        let mut nodes = vec![ClusterNode {
+            address: self.membership().map(|membership| membership.own.address.to_string()),
+            host: uname().nodename().to_string_lossy().into_owned(),
+            is_self: true,
+            report: Some(report),
+        }];
+        for (peer, reply) in self.peer_reports().await {
+            let (report, counts) = reply.unzip();
+            latencies = latencies.merge(counts.unwrap_or_default());
+            let address = Some(peer.address.to_string());
+            nodes.push(ClusterNode { address, host: peer.host, is_self: false, report });
+        }
+        nodes[1..].sort_by(|a, b| a.address.cmp(&b.address));
+        let validators = self.validators();
+        Ok(ClusterStatus {
+            nodes,
+            quorum: (!validators.is_empty()).then(|| quorum_size(validators.len())),
+            validators,
+            latency_window_ms: LATENCY_WINDOW.as_millis() as u64,
+            latencies: latencies.summarize(),
+        })
+    }
+
+    pub(super) async fn report(&self) -> Result<(NodeReport, LatencyCounts), NodeError> {
+        let report = self.to_report(self.health().await?);
+        Ok((report, self.telemetry().map(Telemetry::recent_latencies).unwrap_or_default()))
+    }
+
+    fn to_report(&self, status: NodeStatus) -> NodeReport {
+        let (inner, bytes) = (&self.inner, |megabytes: f64| (megabytes * 1e6).round() as u64);
+        let now = inner.environment.clock.now();
+        let staleness = inner.index.stale_since().map_or(Duration::ZERO, |since| now.since(since));
+        NodeReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_ms: status.uptime_ms,
+            sessions: SessionCounts {
+                active: status.running_sessions.saturating_sub(status.idle_sessions),
+                idle: status.idle_sessions,
+                evicted: status.evicted_sessions,
+                ended: status.ended_sessions,
+            },
+            subscribers: inner.max_streams - inner.stream_permits.available_permits(),
+            memory_bytes: bytes(status.memory_usage_mb),
+            memory_limit_bytes: bytes(status.memory_limit_mb),
+            staleness_ms: staleness.as_secs_f64() * 1e3,
+            alerts: self.telemetry().map(Telemetry::alerts).unwrap_or_default(),
+            status: Health::new(status, self.outdated_ms()).status,
+        }
+    }
+
+    /// Returns the node's metrics, logs, alerts and traces, or `None` in a simulation.
+    pub fn telemetry(&self) -> Option<&Telemetry> {
+        self.telemetry.as_deref()
+    }
+
+    /// Adds an event to the node's event stream.
+    pub fn record(&self, scope: &Scope, event: Event) {
+        self.inner.environment.recorder.record_in(scope, event);
+    }
+}

@@ -1,0 +1,141 @@
+//! The overview of a cluster that `weir status` and the status page show.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::protocol::certification::ValidatorStatus;
+use crate::protocol::status::HealthStatus;
+use crate::protocol::timestamp::Timestamp;
+
+/// The nodes, validators and recent latencies of a cluster or a standalone server.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterStatus {
+    /// The responding node, followed by the others that hold a lease.
+    pub nodes: Vec<ClusterNode>,
+    pub validators: Vec<ValidatorStatus>,
+    /// Number of validators that must sign a certificate. Absent without validators.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<usize>,
+    /// Length of the period that `latencies` covers.
+    pub latency_window_ms: u64,
+    /// One entry for each operation, over all nodes that responded.
+    pub latencies: Vec<Latency>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterNode {
+    /// The address at which other nodes reach this one. Absent for a standalone server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
+    pub host: String,
+    /// Whether this is the responding node.
+    pub is_self: bool,
+    /// Absent if the node did not respond.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub report: Option<NodeReport>,
+}
+
+/// A node's condition and load.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeReport {
+    pub status: HealthStatus,
+    pub version: String,
+    pub uptime_ms: u64,
+    pub sessions: SessionCounts,
+    /// Number of streams that clients have open on this node.
+    pub subscribers: usize,
+    /// Memory used by sessions.
+    pub memory_bytes: u64,
+    pub memory_limit_bytes: u64,
+    /// Age of the oldest update whose solution is not settled, or 0 if there is none.
+    pub staleness_ms: f64,
+    /// The node's unresolved error reports.
+    pub alerts: Vec<AlertStatus>,
+}
+
+/// Number of a node's sessions in each state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SessionCounts {
+    pub active: usize,
+    /// Sessions that are in memory, but can be evicted to make room.
+    pub idle: usize,
+    pub evicted: usize,
+    /// Sessions that have ended, and whose solution is still readable.
+    pub ended: usize,
+}
+
+/// An error that needs an operator's attention.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AlertStatus {
+    pub name: String,
+    pub severity: Severity,
+    pub summary: String,
+    /// Details of the latest occurrence.
+    pub description: String,
+    /// What to do about it.
+    pub hint: String,
+    pub occurrences: u64,
+    /// Time of the first occurrence.
+    pub since: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    Warning,
+    Critical,
+}
+
+/// The recent latency of one operation. Percentiles are interpolated from histogram buckets.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Latency {
+    pub operation: TimedOperation,
+    pub target_ms: f64,
+    /// Number of samples. Without any, the remaining fields are absent.
+    pub count: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub p50_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub p99_ms: Option<f64>,
+    /// The fraction of the samples that met the target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub within_target: Option<f64>,
+}
+
+/// An operation that has a latency target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TimedOperation {
+    /// From the arrival of a request for a stream or WebSocket to the start of the response.
+    StreamOpen,
+    /// One iteration of a solver.
+    Iteration,
+    /// From the arrival of an update at its session to a settled solution that includes it.
+    UpdateSettle,
+    /// One verification of a solution.
+    Verification,
+    /// From proposing a solution to the validators until a quorum has signed it.
+    Consensus,
+}
+
+impl TimedOperation {
+    pub const ALL: [Self; 5] = [
+        Self::StreamOpen,
+        Self::Iteration,
+        Self::UpdateSettle,
+        Self::Verification,
+        Self::Consensus,
+    ];
+
+    pub fn target(self) -> Duration {
+        Duration::from_millis(match self {
+            Self::StreamOpen => 100,
+            Self::Iteration => 1,
+            Self::UpdateSettle => 2,
+            Self::Verification => 5,
+            Self::Consensus => 10,
+        })
+    }
+}

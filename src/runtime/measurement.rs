@@ -1,0 +1,114 @@
+//! Frequent counts and durations. They feed metrics and spans, but not logs or simulation traces.
+
+use std::time::Duration;
+
+use weir_solver::MethodName;
+use weir_solver::advanced::Strategy;
+
+use crate::protocol::problem::ProblemKind;
+use crate::runtime::origin::SpanIds;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Measurement {
+    /// A session's solve from scratch has converged, or has ended for the reason in `outcome`.
+    Solve {
+        method: MethodName,
+        outcome: &'static str,
+        elapsed: Duration,
+    },
+    /// A live session has solved its system after updates, or has found it unsolvable.
+    IncrementalSolve {
+        strategy: Option<Strategy>,
+        is_solved: bool,
+    },
+    /// A quantum has run `count` iterations. `each` is their mean duration, if it published a state.
+    Iterations {
+        method: MethodName,
+        count: u64,
+        each: Option<Duration>,
+    },
+    /// The solution includes `count` more updates, the first of which arrived `elapsed` ago.
+    UpdatesSettled {
+        count: u64,
+        elapsed: Duration,
+    },
+    /// The solution includes a batch of updates that was sent within the span `parent`.
+    TracedUpdateSettled {
+        parent: SpanIds,
+        elapsed: Duration,
+    },
+    /// A client was sent the outcomes of its updates.
+    UpdatesAcknowledged {
+        accepted: u64,
+        duplicate: u64,
+    },
+    UpdateRejected(ProblemKind),
+    /// A client's new session was not admitted by any node.
+    SessionRejected {
+        reason: &'static str,
+    },
+    Verification {
+        outcome: VerificationOutcome,
+        elapsed: Duration,
+    },
+    /// A ballot has reached its quorum.
+    Certificate {
+        elapsed: Duration,
+    },
+    /// A ballot has closed without a quorum.
+    BallotFailed,
+    StoreCall {
+        operation: StoreOperation,
+        elapsed: Duration,
+        has_failed: bool,
+    },
+    /// This node has served a client's request that another node relayed.
+    RelayedRequest {
+        operation: &'static str,
+        elapsed: Duration,
+    },
+    /// A subscriber has become slow, or has caught up or left.
+    SubscriberLag {
+        is_slow: bool,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VerificationOutcome {
+    Passed,
+    /// The checked rows are intact, but `x` does not meet the tolerance yet.
+    Unconverged,
+    /// A checked row is corrupted, or differs from its maintained residual.
+    Faulty,
+}
+
+impl VerificationOutcome {
+    pub const ALL: [Self; 3] = [Self::Passed, Self::Unconverged, Self::Faulty];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Passed => "passed",
+            Self::Unconverged => "unconverged",
+            Self::Faulty => "faulty",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StoreOperation {
+    Commit,
+    Acquire,
+    RenewLease,
+}
+
+impl StoreOperation {
+    pub const ALL: [Self; 3] = [Self::Commit, Self::Acquire, Self::RenewLease];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Commit => "commit",
+            Self::Acquire => "acquire",
+            Self::RenewLease => "renew_lease",
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Delivery of alerts through the Alertmanager API, version 2.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::protocol::cluster::AlertStatus;
+use crate::protocol::timestamp::Timestamp;
+use crate::telemetry::alerts::{Alert, Alerts};
+use crate::telemetry::destination::{Destination, OutageLog};
+
+/// Minimum pause between two posts, which limits the traffic from a flapping condition.
+const MIN_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// Posts all current alerts once per interval, and whenever one is urgent. Never returns.
+pub async fn send_alerts(alerts: Arc<Alerts>, destination: Destination, instance: String) {
+    let (mut delay, mut outages) = (alerts.interval, OutageLog::default());
+    loop {
+        alerts.clock.timeout(delay, alerts.urgent.notified()).await;
+        let batch = alerts.batch();
+        let mut result = Ok(());
+        if !batch.alerts.is_empty() {
+            let body = batch.alerts.iter().map(|(alert, end)| to_json(alert, *end, &instance));
+            let headers = [("content-type", b"application/json".as_slice())];
+            result = destination.post(headers, Value::from_iter(body).to_string().into()).await;
+            outages.record("alerts", &destination, &result);
+        }
+        match result {
+            Ok(()) => alerts.mark_delivered(&batch),
+            Err(_) => alerts.delivery.iter().for_each(|delivery| delivery.failures.inc()),
+        }
+        delay = if result.is_ok() { alerts.interval } else { RETRY_DELAY.min(alerts.interval) };
+        alerts.clock.sleep(MIN_PAUSE).await;
+    }
+}
+
+/// The labels identify an alert, so everything that differs between occurrences is an annotation.
+fn to_json(Alert { status, scope, .. }: &Alert, ends_at: Timestamp, instance: &str) -> Value {
+    let AlertStatus { name, severity, summary, description, hint, occurrences, since } = status;
+    let annotations = [
+        ("summary", Some(summary.clone())),
+        ("description", Some(description.clone())),
+        ("hint", Some(hint.clone())),
+        ("occurrences", Some(occurrences.to_string())),
+        ("session", scope.session.map(|name| name.to_string())),
+        ("tenant", scope.tenant.as_ref().map(|tenant| tenant.as_str().to_owned())),
+        ("request_id", scope.request_id().map(str::to_owned)),
+    ];
+    let annotations = annotations.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    json!({
+        "labels": { "alertname": name, "severity": severity, "service": "weir", "instance": instance },
+        "annotations": Value::from_iter(annotations),
+        "startsAt": since,
+        // Alertmanager rejects an alert that ends before it starts, as after a step of the clock.
+        "endsAt": ends_at.max(*since),
+    })
+}

@@ -1,0 +1,168 @@
+//! Compares the metrics of one server with its clients' own counts.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::{ADD_ONE, Scrape, await_metric, check_with_promtool, open, send_lines, start};
+use crate::http::access::{ApiKey, AuthServer, problem_code};
+use crate::http::client::{get, post_json, request};
+use crate::http::swarm::node::eventually;
+use crate::http::systems::{long_running, poisson};
+use crate::http::websocket::client::{Socket, upgrade};
+
+/// Returns update `number` of a series in which some are retries and some are invalid.
+fn mixed_update(number: u64) -> Value {
+    let (sequence, index) = match number % 20 {
+        7 => (number - 1, 0),
+        13 => (number, 99),
+        17 => return json!({ "delta_costs": "none" }),
+        _ => (number, 0),
+    };
+    let costs = json!({ "indices": [index], "values": [1] });
+    json!({ "source_node": "meter", "sequence": sequence, "delta_costs": costs })
+}
+
+#[test]
+fn counters_equal_the_acknowledgements_of_100_000_updates_over_every_transport() {
+    let server = start("", &[]);
+    let (address, session) = (server.address, open(server.address, "grid"));
+    let (mut updates, mut replies) = ((1..=100_000).map(mixed_update), vec![]);
+    let post = |body: Value| post_json(address, &format!("{session}/costs"), &body.to_string());
+    replies.extend(updates.by_ref().take(200).map(|update| post(update).json()));
+    let mut socket = Socket::open(address);
+    for mut update in updates.by_ref().take(200) {
+        (update["type"], update["session_id"]) = (json!("cost_update"), json!("grid"));
+        socket.send_json(&update);
+        replies.push(socket.json());
+    }
+    let array = post(updates.by_ref().take(9_600).collect()).json();
+    replies.extend(array["results"].as_array().unwrap().clone());
+    for lines in Vec::from_iter(updates.map(|update| update.to_string())).chunks(1_000) {
+        replies.extend(send_lines(address, &session, lines));
+    }
+
+    let mut expected = BTreeMap::<String, f64>::new();
+    for reply in &replies {
+        let problem = if reply["status"].is_number() { reply } else { &reply["problem"] };
+        let series = match reply["status"].as_str() {
+            Some(status @ ("accepted" | "duplicate")) => format!("weir_updates_{status}_total"),
+            _ if problem.is_null() => panic!("{reply}"),
+            _ => format!("weir_updates_rejected_total{{reason=\"{}\"}}", problem_code(problem)),
+        };
+        *expected.entry(series).or_default() += 1.0;
+    }
+    assert_eq!((replies.len(), expected["weir_updates_accepted_total"]), (100_000, 85_000.0));
+    await_metric(address, "weir_update_settle_duration_seconds_count", 85_000.0);
+    let scrape = Scrape::of(address);
+    expected.iter().for_each(|(series, count)| assert_eq!(scrape.sum(series), *count, "{series}"));
+    assert_eq!(scrape.sum("weir_updates_rejected_total"), 10_000.0);
+    assert_eq!(scrape.sum("weir_updates_applied_total"), 85_000.0);
+    let requests = r#"weir_http_requests_total{method="POST",route="/api/v1/sessions/{id}/costs""#;
+    assert_eq!(scrape.sum(requests), 200.0 + 1.0 + 90.0);
+    assert_eq!(scrape.sum("weir_oldest_unsettled_update_age_seconds"), 0.0);
+    check_with_promtool(&get(address, "/metrics").text());
+}
+
+#[test]
+fn number_of_series_does_not_depend_on_sessions_paths_or_methods() {
+    let server = start("--log-level warn", &[]);
+    let series_after = |numbers: std::ops::Range<u32>| {
+        for number in numbers.clone() {
+            let session = open(server.address, &format!("grid-{number}"));
+            assert_eq!(post_json(server.address, &format!("{session}/costs"), ADD_ONE).status, 200);
+            assert_eq!(
+                request(server.address, &format!("M{number} /{number}"), &[], b"").status,
+                404
+            );
+        }
+        await_metric(server.address, "weir_sessions{", numbers.end.into());
+        Vec::from_iter(Scrape::of(server.address).0.into_keys())
+    };
+    let few = series_after(0..10);
+    assert_eq!(few, series_after(10..1_000));
+    assert!(few.iter().all(|series| series.starts_with("weir_") && !series.contains("grid")));
+}
+
+#[test]
+fn solves_are_counted_by_method_and_outcome() {
+    let server = start("", &[]);
+    let solve = |method, options| {
+        let frames =
+            post_json(server.address, "/api/v1/solve-stream", &poisson(20, method, options));
+        frames.frames().last().unwrap()["iterations"].as_f64().unwrap()
+    };
+    let (cg, jacobi) = (solve("cg", json!({})), solve("jacobi", json!({ "max_iterations": 7 })));
+    let scrape = Scrape::of(server.address);
+    for (series, value) in [
+        (r#"weir_solves_total{method="cg",outcome="converged"}"#, 1.0),
+        (r#"weir_solves_total{method="jacobi",outcome="max_iterations"}"#, 1.0),
+        ("weir_solves_total", 2.0),
+        (r#"weir_iterations_total{method="cg"}"#, cg),
+        (r#"weir_iterations_total{method="jacobi"}"#, jacobi),
+        ("weir_stream_open_duration_seconds_count", 2.0),
+        ("weir_solve_duration_seconds_count", 2.0),
+    ] {
+        assert_eq!(scrape.sum(series), value, "{series}");
+    }
+}
+
+#[test]
+fn staleness_grows_while_an_update_is_unsettled_but_not_for_a_singular_system() {
+    const STALENESS: &str = "weir_oldest_unsettled_update_age_seconds";
+    let server = start("", &[]);
+    let (address, session) = (server.address, open(server.address, "grid"));
+    let singular = r#"{"matrix_updates": [{"row": 1, "col": 1, "new_value": 0}]}"#;
+    assert_eq!(post_json(address, &format!("{session}/costs"), singular).status, 200);
+    eventually("the system is unsolvable", || {
+        let scrape = Scrape::of(address);
+        scrape.0.keys().any(|series| series.contains("unsolvable")).then_some(())
+    });
+    assert_eq!(Scrape::of(address).sum(STALENESS), 0.0);
+
+    let options = json!({ "live": true, "max_iterations": 1_000_000 });
+    let slow = post_json(address, "/api/v1/sessions", &poisson(150, "jacobi", options)).json();
+    let slow = format!("/api/v1/sessions/{}", slow["session_id"].as_str().unwrap());
+    assert_eq!(post_json(address, &format!("{slow}/costs"), ADD_ONE).status, 200);
+    eventually("the update is stale", || (Scrape::of(address).sum(STALENESS) > 0.2).then_some(()));
+    assert_eq!(request(address, &format!("DELETE {slow}"), &[], b"").status, 204);
+    await_metric(address, STALENESS, 0.0);
+}
+
+#[test]
+fn subscriber_that_stops_reading_is_slow_and_then_dropped() {
+    let server = start("--stall-timeout 3s", &[]);
+    let _unread = post_json(server.address, "/api/v1/solve-stream", &long_running(60));
+    await_metric(server.address, "weir_slow_subscribers", 1.0);
+    await_metric(server.address, "weir_subscribers_dropped_total", 1.0);
+    await_metric(server.address, "weir_slow_subscribers", 0.0);
+    eventually("the stream is closed", || {
+        (Scrape::of(server.address).0["weir_subscribers"] == 0.0).then_some(())
+    });
+    assert!(Scrape::of(server.address).sum("weir_frames_conflated_total") > 0.0);
+}
+
+#[test]
+fn scraping_needs_its_permission_is_not_rate_limited_and_counts_denials() {
+    let (scraper, reader) = (ApiKey::new("p", "ops", "metrics"), ApiKey::new("r", "grid", "read"));
+    let server = AuthServer::start(&[&scraper, &reader], "limits: {user: {requests: 3/1h}}");
+    let status = |line: &str, header: Option<&str>| server.request(line, header, "").status;
+    for line in ["GET /metrics", "GET /api/v1/cluster"] {
+        assert_eq!(status(line, None), 401);
+        assert_eq!(status(line, Some("Bearer weir_wrong")), 401);
+        assert_eq!(status(line, Some(&reader.header())), 403);
+    }
+    let header = format!("authorization: {}\r\n", reader.header());
+    let (_, mut socket) = upgrade(server.inner.address, "/ws/solver", &header);
+    socket.send_json(&json!({ "type": "authorize", "token": "weir_wrong" }));
+    assert_eq!(socket.json()["type"], "error");
+    let listings = (0..5).map(|_| status("GET /api/v1/sessions", Some(&scraper.header())));
+    assert_eq!(listings.filter(|status| *status == 429).count(), 2);
+
+    let text = server.request("GET /metrics", Some(&scraper.header()), "").text();
+    let scrape = Scrape::parse(&text);
+    let failures =
+        |code| scrape.sum(&format!("weir_authentication_failures_total{{reason=\"{code}"));
+    assert_eq!(["authentication", "invalid", "insufficient"].map(failures), [2.0, 3.0, 5.0]);
+    assert_eq!(scrape.sum("weir_rate_limited_total"), 2.0);
+}
