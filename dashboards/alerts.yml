@@ -96,9 +96,10 @@ groups:
             increase(weir_restore_failures_total[5m]) > 0
             or (weir_restore_failures_total > 0 unless weir_restore_failures_total offset 5m),
             "cause", "restore_failed", "", "")
+          or label_replace(increase(weir_sessions_lost_total[5m]) > 0, "cause", "session_lost", "", "")
         labels: {severity: critical}
         annotations:
-          summary: A worker panicked, or a session's data is corrupt
+          summary: A worker panicked, or a session's data is corrupt or lost
           description: "{{ $labels.instance }} reported {{ $labels.cause }} in the last five minutes."
           runbook: docs/operations/runbook.md#weirinternalerror
 

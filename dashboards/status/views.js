@@ -79,13 +79,13 @@ const severityOf = alert => alert.severity === 'critical' ? 'error' : 'warning';
 
 /** Returns the alerts of all nodes, the critical ones first. */
 const alertsOf = nodes => nodes
-  .flatMap(({ host, report }) => report?.alerts.map(alert => ({ ...alert, host })) ?? [])
+  .flatMap(({ address, host, report }) => report?.alerts.map(alert => ({ ...alert, host: address ?? host })) ?? [])
   .sort((a, b) => (severityOf(b) === 'error') - (severityOf(a) === 'error'));
 
 const countReachable = validators => validators.filter(({ address }) => address).length;
 
 /** Returns the headline, detail and severity of the verdict. Latencies do not count: large systems exceed the targets. */
-function summarizeCluster({ nodes, validators, quorum }) {
+function summarizeCluster({ nodes, departed_nodes, validators, quorum }) {
   const problems = [], alerts = alertsOf(nodes), missing = validators.length - countReachable(validators);
   for (const [status, [label, severity]] of Object.entries(NODE_STATES).reverse()) {
     const count = nodes.filter(node => statusOf(node) === status).length;
@@ -94,8 +94,9 @@ function summarizeCluster({ nodes, validators, quorum }) {
   if (countReachable(validators) < quorum) problems.push(['no quorum', 'error']);
   else if (missing) problems.push([`${countOf(missing, 'validator')} unreachable`, 'warning']);
   if (alerts.length) problems.push([countOf(alerts.length, 'alert'), severityOf(alerts[0])]);
+  const left = departed_nodes.length ? ` ${countOf(departed_nodes.length, 'node')} left within the last hour.` : '';
   const subject = nodes[0].address ? 'Cluster' : 'Server';
-  if (!problems.length) return [`${subject} healthy.`, nodes[0].address ? `${countOf(nodes.length, 'node')}, no alerts.` : 'No alerts.', 'ok'];
+  if (!problems.length) return [`${subject} healthy.`, nodes[0].address ? `${countOf(nodes.length, 'node')}, no alerts.${left}` : 'No alerts.', 'ok'];
   const detail = toSentence(problems.map(([text]) => text).join(', '));
   const isCritical = problems.some(([, severity]) => severity === 'error');
   return isCritical ? [`${subject} unhealthy.`, detail, 'error'] : [`${subject} needs attention.`, detail, 'warning'];
@@ -106,7 +107,7 @@ function renderCluster(cluster) {
   $('alerts').hidden = !alerts.length;
   updateChildren($('alert-list'), alerts.map(createAlert));
   renderTable('node-table', ['Node', 'Status', 'Version'], ['Uptime', 'Sessions', 'Subscribers', 'Staleness', 'Memory'],
-    cluster.nodes.map(nodeRow));
+    [...cluster.nodes.map(nodeRow), ...cluster.departed_nodes.map(departedRow)]);
   $('latency-note').textContent = `Estimates for the last ${formatUptime(cluster.latency_window_ms)}. Large systems can exceed the targets.`;
   renderTable('latency-table', ['Operation'], ['Target', 'Median', '99th percentile', 'Within target', 'Samples'],
     cluster.latencies.map(latencyRow));
@@ -140,6 +141,11 @@ function nodeRow(node) {
   };
 }
 
+const departedRow = ({ address, host, ago_ms }) => ({
+  Node: [host, ' ', createNote(address)],
+  Status: createState(`Left ${formatUptime(ago_ms)} ago`, 'warning'),
+});
+
 function latencyRow({ operation, target_ms, count, p50_ms, p99_ms, within_target }) {
   const percentile = ms => count ? warnIf(ms > target_ms, formatDuration(ms)) : '–';
   return {
@@ -171,7 +177,7 @@ function renderValidators({ validators, quorum }) {
 function renderSessions({ sessions, next, unreachable_nodes, store_unavailable }) {
   renderTable('session-table', ['Name', 'State', 'Owner'], ['Unknowns', 'Version', 'Last activity'], sessions.map(sessionRow));
   $('session-note').textContent = [
-    !sessions.length && 'No sessions.',
+    !sessions.length && 'No sessions are visible to you.',
     next && `The first ${sessions.length} by name. The start page lists all of them.`,
     (unreachable_nodes || store_unavailable) && 'Part of the cluster did not respond, so this list may be incomplete.',
   ].filter(Boolean).join(' ');

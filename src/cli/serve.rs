@@ -328,10 +328,13 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             Ok(recording) => telemetry.recording = recording,
             Err(code) => return code,
         }
-        telemetry.instance = monitoring::instance_name(bound.port());
+        telemetry.instance = monitoring::instance_name(
+            storage.as_ref().and_then(|it| it.advertised_address()),
+            bound,
+        );
         telemetry.alert_interval = test_hooks::alert_interval().unwrap_or(telemetry.alert_interval);
         let links = http.links.clone().map(|links| links as _);
-        // The port serves as the node ID, which tells the nodes on one machine apart in logs.
+
         let (id, fault_injector) = (NodeId(bound.port()), test_hooks::fault_injector());
         let parts = NodeParts { id, storage, links, keys, telemetry, fault_injector };
         let node = Node::launch_with(&node, parts);

@@ -11,7 +11,7 @@ use weir_solver::advanced::ByteSize;
 
 use crate::cli::text::{format_count, format_duration, table};
 use crate::cli::{OutputFormat, fail};
-use crate::protocol::cluster::{ClusterNode, ClusterStatus, NodeReport, Severity};
+use crate::protocol::cluster::{ClusterNode, ClusterStatus, DepartedNode, NodeReport, Severity};
 use crate::protocol::status::HealthStatus;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -22,8 +22,8 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// The API key or token is read from the environment variable WEIR_KEY. It needs the permission
 /// `metrics`, and `read` for the list of sessions. The server shows the same at /status.
 ///
-/// Exits with code 0 if all is well, 1 if a node is unhealthy, a critical alert is active or the
-/// validators have no quorum, and 2 if the status cannot be read.
+/// Exits with code 0 if all is well, 1 if a node is unhealthy, a critical alert is active or a
+/// validator is unreachable, and 2 if the status cannot be read.
 #[derive(Debug, Args)]
 pub struct StatusArguments {
     /// URL of any node
@@ -54,7 +54,7 @@ pub fn run(arguments: &StatusArguments) -> ExitCode {
 type Page = Result<Value, String>;
 
 async fn fetch(arguments: &StatusArguments) -> Result<(ClusterStatus, Page), String> {
-    let base = arguments.url.trim_end_matches('/');
+    let base = arguments.url.trim_end_matches('/').trim_end_matches("/status");
     let base = if base.contains("://") { base.to_owned() } else { format!("http://{base}") };
     let cluster = serde_json::from_value(get(&base, "/api/v1/cluster").await?)
         .map_err(|error| format!("unexpected response from {base}: {error}"))?;
@@ -107,6 +107,8 @@ fn problems(cluster: &ClusterStatus) -> Vec<String> {
             problems.push(format!("{name} has the status {}", text(&json!(status))));
         }
     }
+    let unreachable = cluster.validators.iter().filter(|validator| validator.address.is_none());
+    problems.extend(unreachable.map(|it| format!("validator {} is unreachable", it.name)));
     if cluster.quorum.is_some_and(|quorum| reachable_validators(cluster) < quorum) {
         problems.push("the validators have no quorum".to_owned());
     }
@@ -126,6 +128,9 @@ fn print(cluster: &ClusterStatus, page: &Page) {
         [] => outln!("Healthy"),
         problems => outln!("Needs attention: {}", problems.join("; ")),
     }
+    for DepartedNode { address, host, ago_ms } in &cluster.departed_nodes {
+        outln!("Node {address} on {host} left the cluster {} ago.", format_uptime(ago_ms / 1_000));
+    }
     print_alerts(cluster);
     section("Nodes", nodes_table(cluster));
     if let Some(quorum) = cluster.quorum {
@@ -139,10 +144,18 @@ fn print(cluster: &ClusterStatus, page: &Page) {
     let minutes = cluster.latency_window_ms / 60_000;
     section(&format!("Latencies of the last {minutes} minutes"), latencies_table(cluster));
     match page {
-        Ok(page) if page["sessions"] == json!([]) => outln!("\nSessions: none"),
+        Ok(page) if page["sessions"] == json!([]) => {
+            outln!("\nSessions: none that this caller can see")
+        }
         Ok(page) if page["next"].is_null() => section("Sessions", sessions_table(page)),
         Ok(page) => section("Sessions (use --sessions to list more)", sessions_table(page)),
         Err(error) => outln!("\nSessions cannot be listed: {error}"),
+    }
+    if page
+        .as_ref()
+        .is_ok_and(|it| it["unreachable_nodes"].is_array() || it["store_unavailable"] == true)
+    {
+        outln!("A part of the cluster did not respond, so the list may be incomplete.");
     }
 }
 
@@ -208,15 +221,22 @@ fn latencies_table(cluster: &ClusterStatus) -> Table {
 }
 
 fn sessions_table(page: &Value) -> Table {
-    let fields = ["session_id", "state", "unknowns", "system_version", "last_activity", "owner"];
     let sessions = page["sessions"].as_array().map_or(&[][..], Vec::as_slice);
-    let has_owners = sessions.iter().any(|session| session["owner"].is_string());
-    let columns = fields.len() - usize::from(!has_owners);
-    let header = ["session", "state", "unknowns", "version", "last activity", "owner"];
-    let mut table = table(header.into_iter().take(columns));
+    let mut columns = vec![
+        ("session", "session_id"),
+        ("state", "state"),
+        ("reason", "end_reason"),
+        ("tenant", "tenant"),
+        ("unknowns", "unknowns"),
+        ("version", "system_version"),
+        ("last activity", "last_activity"),
+        ("owner", "owner"),
+    ];
+    columns.retain(|(_, field)| sessions.iter().any(|session| !session[field].is_null()));
+    let mut table = table(columns.iter().map(|(heading, _)| *heading));
     table.column_iter_mut().take(2).for_each(|it| it.set_cell_alignment(CellAlignment::Left));
     for session in sessions {
-        table.add_row(fields[..columns].iter().map(|field| text(&session[field])));
+        table.add_row(columns.iter().map(|(_, field)| text(&session[field])));
     }
     table
 }

@@ -298,10 +298,14 @@ pub struct ListOrphans(pub usize);
 #[rtype(result = "()")]
 pub struct ReleaseSession(pub SessionId);
 
-/// SessionStore → SessionDirectory: another node has taken over an evicted session.
-#[derive(Debug, Clone, Copy, Message)]
+/// SessionStore → SessionDirectory: a session that is not resident has been taken over by another
+/// node, or has lost data in the store.
+#[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct SessionTakenOver(pub SessionId);
+pub struct StoredSessionChanged {
+    pub session: SessionId,
+    pub error: StorageError,
+}
 
 /// Node → SessionStore: acquires ownership of a stored session and reads its records.
 #[derive(Debug, Clone, Copy, Message)]

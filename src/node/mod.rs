@@ -316,13 +316,13 @@ impl Node {
             let directory = actix::AsyncContext::address(ctx);
             store = storage.map(|storage| {
                 let (is_shared, warnings) = (storage.lease().is_some(), storage.warnings());
-                let (durability, taken_over) = (config.durability, directory.clone().recipient());
+                let (durability, changed) = (config.durability, directory.clone().recipient());
                 let (store_activity, environment) = (StoreActivity::default(), environment.clone());
                 let (store, health) = SessionStore::new(
                     storage,
                     durability,
                     environment,
-                    taken_over,
+                    changed,
                     store_activity.clone(),
                 );
                 let address = placement.executor().start(|_| store);
@@ -446,6 +446,7 @@ impl Node {
             fault_injector,
         };
         let started = Self::start(config, environment, Placement::Threads, storage);
+        started.watch_store();
         Self { telemetry: Some(telemetry), ..started }
     }
 

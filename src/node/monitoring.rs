@@ -1,5 +1,6 @@
 //! What a node reports about itself and its cluster: health, metrics and status.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,13 +10,51 @@ use crate::node::messages::GetNodeStatus;
 use crate::node::{Node, NodeError};
 use crate::policy::access::Permission;
 use crate::policy::quorum::quorum_size;
-use crate::protocol::cluster::{ClusterNode, ClusterStatus, NodeReport, SessionCounts};
+use crate::protocol::cluster::{
+    ClusterNode, ClusterStatus, DepartedNode, NodeReport, SessionCounts,
+};
 use crate::protocol::status::{Health, NodeStatus, StoreStatus};
+use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
+use crate::runtime::moment::Moment;
 use crate::runtime::origin::Scope;
+use crate::runtime::storage::StorageError;
 use crate::telemetry::{Gauges, LATENCY_WINDOW, LatencyCounts, Telemetry};
 
+const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Duration of one call to the store beyond which the store counts as failing.
+const STALL_LIMIT: Duration = Duration::from_secs(5);
+/// How long the status lists a node that has left the cluster.
+const DEPARTED_RETENTION: Duration = Duration::from_secs(3_600);
+
 impl Node {
+    /// Reports what the store's thread cannot: that it is blocked, or that the lease has expired.
+    pub(super) fn watch_store(&self) {
+        let Some(store) = &self.inner.store else { return };
+        let (health, activity) = (Arc::downgrade(&store.health), store.store_activity.clone());
+        let Environment { clock, recorder, .. } = self.inner.environment.clone();
+        actix_rt::spawn(async move {
+            let mut had_lease = true;
+            loop {
+                clock.sleep(STORE_CHECK_INTERVAL).await;
+                let Some(health) = health.upgrade() else { return };
+                let now = clock.now().since(Moment::default());
+                let stall = || StorageError::new(format!("no response for over {STALL_LIMIT:?}"));
+                health.update(&recorder, |it| {
+                    it.stall = activity.exceeds(STALL_LIMIT, now).then(stall)
+                });
+                let has_lease = health.outdated_for(now).is_none();
+                if std::mem::replace(&mut had_lease, has_lease) != has_lease {
+                    recorder.record(if has_lease {
+                        Event::LeaseRegained
+                    } else {
+                        Event::LeaseExpired
+                    });
+                }
+            }
+        });
+    }
+
     /// Returns the node's session counts, memory usage, event counters and store status.
     ///
     /// # Errors
@@ -74,11 +113,25 @@ impl Node {
         let validators = self.validators();
         Ok(ClusterStatus {
             nodes,
+            departed_nodes: self.departed_nodes(),
             quorum: (!validators.is_empty()).then(|| quorum_size(validators.len())),
             validators,
             latency_window_ms: LATENCY_WINDOW.as_millis() as u64,
             latencies: latencies.summarize(),
         })
+    }
+
+    fn departed_nodes(&self) -> Vec<DepartedNode> {
+        let Some(store) = &self.inner.store else { return vec![] };
+        let (departed, now) = (store.health.departed(), self.inner.environment.clock.now());
+        let recent = departed.iter().filter(|(_, at)| now.since(*at) < DEPARTED_RETENTION);
+        recent
+            .map(|(peer, at)| DepartedNode {
+                address: peer.address.to_string(),
+                host: peer.host.clone(),
+                ago_ms: now.since(*at).as_millis() as u64,
+            })
+            .collect()
     }
 
     pub(super) async fn report(&self) -> Result<(NodeReport, LatencyCounts), NodeError> {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecip
 use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::node::messages::{
     AcquireSession, CanReportMissing, CloseStore, FlushStore, ListOrphans, ListPersistent,
-    ListStored, RefreshPeers, ReleaseAll, ReleaseSession, RevokeLease, SessionTakenOver, SyncName,
-    SyncRoster,
+    ListStored, RefreshPeers, ReleaseAll, ReleaseSession, RevokeLease, StoredSessionChanged,
+    SyncName, SyncRoster,
 };
 use crate::policy::durability::{self, Durability, StoreActivity};
 use crate::policy::names::Binding;
@@ -27,6 +27,7 @@ use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::measurement::{Measurement, StoreOperation};
 use crate::runtime::moment::Moment;
+use crate::runtime::recorder::Recorder;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::{
     AcquireOutcome, Contact, LeaseRenewal, NodeAddress, Peer, Storage, StorageError, StorageWrite,
@@ -38,6 +39,7 @@ use crate::session::timer::run_later;
 /// Number of deleted sessions, and of sessions taken over by other nodes, that are remembered so
 /// that their late writes are not stored. It is more than can have writes in flight.
 const MAX_TOMBSTONES: usize = 1_000;
+const MAX_DEPARTED: usize = 32;
 /// Number of revoked leases to remember, more than the number of nodes in any cluster.
 const MAX_REVOKED: usize = 1_000;
 
@@ -45,9 +47,26 @@ const MAX_REVOKED: usize = 1_000;
 /// thread can read them.
 #[derive(Debug, Default)]
 pub struct StoreHealth {
-    is_failing: AtomicBool,
+    failures: Mutex<Failures>,
+    /// The nodes that have recently lost their leases, with the time at which that was noticed.
+    departed: Mutex<VecDeque<(Peer, Moment)>>,
     resets: AtomicU64,
     membership: Mutex<Option<Membership>>,
+}
+
+/// The current reasons why the store is not working.
+#[derive(Debug, Default)]
+pub struct Failures {
+    commit: Option<StorageError>,
+    renewal: Option<StorageError>,
+    /// Set from another thread, because the store's own is blocked.
+    pub stall: Option<StorageError>,
+}
+
+impl Failures {
+    fn first(&self) -> Option<&StorageError> {
+        self.commit.as_ref().or(self.renewal.as_ref()).or(self.stall.as_ref())
+    }
 }
 
 /// This node's latest view of the nodes that share its storage.
@@ -62,7 +81,25 @@ pub struct Membership {
 
 impl StoreHealth {
     pub fn is_failing(&self) -> bool {
-        self.is_failing.load(Ordering::Relaxed)
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner).first().is_some()
+    }
+
+    /// Changes the reasons for a failure, and records an event if the store starts or stops failing.
+    pub fn update(&self, recorder: &Recorder, change: impl FnOnce(&mut Failures)) {
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let was_failing = failures.first().is_some();
+        change(&mut failures);
+        match (was_failing, failures.first()) {
+            (false, Some(error)) => {
+                recorder.record(Event::StoreFailing { error: error.to_string() })
+            }
+            (true, None) => recorder.record(Event::StoreRecovered),
+            (false, None) | (true, Some(_)) => {}
+        }
+    }
+
+    pub fn departed(&self) -> MutexGuard<'_, VecDeque<(Peer, Moment)>> {
+        self.departed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the number of lease renewals that found that the store may have lost data.
@@ -103,8 +140,8 @@ pub struct SessionStore {
     storage: Box<dyn Storage>,
     durability: Durability,
     environment: Environment,
-    /// Notified when another node takes over a session that is not resident here.
-    taken_over: Recipient<SessionTakenOver>,
+    /// Notified when a session that is not resident here is taken over or loses data.
+    changed: Recipient<StoredSessionChanged>,
     health: Arc<StoreHealth>,
     /// The state of this node's lease. Present if the storage is shared and a renewal has
     /// succeeded.
@@ -126,9 +163,7 @@ pub struct SessionStore {
     /// storage is unresponsive.
     store_activity: StoreActivity,
     is_closed: bool,
-    /// Why the last commit and the last lease renewal failed, if they did.
-    commit_error: Option<StorageError>,
-    renewal_error: Option<StorageError>,
+
     pending: Vec<StorageWrite>,
     /// For each session, the sequence number of its latest unacknowledged write and the recipient
     /// of the acknowledgment.
@@ -160,7 +195,7 @@ impl SessionStore {
         storage: Box<dyn Storage>,
         durability: Durability,
         environment: Environment,
-        taken_over: Recipient<SessionTakenOver>,
+        changed: Recipient<StoredSessionChanged>,
         store_activity: StoreActivity,
     ) -> (Self, Arc<StoreHealth>) {
         let health = Arc::<StoreHealth>::default();
@@ -168,7 +203,7 @@ impl SessionStore {
             storage,
             durability,
             environment,
-            taken_over,
+            changed,
             health: Arc::clone(&health),
             lease_state: None,
             last_renewal_attempt: Moment::default(),
@@ -178,8 +213,7 @@ impl SessionStore {
             is_quarantine_timer_set: false,
             store_activity,
             is_closed: false,
-            commit_error: None,
-            renewal_error: None,
+
             pending: Vec::new(),
             pending_acks: BTreeMap::new(),
             owned: BTreeMap::new(),
@@ -269,8 +303,7 @@ impl SessionStore {
         let is_failing = !self.failed.is_empty() || self.pending.iter().any(|it| !is_update(it));
         // A retried deletion has its error in `errors` only.
         let error = self.failed.values().chain(errors.values()).next().filter(|_| is_failing);
-        self.commit_error = error.cloned();
-        self.update_health();
+        self.health.update(&self.environment.recorder, |it| it.commit = error.cloned());
         // One acknowledgement per session and commit. It is dropped if the session has stopped.
         let send_acks = move || acks.into_iter().for_each(|(to, ack)| to.do_send(ack));
         match self.storage.commit_latency() {
@@ -280,16 +313,6 @@ impl SessionStore {
             }
         }
         errors
-    }
-
-    fn update_health(&self) {
-        let error = self.commit_error.as_ref().or(self.renewal_error.as_ref());
-        if self.health.is_failing.swap(error.is_some(), Ordering::Relaxed) != error.is_some() {
-            self.environment.recorder.record(match error {
-                Some(error) => Event::StoreFailing { error: error.to_string() },
-                None => Event::StoreRecovered,
-            });
-        }
     }
 
     fn measure(&self, operation: StoreOperation, started: Duration, has_failed: bool) {
@@ -428,11 +451,10 @@ impl SessionStore {
                 owner.do_send(PersistDone { ticket, result: Err(error.clone()) });
                 true
             }
-            None if *error == StorageError::Fenced => {
-                self.taken_over.do_send(SessionTakenOver(session));
+            None => {
+                self.changed.do_send(StoredSessionChanged { session, error: error.clone() });
                 false
             }
-            None => false,
         }
     }
 
@@ -453,8 +475,8 @@ impl SessionStore {
         let renewal = self.storage.renew_lease();
         self.store_activity.end();
         self.measure(StoreOperation::RenewLease, sent, renewal.is_err());
-        self.renewal_error = renewal.as_ref().err().cloned();
-        self.update_health();
+        let error = renewal.as_ref().err().cloned();
+        self.health.update(&self.environment.recorder, |it| it.renewal = error);
         self.last_renewal_attempt =
             Moment::default().after(if renewal.is_ok() { sent } else { self.now() });
         if let Ok(LeaseRenewal { local, peers, store_was_reset }) = renewal {
@@ -487,6 +509,10 @@ impl SessionStore {
             |peer: &Peer, among: &[Peer]| among.iter().all(|it| it.address != peer.address);
         let found = others.iter().filter(|peer| is_new(peer, &previous));
         let lost = previous.iter().filter(|peer| is_new(peer, &others));
+        let (mut departed, now) = (self.health.departed(), self.environment.clock.now());
+        departed.retain(|(peer, _)| is_new(peer, &others));
+        lost.clone().for_each(|peer| departed.push_front((peer.clone(), now)));
+        departed.truncate(MAX_DEPARTED);
         let found = found.map(|peer| Event::PeerFound { peer: peer.address.socket });
         let lost = lost.map(|peer| Event::PeerLost { peer: peer.address.socket });
         found.chain(lost).for_each(|event| self.environment.recorder.record(event));

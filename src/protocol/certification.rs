@@ -118,6 +118,16 @@ pub struct Contradiction {
 }
 
 impl Certification {
+    /// Lists the validators that did not confirm the solution, each with its reason.
+    pub fn describe_unconfirmed(&self) -> String {
+        let unconfirmed =
+            self.validators.iter().filter(|it| it.outcome != ValidatorOutcome::Confirmed);
+        Vec::from_iter(
+            unconfirmed.map(|it| format!("{} {}", it.validator, it.outcome.description())),
+        )
+        .join("; ")
+    }
+
     /// Returns the fraction of all validators that confirmed the solution.
     pub fn agreement(&self) -> f64 {
         self.signed as f64 / self.validators.len() as f64

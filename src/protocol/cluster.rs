@@ -14,6 +14,8 @@ use crate::protocol::timestamp::Timestamp;
 pub struct ClusterStatus {
     /// The responding node, followed by the others that hold a lease.
     pub nodes: Vec<ClusterNode>,
+    /// The nodes that have stopped or failed within the last hour, most recent first.
+    pub departed_nodes: Vec<DepartedNode>,
     pub validators: Vec<ValidatorStatus>,
     /// Number of validators that must sign a certificate. Absent without validators.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -35,6 +37,15 @@ pub struct ClusterNode {
     /// Absent if the node did not respond.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<NodeReport>,
+}
+
+/// A node that no longer holds a lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DepartedNode {
+    pub address: String,
+    pub host: String,
+    /// Time since the responding node noticed its departure.
+    pub ago_ms: u64,
 }
 
 /// A node's condition and load.

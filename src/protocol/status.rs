@@ -302,7 +302,7 @@ pub struct StoreStatus {
     /// When updates are persisted: before they are acknowledged (`sync`), or periodically
     /// (`interval`).
     pub durability: &'static str,
-    /// Whether the latest write or lease renewal failed, or the node's lease has expired.
+    /// Whether the latest write or lease renewal failed or hangs, or the node's lease has expired.
     pub failing: bool,
     /// Number of persisted sessions that could not be restored. Their data is left untouched in the
     /// store.

@@ -23,8 +23,8 @@ use crate::runtime::measurement::Measurement;
 pub enum Event {
     Measured(Measurement),
     RequestServed(Box<ServedRequest>),
-    /// A WebSocket message was denied for its caller's credential, permissions or rate limit.
-    MessageDenied(ProblemKind),
+    /// A WebSocket or MCP message was denied for its caller's credential, permissions or rate limit.
+    MessageDenied(ProblemKind, Requester),
     /// The periodic reading of the TLS certificate's expiry.
     TlsCertificateChecked {
         expires_at: Timestamp,
@@ -150,6 +150,13 @@ pub enum Event {
         error: String,
     },
     StoreRecovered,
+    /// This node serves none of its persisted sessions until `LeaseRegained`.
+    LeaseExpired,
+    LeaseRegained,
+    /// The store has lost data of a session that is not in memory, and so cannot be written again.
+    SessionLost {
+        session: SessionId,
+    },
     /// An iteration took much longer than is `usual` for its session.
     SlowIteration {
         session: SessionId,
@@ -233,6 +240,8 @@ pub enum Event {
         session: SessionId,
         signed: usize,
         quorum: usize,
+        /// Why each of the other validators did not sign.
+        reasons: String,
     },
     /// A session that had missed its quorum has been certified, or has ended.
     QuorumRecovered {
@@ -266,6 +275,7 @@ impl Event {
             | Self::ReplicaMismatch { session, .. }
             | Self::QuorumMissed { session, .. }
             | Self::QuorumRecovered { session }
+            | Self::SessionLost { session }
             | Self::SlowIteration { session, .. }
             | Self::FeedGap { session, .. }
             | Self::ValidatorsMissing { session }
@@ -293,7 +303,9 @@ impl Event {
             Self::SessionRejected { .. }
             | Self::Measured(_)
             | Self::RequestServed(_)
-            | Self::MessageDenied(_)
+            | Self::MessageDenied(..)
+            | Self::LeaseExpired
+            | Self::LeaseRegained
             | Self::TlsCertificateChecked { .. }
             | Self::StoreFailing { .. }
             | Self::StoreRecovered
@@ -318,6 +330,12 @@ pub struct ServedRequest {
     pub elapsed: Duration,
     /// Whether the response is a stream of frames or acknowledgements, or a WebSocket.
     pub opens_stream: bool,
+    pub requester: Requester,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Requester {
+    /// `None` if the request was not authenticated.
     pub user: Option<Arc<str>>,
     pub client: Option<IpAddr>,
 }
@@ -369,10 +387,13 @@ impl fmt::Display for Event {
             Self::RequestServed(it) => {
                 write!(f, "request {} {} {}", it.method, it.route, it.status)
             }
-            Self::MessageDenied(problem) => write!(f, "message_denied {}", problem.code()),
+            Self::MessageDenied(problem, _) => write!(f, "message_denied {}", problem.code()),
             Self::TlsCertificateChecked { expires_at } => write!(f, "tls_expiry {expires_at}"),
             Self::StoreFailing { error } => write!(f, "store_failing {error}"),
             Self::StoreRecovered => write!(f, "store_recovered"),
+            Self::LeaseExpired => write!(f, "lease_expired"),
+            Self::LeaseRegained => write!(f, "lease_regained"),
+            Self::SessionLost { session } => write!(f, "session_lost {session}"),
             Self::SlowIteration { session, elapsed, usual } => {
                 write!(f, "slow_iteration {session} took {elapsed:?} instead of {usual:?}")
             }
@@ -470,7 +491,7 @@ impl fmt::Display for Event {
             Self::ValidatorContradicted { session, validator } => {
                 write!(f, "contradicted {session} {validator}")
             }
-            Self::QuorumMissed { session, signed, quorum } => {
+            Self::QuorumMissed { session, signed, quorum, .. } => {
                 write!(f, "quorum_missed {session}: {signed} signed, {quorum} required")
             }
             Self::ValidatorUnverified { peer } => {

@@ -151,6 +151,11 @@ pub fn fail_all(writes: &[StorageWrite], error: &StorageError) -> WriteFailures 
 
 /// A durable store for session records. Calls block on disk or network I/O.
 pub trait Storage: Send {
+    /// Returns the address at which other nodes reach this one, if the storage is shared.
+    fn advertised_address(&self) -> Option<SocketAddr> {
+        None
+    }
+
     /// Applies `writes`, in order within each session, and returns once they are durable.
     ///
     /// # Errors

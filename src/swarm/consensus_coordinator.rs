@@ -47,6 +47,8 @@ use crate::swarm::validator_message::{Proposal, UpdateBatch};
 /// Pause between the end of one routine ballot (a validator vote on a session's solution that no
 /// client has requested) and the start of the next.
 const BALLOT_INTERVAL: Duration = Duration::from_secs(1);
+/// Time without another ballot after which a session no longer counts as lacking a quorum.
+const MISSED_QUORUM_EXPIRY: Duration = Duration::from_secs(10);
 /// Maximum time for which a session's accepted updates are collected before they are sent to the
 /// validators. They are sent earlier if they reach `MAX_BATCH_EDITS`.
 const BATCH_WINDOW: Duration = Duration::from_millis(50);
@@ -94,6 +96,8 @@ pub struct ConsensusCoordinator {
     agreed_version: Option<SystemVersion>,
     /// Whether the latest routine ballot closed without a certificate.
     lacks_quorum: bool,
+    /// The ID of the latest routine ballot.
+    last_routine: u64,
     /// The counter from which IDs are assigned to validator ballots and to clients waiting for a
     /// certificate; holds the last ID used.
     last_id: u64,
@@ -174,6 +178,7 @@ impl ConsensusCoordinator {
             routine: RoutineState::AwaitingState,
             agreed_version: None,
             lacks_quorum: false,
+            last_routine: 0,
             last_id: 0,
             ballots: BTreeMap::new(),
             clients: BTreeMap::new(),
@@ -272,7 +277,8 @@ impl ConsensusCoordinator {
             if is_routine {
                 let round = coordinator.open_ballot(proposal.clone(), Some(signal), &replica, ctx);
                 let ballot = round.ballot;
-                coordinator.routine = RoutineState::AwaitingVotes(ballot);
+                (coordinator.routine, coordinator.last_routine) =
+                    (RoutineState::AwaitingVotes(ballot), ballot);
                 coordinator.schedule(round.timeout(), ctx, move |coordinator, ctx| {
                     coordinator.close_ballot(ballot, ctx)
                 });
@@ -321,11 +327,10 @@ impl ConsensusCoordinator {
         let Some(OpenBallot { ballot, signal, .. }) = self.ballots.remove(&id) else { return };
         let outcome = ballot.outcome();
         let vote = signal.map(|signal| self.tally(signal, &outcome));
-        if !outcome.certified {
-            self.context.environment.recorder.measure(Measurement::BallotFailed);
-        }
-        if signal.is_some() {
-            self.report_quorum(Some(&outcome).filter(|it| !it.certified));
+        match (signal, outcome.certified) {
+            (Some(_), true) => self.report_quorum(None),
+            (Some(_), false) => self.report_missed_quorum(&outcome, ctx),
+            (None, _) => {}
         }
         if outcome.is_superseded() {
             // Delay the request, because the next epoch may be superseded too.
@@ -369,14 +374,31 @@ impl ConsensusCoordinator {
         }
     }
 
+    fn report_missed_quorum(&mut self, outcome: &Certification, ctx: &mut Context<Self>) {
+        self.context.environment.recorder.measure(Measurement::BallotFailed);
+        self.report_quorum(Some(outcome));
+        let last_id = self.last_id;
+        self.schedule(MISSED_QUORUM_EXPIRY, ctx, move |coordinator, _| {
+            // The session has nothing to propose, for example because its system is singular.
+            if coordinator.routine == RoutineState::AwaitingState
+                && coordinator.last_routine <= last_id
+            {
+                coordinator.report_quorum(None);
+            }
+        });
+    }
+
     /// Records an event if the session has lost its quorum in the ballot `missed`, or regained it.
     fn report_quorum(&mut self, missed: Option<&Certification>) {
         if std::mem::replace(&mut self.lacks_quorum, missed.is_some()) != missed.is_some() {
             let session = self.id;
             self.context.environment.recorder.record(match missed {
-                Some(&Certification { signed, quorum, .. }) => {
-                    Event::QuorumMissed { session, signed, quorum }
-                }
+                Some(it) => Event::QuorumMissed {
+                    session,
+                    signed: it.signed,
+                    quorum: it.quorum,
+                    reasons: it.describe_unconfirmed(),
+                },
                 None => Event::QuorumRecovered { session },
             });
         }

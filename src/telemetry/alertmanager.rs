@@ -43,6 +43,7 @@ fn to_json(Alert { status, scope, .. }: &Alert, ends_at: Timestamp, instance: &s
         ("summary", Some(summary.clone())),
         ("description", Some(description.clone())),
         ("hint", Some(hint.clone())),
+        ("runbook", Some("docs/operations/runbook.md".to_owned())),
         ("occurrences", Some(occurrences.to_string())),
         ("session", scope.session.map(|name| name.to_string())),
         ("tenant", scope.tenant.as_ref().map(|tenant| tenant.as_str().to_owned())),

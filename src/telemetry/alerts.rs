@@ -50,6 +50,7 @@ impl Kind {
 const WORKER_PANIC: Kind = Kind::one_off("worker_panic", "A solver worker panicked");
 const CORRUPTION: Kind = Kind::one_off("memory_corruption", "A session's memory is corrupted");
 const RESTORE_FAILED: Kind = Kind::one_off("restore_failed", "A stored session is unreadable");
+const SESSION_LOST: Kind = Kind::one_off("session_lost", "The store has lost a session");
 const SLOW_ITERATION: Kind =
     Kind::one_off("slow_iteration", "An iteration was unusually slow").warning();
 const STORE_FAILING: Kind = Kind::condition("store_failing", "The store is failing");
@@ -112,6 +113,7 @@ impl Alerts {
             Event::DriftDetected { kind: DriftKind::Corrupted | DriftKind::Untracked, .. }
             | Event::ReplicaMismatch { .. } => raise(CORRUPTION),
             Event::RestoreFailed { .. } => raise(RESTORE_FAILED),
+            Event::SessionLost { .. } => raise(SESSION_LOST),
             Event::SlowIteration { .. } => raise(SLOW_ITERATION),
             Event::StoreFailing { .. } => raise(STORE_FAILING),
             Event::StoreRecovered => resolve(STORE_FAILING),
@@ -305,7 +307,12 @@ mod tests {
     #[test]
     fn lost_quorum_lasts_until_every_session_has_recovered() {
         run(async |alerts| {
-            let missed = |it| Event::QuorumMissed { session: session(it), signed: 2, quorum: 3 };
+            let missed = |it| Event::QuorumMissed {
+                session: session(it),
+                signed: 2,
+                quorum: 3,
+                reasons: String::new(),
+            };
             assert!(alerts.is_urgent(missed(1)) && !alerts.is_urgent(missed(2)));
             alerts.clock.sleep(60 * MINUTE).await;
             assert!(!alerts.is_urgent(Event::QuorumRecovered { session: session(1) }));

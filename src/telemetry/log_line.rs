@@ -19,9 +19,13 @@ pub fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::DriftDetected { kind: DriftKind::Corrupted | DriftKind::Untracked, .. } => {
             (Level::ERROR, "memory_corruption")
         }
+        Event::SessionEnded { reason: EndReason::Evicted, .. } => (Level::INFO, "session_evicted"),
         Event::SessionEnded { reason, .. } => (end_level(*reason), "session_ended"),
         Event::RequestServed(request) => classify_request(request),
-        Event::MessageDenied(_) => (Level::WARN, "request_denied"),
+        Event::LeaseExpired => (Level::ERROR, "lease_expired"),
+        Event::LeaseRegained => (Level::INFO, "lease_regained"),
+        Event::SessionLost { .. } => (Level::ERROR, "session_lost"),
+        Event::MessageDenied(..) => (Level::WARN, "request_denied"),
 
         Event::SubscriberLeft { cause: LeaveReason::Stalled, .. } => {
             (Level::WARN, "subscriber_dropped")
@@ -46,7 +50,7 @@ pub fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::Corrected { .. } => (Level::INFO, "corrected"),
         // Another node may admit the session. If none does, the request is logged.
         Event::SessionRejected { .. } => (Level::DEBUG, "session_rejected"),
-        Event::SessionEvicted { .. } => (Level::DEBUG, "session_evicted"),
+        Event::SessionEvicted { .. } => (Level::DEBUG, "memory_freed"),
         Event::SubscriberJoined { .. } => (Level::DEBUG, "subscriber_joined"),
         Event::SubscriberLeft { .. } => (Level::DEBUG, "subscriber_left"),
         Event::FramesConflated { .. } => (Level::DEBUG, "frames_conflated"),
@@ -91,7 +95,7 @@ pub fn message(event: &Event) -> String {
             format!("a solver worker failed: {message}")
         }
         Event::RestoreFailed { error, .. } => format!("cannot restore the session: {error}"),
-        Event::StoreFailing { error } => format!("the store is failing: {error}"),
+        Event::StoreFailing { error } => format!("cannot use the store: {error}"),
         Event::StoreRecovered => "the store works again".to_owned(),
         Event::DurabilityLost { error, .. } => format!("cannot persist the session: {error}"),
         Event::LedgerFailed { error } => format!("cannot write the validator's ledger: {error}"),
@@ -113,6 +117,9 @@ pub fn message(event: &Event) -> String {
             if *is_takeover { "taken over from another node" } else { "restored" },
             durable_version.0
         ),
+        Event::SessionEnded { reason: EndReason::Evicted, .. } => {
+            "session evicted to the store, to be restored on demand".to_owned()
+        }
         Event::SessionEnded { reason, .. } => format!("session ended: {}", reason.as_str()),
         Event::SessionRemoved { cause, .. } => format!(
             "session removed: {}",
@@ -136,8 +143,8 @@ pub fn message(event: &Event) -> String {
             Some(peer) => format!("rejected a connection with node {peer}: {error}"),
             None => format!("rejected a connection with an unknown node: {error}"),
         },
-        Event::QuorumMissed { signed, quorum, .. } => {
-            format!("no quorum: {signed} validators signed, and {quorum} are required")
+        Event::QuorumMissed { signed, quorum, reasons, .. } => {
+            format!("no quorum: {signed} validators signed, and {quorum} are required; {reasons}")
         }
         Event::QuorumRecovered { .. } => "the session no longer lacks a quorum".to_owned(),
         Event::ValidatorContradicted { validator, .. } => {
@@ -151,7 +158,14 @@ pub fn message(event: &Event) -> String {
         Event::TlsCertificateChecked { expires_at } => {
             format!("the TLS certificate is valid until {expires_at}")
         }
-        Event::MessageDenied(problem) => format!("WebSocket message denied: {}", problem.title()),
+        Event::LeaseExpired => {
+            "the lease has expired, so no persisted session is served".to_owned()
+        }
+        Event::LeaseRegained => "the lease is valid again".to_owned(),
+        Event::SessionLost { .. } => {
+            "the store has lost an evicted session, or its latest updates".to_owned()
+        }
+        Event::MessageDenied(problem, _) => format!("message denied: {}", problem.title()),
         Event::RequestServed(request) => {
             let ServedRequest { method, route, status, problem, elapsed, .. } = &**request;
             match problem {
@@ -171,8 +185,11 @@ pub fn hint(event: &Event) -> Option<&'static str> {
             "report this bug, with the backtrace from the log"
         }
         Event::RestoreFailed { .. } => "restore the store from a backup, or open a new session",
-        Event::StoreFailing { .. } | Event::DurabilityLost { .. } => {
-            "check that the store is reachable and has free space"
+        Event::StoreFailing { .. } | Event::DurabilityLost { .. } | Event::LeaseExpired => {
+            "check that the disk or Redis of --store is reachable and has free space"
+        }
+        Event::SessionLost { .. } => {
+            "have its client check or recreate it, and make Redis persist its data"
         }
         Event::LedgerFailed { .. } => "check the disk that holds the validator's key",
         Event::ReplicaMismatch { .. }
@@ -182,7 +199,7 @@ pub fn hint(event: &Event) -> Option<&'static str> {
         Event::SlowIteration { .. } => "check whether the machine is short of CPU time or memory",
         Event::FeedGap { .. } => "set the entries that the feed changes to their current values",
         Event::PeerLost { .. } => "unless it was stopped, check the node and the network",
-        Event::QuorumMissed { .. } => "check the validators with `weir status`",
+        Event::QuorumMissed { .. } => "start the missing validators, or fix why they decline",
         Event::ValidatorUnverified { .. } => "use the same --validators file on all nodes",
         Event::ValidatorsMissing { .. } => "start the server with --validators",
         Event::TlsCertificateChecked { .. } => "replace the files of --tls-cert and --tls-key",

@@ -21,7 +21,7 @@ use crate::policy::access::Tenant;
 use crate::runtime::event::Event;
 use crate::runtime::origin::Scope;
 use crate::runtime::panics::{self, Panic};
-use crate::runtime::recorder::Record;
+
 use crate::telemetry::lock::lock;
 use crate::telemetry::log_line;
 use crate::telemetry::metrics::Metrics;
@@ -50,12 +50,12 @@ impl LogWriter {
         let queue = NonBlockingBuilder::default().buffered_lines_limit(MAX_QUEUED_LINES);
         let (writer, guard) = queue.thread_name("weir-log").finish(io::stderr());
         let dropped = writer.error_counter();
-        // Libraries log URLs and headers at their lower levels, and `actix_http::h2` logs a client
-        // that disconnects as an error.
+        // Libraries log URLs and headers at their lower levels, and `actix_http` logs an error for
+        // every client that disconnects or sends garbage.
         let filter = Targets::new()
             .with_default(level.min(LevelFilter::ERROR))
             .with_target("weir", level)
-            .with_target("actix_http::h2", LevelFilter::OFF);
+            .with_target("actix_http", LevelFilter::OFF);
         // Reporting internal errors would panic once standard error is closed.
         let layer = fmt::layer().with_writer(writer).with_target(false).log_internal_errors(false);
         let layer = match format {
@@ -72,6 +72,7 @@ impl LogWriter {
 
 /// Turns events into log lines.
 pub struct Logs {
+    node: String,
     writer: Option<LogWriter>,
     repeats: Mutex<Repeats>,
     suppressed: IntCounter,
@@ -79,19 +80,19 @@ pub struct Logs {
 }
 
 impl Logs {
-    pub fn new(writer: Option<LogWriter>, metrics: &Metrics) -> Self {
+    pub fn new(node: String, writer: Option<LogWriter>, metrics: &Metrics) -> Self {
         let (suppressed, dropped) = (metrics.suppressed_lines(), metrics.dropped("log").into());
-        Self { writer, repeats: Mutex::default(), suppressed, dropped }
+        Self { node, writer, repeats: Mutex::default(), suppressed, dropped }
     }
 
-    pub fn observe(&self, record: &Record, scope: &Scope) {
-        let Some((level, name)) = log_line::classify(&record.event) else { return };
+    pub fn observe(&self, event: &Event, scope: &Scope) {
+        let Some((level, name)) = log_line::classify(event) else { return };
         if level > LevelFilter::current() {
             return;
         }
         // The levels `debug` and `trace` are for seeing everything.
-        if level >= Level::DEBUG || lock(&self.repeats).admit(name, subject(&record.event, scope)) {
-            write(level, name, record, scope);
+        if level >= Level::DEBUG || lock(&self.repeats).admit(name, subject(event, scope)) {
+            write(level, name, event, scope, &self.node);
         } else {
             self.suppressed.inc();
         }
@@ -101,7 +102,13 @@ impl Logs {
     pub fn end_window(&self) {
         let suppressed = lock(&self.repeats).end_window();
         for (kind, count) in suppressed {
-            tracing::warn!(event = "lines_suppressed", kind, count, "suppressed repeated lines");
+            tracing::warn!(
+                event = "lines_suppressed",
+                kind,
+                count,
+                node = self.node,
+                "suppressed repeated lines"
+            );
         }
     }
 
@@ -117,23 +124,27 @@ impl Logs {
 fn subject(event: &Event, scope: &Scope) -> String {
     match event {
         Event::RequestServed(request) if request.problem.is_some() => {
-            format!("{:?} {:?} {:?}", request.problem, request.client, request.user)
+            format!("{:?} {:?}", request.problem, request.requester)
         }
+        Event::MessageDenied(problem, requester) => format!("{problem:?} {requester:?}"),
         Event::PeerFound { peer } | Event::PeerLost { peer } => peer.to_string(),
         _ => format!("{:?} {:?} {:?}", scope.tenant, scope.session, event.session()),
     }
 }
 
-fn write(level: Level, name: &'static str, Record { node, event, .. }: &Record, scope: &Scope) {
+fn write(level: Level, name: &'static str, event: &Event, scope: &Scope, node: &str) {
     let session = scope.session.or(event.session().map(SessionName::from));
     let internal_id = event.session().filter(|id| session != Some((*id).into()));
-    let (request, problem, backtrace) = match event {
-        Event::RequestServed(request) => (Some(request), request.problem, None),
-        Event::MessageDenied(problem) => (None, Some(*problem), None),
-        Event::QuantumFailed { backtrace, .. } | Event::SetupFailed { backtrace, .. } => {
-            (None, None, Some(backtrace))
-        }
+    let (requester, problem, status) = match event {
+        Event::RequestServed(it) => (Some(&it.requester), it.problem, Some(it.status)),
+        Event::MessageDenied(problem, requester) => (Some(requester), Some(*problem), None),
         _ => (None, None, None),
+    };
+    let backtrace = match event {
+        Event::QuantumFailed { backtrace, .. } | Event::SetupFailed { backtrace, .. } => {
+            Some(backtrace)
+        }
+        _ => None,
     };
     let trace_id = scope.span().map(|span| format!("{:032x}", u128::from_be_bytes(span.trace_id)));
     // The level of a `tracing` event must be a constant.
@@ -148,12 +159,12 @@ fn write(level: Level, name: &'static str, Record { node, event, .. }: &Record, 
                     tenant = scope.tenant.as_ref().map(Tenant::as_str),
                     request_id = scope.request_id(),
                     trace_id,
-                    user = request.and_then(|it| it.user.as_deref()),
-                    client = request.and_then(|it| it.client).map(display),
-                    status = request.map(|it| it.status),
+                    user = requester.and_then(|it| it.user.as_deref()),
+                    client = requester.and_then(|it| it.client).map(display),
+                    status,
                     code = problem.map(|it| it.code()),
                     hint = log_line::hint(event),
-                    %node,
+                    node,
                     backtrace = backtrace.map(display),
                     "{}",
                     log_line::message(event),

@@ -24,7 +24,7 @@ use catalog::{AUTHENTICATION_FAILURES, Catalog};
 use gauges::GaugeMetrics;
 use registrar::Registrar;
 
-/// The `method` of an incremental solve whose updates left `x` within the tolerance.
+/// The `method` of an incremental solve in which no strategy has changed `x`.
 const NO_STRATEGY: &str = "none";
 
 pub struct Metrics {
@@ -54,7 +54,7 @@ impl Metrics {
         match event {
             Event::Measured(measurement) => self.measure(*measurement),
             Event::RequestServed(request) => self.count_request(request),
-            Event::MessageDenied(problem) => self.count_denial(*problem),
+            Event::MessageDenied(problem, _) => self.count_denial(*problem),
             Event::QuantumStarted { waited, .. } | Event::SetupStarted { waited, .. } => {
                 time(&metrics.queue_duration, *waited);
             }
@@ -73,6 +73,7 @@ impl Metrics {
                 metrics.sessions_restored.inc();
                 metrics.takeovers.inc_by((*is_takeover).into());
             }
+            Event::SessionLost { .. } => metrics.sessions_lost.inc(),
             Event::RestoreFailed { .. } => metrics.restore_failures.inc(),
             Event::SlowIteration { .. } => metrics.slow_iterations.inc(),
             Event::DriftDetected { kind, .. } => count(&metrics.drift, kind.as_str()),
@@ -102,6 +103,8 @@ impl Metrics {
             | Event::SessionRemoved { .. }
             | Event::DrainStarted { .. }
             | Event::PeerFound { .. }
+            | Event::LeaseExpired
+            | Event::LeaseRegained
             | Event::Relayed { .. }
             | Event::SolutionConfirmed { .. }
             | Event::QuorumMissed { .. }

@@ -44,7 +44,7 @@ const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Where a node's telemetry goes. By default it is only available to be read.
 pub struct TelemetryConfig {
-    /// The node's name in alerts and spans, such as `host:port`.
+    /// The node's name in logs, alerts and spans, such as `host:port`.
     pub instance: String,
     pub log: Option<LogWriter>,
     /// The endpoint that accepts alerts, `/api/v2/alerts` of an Alertmanager.
@@ -93,7 +93,7 @@ impl Telemetry {
         }
         let telemetry = Arc::new(Self {
             latencies: RecentLatencies::default(),
-            logs: Logs::new(log, &metrics),
+            logs: Logs::new(instance.clone(), log, &metrics),
             alerts,
             traces: traces.map(|it| it.start(instance, &clock, metrics.delivery("otlp"))),
             recording: recording
@@ -177,7 +177,7 @@ impl Telemetry {
 impl EventSink for Telemetry {
     fn accept(&self, record: Record, scope: &Scope) {
         self.metrics.observe(&record.event);
-        self.logs.observe(&record, scope);
+        self.logs.observe(&record.event, scope);
         self.alerts.observe(&record.event, scope);
         if let Some(traces) = &self.traces {
             traces.observe(&record.event, scope);

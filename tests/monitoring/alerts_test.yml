@@ -239,12 +239,14 @@ tests:
       - {series: 'weir_drift_total{job="weir", instance="a", kind="untracked_rows"}', values: 0x9 1x20}
       - {series: 'weir_drift_total{job="weir", instance="a", kind="corrupted_rows"}', values: 0x9 1x20}
       - {series: 'weir_restore_failures_total{job="weir", instance="a"}', values: 0x9 1x20}
+      - {series: 'weir_sessions_lost_total{job="weir", instance="a"}', values: 0x9 1x20}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing", alertname="WeirInternalError"}
         eval_time: 10m
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirInternalError", job="weir", instance="a", cause="worker_panic", severity="critical"}'}
           - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirInternalError", job="weir", instance="a", cause="memory_corruption", severity="critical"}'}
+          - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirInternalError", job="weir", instance="a", cause="session_lost", severity="critical"}'}
           - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirInternalError", job="weir", instance="a", cause="restore_failed", severity="critical"}'}
 
   - name: WeirInternalError fires for a restore that failed before the first scrape

@@ -1,5 +1,6 @@
 //! The flags of `weir serve` for logs, alerts and traces.
 
+use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -95,9 +96,15 @@ impl MonitoringArguments {
     }
 }
 
-/// Returns the name by which alerts and spans identify the server on `port`.
-pub fn instance_name(port: u16) -> String {
-    format!("{}:{port}", uname().nodename().to_string_lossy())
+/// Returns the name by which logs, alerts and spans identify the server. Where it can, this is the
+/// address at which Prometheus would scrape it.
+pub fn instance_name(advertised: Option<SocketAddr>, bound: SocketAddr) -> String {
+    match advertised.unwrap_or(bound) {
+        any if any.ip().is_unspecified() => {
+            format!("{}:{}", uname().nodename().to_string_lossy(), any.port())
+        }
+        address => address.to_string(),
+    }
 }
 
 fn variable(name: &str) -> Option<String> {

@@ -10,7 +10,7 @@ mod signed_link;
 mod tokens;
 
 use std::future::pending;
-use std::net::IpAddr;
+
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::{Arc, Once};
@@ -27,7 +27,7 @@ use futures_util::future::LocalBoxFuture;
 
 pub use authenticator::{Authenticator, Credential, KeySource, KeySourceError, StreamPermit};
 pub use proxies::TrustedProxy;
-pub use request_context::{REQUEST_ID, RequestContext};
+pub use request_context::{REQUEST_ID, RequestContext, RoutedRequest};
 pub use rule::{AccessRule, AccessRules};
 pub use signed_link::LinkSecret;
 
@@ -76,15 +76,19 @@ impl AccessControl {
         self.authenticator.is_none()
     }
 
-    /// Returns the context of a request that has been routed, creating it on first use.
-    pub fn request_context(&self, request: &HttpRequest) -> Rc<RequestContext> {
-        let create = || Rc::new(RequestContext::new(request, self.node.telemetry()));
-        Rc::clone(request.extensions_mut().get_or_insert_with(create))
-    }
-
-    /// Returns the client's address, as reported by trusted proxies.
-    pub fn client_address(&self, request: &HttpRequest) -> Option<IpAddr> {
-        client_address(request, &self.proxies)
+    /// Completes the context of a request that has been routed.
+    pub fn route<'c>(
+        &self,
+        request: &HttpRequest,
+        context: &'c RequestContext,
+    ) -> &'c RoutedRequest {
+        context.route(|| {
+            RoutedRequest::new(
+                request,
+                client_address(request, &self.proxies),
+                self.node.telemetry(),
+            )
+        })
     }
 
     /// Adds an event to the node's event stream.
@@ -172,7 +176,20 @@ impl Access {
     /// Prepares to send the request's next batch of updates, of which only a sample is traced.
     #[must_use]
     pub fn for_update_batch(self) -> Self {
-        Self { node: self.node.with_origin(self.request.next_batch_origin()), ..self }
+        match self.request.next_batch_origin() {
+            Some(origin) => Self { node: self.node.with_origin(origin), ..self },
+            None => self,
+        }
+    }
+
+    /// Logs and counts `problem` if it denies a message. The response to a request is counted anyway.
+    pub fn record_denial(&self, problem: ProblemKind) {
+        if matches!(problem.status(), 401 | 403 | 429) {
+            self.node.record(
+                &self.request.scope(),
+                Event::MessageDenied(problem, self.request.requester()),
+            );
+        }
     }
 
     pub fn measure(&self, measurement: Measurement) {
@@ -201,8 +218,9 @@ impl Access {
         let (control, state) =
             control.zip(state).expect("`AccessControl` and `AppState` are registered at startup");
         let (state, rule) = (state.clone(), AccessRule::for_request(request));
-        let context = control.request_context(request);
-        let origin = Arc::clone(&context.origin);
+        let context = request.extensions().get::<Rc<RequestContext>>().cloned().unwrap_or_default();
+        let routed = control.route(request, &context);
+        let (origin, client) = (Arc::clone(&routed.origin), routed.client);
         let Some(authenticator) = &control.authenticator else {
             if request.headers().contains_key("x-forwarded-for") {
                 static PROXY_WARNING: Once = Once::new();
@@ -221,7 +239,7 @@ impl Access {
         };
         let header = request.headers().get(AUTHORIZATION);
         let credential = Credential::from_request_parts(header, request.query_string());
-        let address = client_address(request, &control.proxies).map(Subject::from_address);
+        let address = client.map(Subject::from_address);
         let presented = credential.as_ref().ok().and_then(Option::as_ref);
         let (result, quota_states) =
             authenticator.authenticate(presented, address.as_ref(), rule.is_rate_limited).await;

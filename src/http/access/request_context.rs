@@ -1,14 +1,17 @@
 //! The ID, trace and caller of one request.
 
 use std::cell::{Cell, OnceCell};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use actix_web::HttpRequest;
 use actix_web::http::header::HeaderName;
 
-use crate::http::access::rule::AccessRule;
+use crate::http::access::rule::{AccessRule, AccessRules};
+use crate::ids::SessionName;
 use crate::policy::access::{Caller, Permission};
-use crate::runtime::origin::Origin;
+use crate::runtime::event::Requester;
+use crate::runtime::origin::{Origin, Scope};
 use crate::telemetry::{Sampling, Telemetry};
 
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -19,15 +22,29 @@ const MAX_REQUEST_ID_BYTES: usize = 64;
 /// request, one in this many is traced.
 const SAMPLING_INTERVAL: u32 = 100;
 
+/// What is known about a request so far. It is created when the request arrives.
+#[derive(Default)]
 pub struct RequestContext {
-    pub origin: Arc<Origin>,
+    routed: OnceCell<RoutedRequest>,
     caller: OnceCell<Arc<Caller>>,
     update_batches: Cell<u32>,
 }
 
-impl RequestContext {
-    /// Reads the request's ID and trace from its headers, or creates them. Call this after routing.
-    pub(super) fn new(request: &HttpRequest, telemetry: Option<&Telemetry>) -> Self {
+/// What is known about a request once it has been routed.
+pub struct RoutedRequest {
+    pub origin: Arc<Origin>,
+    pub route: &'static str,
+    pub session: Option<SessionName>,
+    pub client: Option<IpAddr>,
+}
+
+impl RoutedRequest {
+    /// Reads the request's ID and trace from its headers, or creates them.
+    pub(super) fn new(
+        request: &HttpRequest,
+        client: Option<IpAddr>,
+        telemetry: Option<&Telemetry>,
+    ) -> Self {
         let header = |name| request.headers().get(name)?.to_str().ok();
         let request_id = match header(REQUEST_ID).filter(|id| is_valid_id(id)) {
             Some(id) => id.to_owned(),
@@ -35,12 +52,40 @@ impl RequestContext {
         };
         let sampling = || AccessRule::find(request).map_or(Sampling::Never, sampling);
         let span = telemetry.and_then(|it| it.request_span(|| (header(TRACEPARENT), sampling())));
-        let origin = Arc::new(Origin { request_id, span });
-        Self { origin, caller: OnceCell::new(), update_batches: Cell::new(0) }
+        Self {
+            origin: Arc::new(Origin { request_id, span }),
+            route: request.app_data::<AccessRules>().map_or("unmatched", |rules| rules.path),
+            session: request.match_info().get("id").and_then(SessionName::new),
+            client,
+        }
+    }
+}
+
+impl RequestContext {
+    pub fn routed(&self) -> Option<&RoutedRequest> {
+        self.routed.get()
+    }
+
+    pub(super) fn route(&self, create: impl FnOnce() -> RoutedRequest) -> &RoutedRequest {
+        self.routed.get_or_init(create)
+    }
+
+    pub fn scope(&self) -> Scope {
+        Scope {
+            tenant: self.caller().map(|caller| caller.tenant.clone()),
+            // Without a caller, the name is a stranger's text.
+            session: self.caller().and(self.routed()).and_then(|routed| routed.session),
+            origin: self.routed().map(|routed| Arc::clone(&routed.origin)),
+        }
+    }
+
+    pub fn requester(&self) -> Requester {
+        let user = self.caller().map(|caller| Arc::clone(&caller.name));
+        Requester { user, client: self.routed().and_then(|routed| routed.client) }
     }
 
     /// Returns the caller, if the request has been authenticated.
-    pub fn caller(&self) -> Option<&Arc<Caller>> {
+    fn caller(&self) -> Option<&Arc<Caller>> {
         self.caller.get()
     }
 
@@ -48,15 +93,14 @@ impl RequestContext {
         self.caller.get_or_init(|| Arc::clone(caller));
     }
 
-    /// Returns the origin for the request's next batch of updates. In a traced request, the first
-    /// batch and a sample of the others are traced.
-    pub(super) fn next_batch_origin(&self) -> Arc<Origin> {
+    /// Returns the origin for the request's next batch of updates, unless it is the request's own.
+    /// In a traced request, only the first batch and a sample of the others are traced.
+    pub(super) fn next_batch_origin(&self) -> Option<Arc<Origin>> {
         let number =
             self.update_batches.replace((self.update_batches.get() + 1) % SAMPLING_INTERVAL);
-        match self.origin.span.is_some() && number > 0 {
-            true => Arc::new(Origin { span: None, request_id: self.origin.request_id.clone() }),
-            false => Arc::clone(&self.origin),
-        }
+        let origin = &self.routed()?.origin;
+        let untraced = || Arc::new(Origin { span: None, request_id: origin.request_id.clone() });
+        (origin.span.is_some() && number > 0).then(untraced)
     }
 }
 

@@ -18,9 +18,7 @@ use crate::http::request::params::{
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::access::Permission;
 use crate::protocol::certificate::Certificate;
-use crate::protocol::certification::{
-    CertificateRequest, Certification, Freshness, ValidatorOutcome,
-};
+use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
@@ -101,13 +99,9 @@ fn unsolvable_problem(unsolvable_reason: &str) -> Problem {
     .with_hint("update the system to make it solvable, or open a session with another `method`")
 }
 
-fn no_quorum_problem(
-    Certification { signed, quorum, validators: replies, .. }: &Certification,
-) -> Problem {
-    let unconfirmed = replies.iter().filter(|reply| reply.outcome != ValidatorOutcome::Confirmed);
-    let unconfirmed: Vec<_> =
-        unconfirmed.map(|it| format!("{} {}", it.validator, it.outcome.description())).collect();
-    let (validators, unconfirmed) = (replies.len(), unconfirmed.join("; "));
+fn no_quorum_problem(outcome: &Certification) -> Problem {
+    let Certification { signed, quorum, validators, .. } = outcome;
+    let (validators, unconfirmed) = (validators.len(), outcome.describe_unconfirmed());
     let detail = format!(
         "{signed} of {validators} validators signed, but the quorum is {quorum}: {unconfirmed}"
     );

@@ -17,7 +17,7 @@ use futures_util::future::{Either, join_all, select};
 use serde_json::json;
 
 pub use crate::http::api::costs::pending_updates::{
-    PendingUpdates, apply_with_retry, session_outcome,
+    PendingUpdates, apply_with_retry, count_outcomes, session_outcome,
 };
 
 use weir_formats::numpy::inflated_bytes;

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::costs::{
-    apply_with_retry, await_settled_version, json_response, session_outcome,
+    apply_with_retry, await_settled_version, count_outcomes, json_response, session_outcome,
 };
 use crate::http::api::solve_stream::describe_files;
 use crate::http::endpoint::Endpoint;
@@ -219,6 +219,7 @@ async fn replace_system(
     drop(memory);
     let UpdateVerdicts { mut verdicts, persistence } = reply.map_err(Problem::from)?;
     let outcome = session_outcome(&receipt, verdicts.pop(), persistence);
+    count_outcomes(&access, [&outcome]);
     if let CostOutcome::Rejected(problem) = outcome {
         return Err(HttpProblem(problem));
     }

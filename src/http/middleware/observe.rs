@@ -1,51 +1,72 @@
 //! Records an event for every request, and sends its ID in the response header `X-Request-Id`.
 
-use actix_web::Error;
+use std::rc::Rc;
+
 use actix_web::body::MessageBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
 use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
+use actix_web::{Error, HttpMessage};
 
-use crate::http::access::{AccessControl, AccessRules, REQUEST_ID};
+use crate::http::access::{AccessControl, REQUEST_ID, RequestContext};
 use crate::http::state::AppState;
-use crate::ids::SessionName;
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::event::{Event, ServedRequest};
-use crate::runtime::origin::Scope;
+use crate::runtime::moment::Moment;
+
+/// The status that nginx introduced for a request whose client disconnects before the response.
+const CLIENT_CLOSED_REQUEST: u16 = 499;
 
 pub async fn observe_request<B: MessageBody>(
     (state, control): (Data<AppState>, Data<AccessControl>),
     request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<B>, Error> {
-    let started = state.clock.now();
-    let mut response = next.call(request).await?;
-    let (request, status) = (response.request(), response.status());
-    let context = control.request_context(request);
-    let (caller, problem) = (context.caller(), response.response().extensions().get().copied());
-    let problem: Option<ProblemKind> = problem;
-    let served = ServedRequest {
+    let mut observed = Observed {
+        context: Rc::default(),
         method: method_name(request.method()),
-        route: request.app_data::<AccessRules>().map_or("unmatched", |rules| rules.path),
-        status: status.as_u16(),
-        problem,
-        elapsed: state.clock.now().since(started),
-        opens_stream: opens_stream(&response),
-        user: caller.map(|caller| caller.name.clone()),
-        client: control.client_address(request),
+        started: state.clock.now(),
+        status: CLIENT_CLOSED_REQUEST,
+        problem: None,
+        opens_stream: false,
+        state,
+        control,
     };
-    let scope = Scope {
-        tenant: caller.map(|caller| caller.tenant.clone()),
-        // Without a caller, the name is a stranger's text.
-        session: caller.and_then(|_| SessionName::new(request.match_info().get("id")?)),
-        origin: Some(context.origin.clone()),
-    };
-    control.record(&scope, Event::RequestServed(Box::new(served)));
-    let id = HeaderValue::from_str(&context.origin.request_id).expect("a request ID is ASCII");
+    request.extensions_mut().insert(Rc::clone(&observed.context));
+    let mut response = next.call(request).await?;
+    (observed.status, observed.opens_stream) =
+        (response.status().as_u16(), opens_stream(&response));
+    observed.problem = response.response().extensions().get().copied();
+    let origin = &observed.control.route(response.request(), &observed.context).origin;
+    let id = HeaderValue::from_str(&origin.request_id).expect("a request ID is ASCII");
     response.headers_mut().insert(REQUEST_ID, id);
     Ok(response)
+}
+
+/// Records a request when it is dropped, which also happens if the client disconnects.
+struct Observed {
+    state: Data<AppState>,
+    control: Data<AccessControl>,
+    context: Rc<RequestContext>,
+    method: &'static str,
+    started: Moment,
+    status: u16,
+    problem: Option<ProblemKind>,
+    opens_stream: bool,
+}
+
+impl Drop for Observed {
+    fn drop(&mut self) {
+        let Self { method, status, problem, opens_stream, .. } = *self;
+        let Some(route) = self.context.routed().map(|routed| routed.route) else { return };
+        let (elapsed, requester) =
+            (self.state.clock.now().since(self.started), self.context.requester());
+        let served =
+            ServedRequest { method, route, status, problem, elapsed, opens_stream, requester };
+        self.control.record(&self.context.scope(), Event::RequestServed(Box::new(served)));
+    }
 }
 
 /// Maps a method to one of a fixed set of names, because it becomes a metric's label.

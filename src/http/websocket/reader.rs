@@ -38,6 +38,7 @@ use crate::http::websocket::subscriptions::Subscriptions;
 use crate::ids::{SessionId, SessionName};
 use crate::node::OpenedSession;
 use crate::policy::access::Permission;
+use crate::protocol::costs::CostOutcome;
 use crate::protocol::costs::{read_line, write_acknowledgement};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::socket::{
@@ -47,7 +48,7 @@ use crate::protocol::socket::{
 use crate::protocol::verification::VerifyRequest;
 use crate::protocol::warning::Warning;
 use crate::runtime::clock::Sleep;
-use crate::runtime::event;
+
 use crate::runtime::moment::Moment;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 
@@ -484,6 +485,9 @@ impl SocketReader {
         let access = self.ctx.access().at_least(envelopes.first().and_then(|first| first.at_least));
         let completed = costs.apply_all(&access, BACKPRESSURE_TIMEOUT).await;
         for (envelope, (_, mut receipt, outcome)) in envelopes.into_iter().zip(completed) {
+            if let CostOutcome::Rejected(problem) = &outcome {
+                access.record_denial(problem.kind);
+            }
             receipt.warnings = drop_envelope_warnings(receipt.warnings);
             let mut text = Vec::with_capacity(160);
             write_acknowledgement(&mut text, None, &receipt, &outcome);
@@ -673,10 +677,7 @@ impl SocketContext {
         envelope: &RequestEnvelope,
         problem: Problem,
     ) -> Result<(), Disconnected> {
-        if matches!(problem.kind.status(), 401 | 403 | 429) {
-            let node = self.access().node;
-            node.record(&node.scope(), event::Event::MessageDenied(problem.kind));
-        }
+        self.access().record_denial(problem.kind);
         self.reply(envelope, &Reply::Error { problem: Box::new(problem) }, &[]).await
     }
 

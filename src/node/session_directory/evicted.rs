@@ -9,7 +9,8 @@ use tokio::sync::oneshot;
 use crate::ids::SessionId;
 use crate::node::messages::{
     CapacityShortfall, DeleteOutcome, GetEvictedStatus, RegisterEvicted, RestoreAbandoned,
-    RestoreClaim, RestoreError, RestoreFailed, SessionLookup, SessionTakenOver, TransitReceiver,
+    RestoreClaim, RestoreError, RestoreFailed, SessionLookup, StoredSessionChanged,
+    TransitReceiver,
 };
 use crate::node::session_directory::{Entry, SessionDirectory};
 use crate::policy::admission::Overload;
@@ -17,6 +18,7 @@ use crate::protocol::status::SessionStatus;
 use crate::runtime::event::{Event, RemovalReason};
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::Scope;
+use crate::runtime::storage::StorageError;
 use crate::session::messages::{
     DeleteStored, Evict, EvictedSession, EvictionRequested, SessionIdleChanged,
 };
@@ -35,6 +37,15 @@ pub struct EvictedEntry {
     /// The memory that the evicted session needs and the limit that it exceeded, if lack of
     /// capacity caused its eviction or made its last restore fail.
     shortfall: Option<CapacityShortfall>,
+    is_reported_lost: bool,
+}
+
+impl EvictedEntry {
+    fn scope(&self) -> Scope {
+        let (tenant, session) =
+            self.status.as_ref().map(|it| (it.tenant.clone(), it.session_id)).unzip();
+        Scope { tenant, session, origin: None }
+    }
 }
 
 /// The requests waiting for a session's eviction or restore to finish.
@@ -109,7 +120,13 @@ impl SessionDirectory {
         let status = Some(Box::new(status));
         self.evicted.insert(
             session,
-            EvictedEntry { status, expires: Some(expires), restore_waiters: None, shortfall },
+            EvictedEntry {
+                is_reported_lost: false,
+                status,
+                expires: Some(expires),
+                restore_waiters: None,
+                shortfall,
+            },
         );
         waiters.notify(&Ok(()));
     }
@@ -142,6 +159,7 @@ impl SessionDirectory {
         if self.release_all.is_some() && !self.is_draining && !self.unreadable.contains(&session) {
             // A shared store may hold a session that this node has never seen.
             let unknown = || EvictedEntry {
+                is_reported_lost: false,
                 status: None,
                 expires: None,
                 restore_waiters: None,
@@ -180,8 +198,7 @@ impl SessionDirectory {
 
     /// Removes an evicted session and deletes its records from the store.
     fn remove_evicted(&mut self, session: SessionId, cause: RemovalReason) {
-        let status = self.evicted.remove(&session).and_then(|entry| entry.status);
-        let (tenant, name) = status.map(|status| (status.tenant, status.session_id)).unzip();
+        let scope = self.evicted.remove(&session).map(|entry| entry.scope()).unwrap_or_default();
         // A deleted session's name is released once the deletion is committed.
         if cause != RemovalReason::Deleted {
             self.names.release(session);
@@ -189,7 +206,7 @@ impl SessionDirectory {
         if let Some(store) = &self.delete_stored {
             store.do_send(DeleteStored(session));
         }
-        let scope = Scope { tenant, session: name, origin: None };
+
         self.environment.recorder.record_in(&scope, Event::SessionRemoved { session, cause });
     }
 
@@ -240,14 +257,27 @@ impl Handler<EvictionRequested> for SessionDirectory {
     }
 }
 
-impl Handler<SessionTakenOver> for SessionDirectory {
+impl Handler<StoredSessionChanged> for SessionDirectory {
     type Result = ();
 
-    fn handle(&mut self, SessionTakenOver(session): SessionTakenOver, _: &mut Self::Context) {
-        // A restore in progress discovers the new owner by itself.
-        if self.evicted.get(&session).is_some_and(|evicted| evicted.restore_waiters.is_none()) {
-            self.evicted.remove(&session);
-            self.names.disown(session);
+    fn handle(
+        &mut self,
+        StoredSessionChanged { session, error }: StoredSessionChanged,
+        _: &mut Self::Context,
+    ) {
+        let Some(evicted) = self.evicted.get_mut(&session) else { return };
+        match error {
+            // A restore in progress discovers the new owner by itself.
+            StorageError::Fenced if evicted.restore_waiters.is_none() => {
+                self.evicted.remove(&session);
+                self.names.disown(session);
+            }
+            StorageError::DataLost if !std::mem::replace(&mut evicted.is_reported_lost, true) => {
+                self.environment
+                    .recorder
+                    .record_in(&evicted.scope(), Event::SessionLost { session });
+            }
+            _ => {}
         }
     }
 }
@@ -267,6 +297,7 @@ impl Handler<RegisterEvicted> for SessionDirectory {
         let RegisterEvicted { session, expires_after } = message;
         let expires = self.environment.clock.now().after(expires_after);
         let evicted = EvictedEntry {
+            is_reported_lost: false,
             status: None,
             expires: Some(expires),
             restore_waiters: None,

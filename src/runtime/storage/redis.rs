@@ -413,6 +413,10 @@ impl RedisStorage {
 }
 
 impl Storage for RedisStorage {
+    fn advertised_address(&self) -> Option<SocketAddr> {
+        Some(self.identity.address)
+    }
+
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         let fail = |error: StorageError| fail_all(writes, &error);
         let mut fenced = vec![];

@@ -1,6 +1,6 @@
 //! The session's measurements: how long its solves, iterations and updates take.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use weir_solver::advanced::Strategy;
@@ -22,7 +22,8 @@ const MAX_TRACED_BATCHES: usize = 16;
 #[derive(Debug, Default)]
 pub struct Latencies {
     has_reported_solve: bool,
-    iteration_times: IterationTimes,
+    /// The times of the current method and system, by the strategy of a live solve.
+    iteration_times: BTreeMap<Option<&'static str>, IterationTimes>,
     /// The strategy of the latest published state of a live solve.
     strategy: Option<Strategy>,
     unsettled: VecDeque<UpdateGroup>,
@@ -64,15 +65,31 @@ impl State {
     }
 
     /// Measures a quantum that has run `iterations`, applied `updates` and returned `reports`.
-    pub(super) fn measure_quantum(&mut self, iterations: u64, updates: u64, reports: &[Report]) {
+    pub(super) fn measure_quantum(
+        &mut self,
+        iterations: u64,
+        mut updates: u64,
+        reports: &[Report],
+    ) {
         let mut each = None;
         for report in reports {
-            let Report::State(state) = report else { continue };
-            if !state.iteration_time.is_zero() {
-                each = Some(state.iteration_time);
-                self.check_iteration_time(state.iteration_time);
+            match report {
+                Report::State(state) => {
+                    self.latencies.strategy = state.live.and_then(|live| live.work_stats.strategy);
+                    if !state.iteration_time.is_zero() {
+                        each = Some(state.iteration_time);
+                        self.check_iteration_time(state.iteration_time);
+                    }
+                }
+                Report::Replaced(_) => {
+                    updates += 1;
+                    self.latencies.iteration_times.clear();
+                }
+                Report::Switched { .. } | Report::Corrected { .. } => {
+                    self.latencies.iteration_times.clear()
+                }
+                Report::Prepared { .. } | Report::Verified(_) | Report::Stuck(_) => {}
             }
-            self.latencies.strategy = state.live.and_then(|live| live.work_stats.strategy);
         }
         let method = self.summary.method;
         if iterations > 0 || each.is_some() {
@@ -97,7 +114,10 @@ impl State {
     }
 
     fn check_iteration_time(&mut self, elapsed: Duration) {
-        if let Some(usual) = self.latencies.iteration_times.observe(elapsed) {
+        let strategy = self.latencies.strategy.map(Strategy::as_str);
+        if let Some(usual) =
+            self.latencies.iteration_times.entry(strategy).or_default().observe(elapsed)
+        {
             self.record(Event::SlowIteration { session: self.id, elapsed, usual });
         }
     }

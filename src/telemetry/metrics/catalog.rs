@@ -65,9 +65,9 @@ catalog! {
     updates_duplicate: IntCounter = counter("weir_updates_duplicate_total",
         "Updates acknowledged as retries of ones that had been applied.");
     updates_rejected: IntCounterVec = counter_by(("weir_updates_rejected_total", "reason"), USUAL_REJECTIONS.map(ProblemKind::code),
-        "Updates rejected, by the error code that the client received.");
+        "Updates rejected, by the error code that the client received. A request that fails before its body is read does not count.");
     updates_applied: IntCounter = counter("weir_updates_applied_total",
-        "Updates applied to the sessions of this node, including relayed and feed updates.");
+        "Updates applied to the sessions of this node, including relayed and feed updates, but not replacements.");
     update_settle: Histogram = histogram("weir_update_settle_duration_seconds",
         "Time from the arrival of an update at its session to a settled solution that includes it.");
     feed_gaps: IntCounter = counter("weir_feed_gaps_total",
@@ -84,6 +84,8 @@ catalog! {
         "Sessions taken over from another node.");
     restore_failures: IntCounter = counter("weir_restore_failures_total",
         "Attempts to restore a stored session that found it unreadable.");
+    sessions_lost: IntCounter = counter("weir_sessions_lost_total",
+        "Evicted sessions whose data, or latest updates, the store has lost.");
     solves: IntCounterVec = counters("weir_solves_total", &["method", "outcome"],
         "Solves from scratch by method, and incremental solves by strategy. The outcome is converged, unsolvable or an end reason.");
     solve_duration: Histogram = histogram("weir_solve_duration_seconds",
@@ -119,15 +121,15 @@ catalog! {
     subscribers_dropped: IntCounter = counter("weir_subscribers_dropped_total",
         "Subscribers disconnected for reading too slowly.");
     requests: IntCounterVec = counters("weir_http_requests_total", &["route", "method", "status"],
-        "HTTP requests. The route is a path template, or unmatched.");
+        "HTTP requests. The route is a path template, or unmatched. The status is 499 if the client left before the response.");
     request_duration: HistogramVec = histogram_by(("weir_http_request_duration_seconds", "route"),
         "Time from the arrival of a request to the start of its response.");
     authentication_failures: IntCounterVec = counter_by(("weir_authentication_failures_total", "reason"), AUTHENTICATION_FAILURES.map(ProblemKind::code),
-        "Requests and WebSocket messages denied for their credential or its permissions.");
+        "Requests and messages denied for their credential or its permissions.");
     rate_limited: IntCounter = counter("weir_rate_limited_total",
-        "Requests and WebSocket messages denied by a rate limit.");
+        "Requests and messages denied by a rate limit.");
     store_failing: Gauge = gauge("weir_store_failing",
-        "1 while writes to the store or lease renewals fail.");
+        "1 while writes to the store or lease renewals fail or hang.");
     store_duration: HistogramVec = histogram_by(("weir_store_operation_duration_seconds", "operation"),
         "Duration of calls to the store.");
     store_errors: IntCounterVec = counter_by(("weir_store_errors_total", "operation"), StoreOperation::ALL.map(StoreOperation::as_str),
@@ -145,7 +147,7 @@ catalog! {
     consensus_duration: Histogram = histogram("weir_consensus_duration_seconds",
         "Time from proposing a solution to the validators until a quorum has signed it.");
     quorums_missed: IntCounter = counter("weir_quorums_missed_total",
-        "Ballots that closed without a quorum.");
+        "Periodic ballots that closed without a quorum.");
     sessions_without_quorum: Gauge = gauge("weir_sessions_without_quorum",
         "Sessions whose latest periodic ballot had no quorum.");
     contradictions: IntCounter = counter("weir_validator_contradictions_total",

@@ -284,7 +284,7 @@ impl PendingUpdates {
             self.send(|target, updates| deliver(access.clone(), target, updates, timeout));
             if self.in_flight.is_empty() {
                 let completed = self.take_completed();
-                count_outcomes(access, &completed);
+                count_outcomes(access, completed.iter().map(|it| &it.2));
                 return completed;
             }
             self.wait_for_batch(&access.clock).await;
@@ -293,9 +293,9 @@ impl PendingUpdates {
 }
 
 /// Adds the outcomes that a client is about to receive to the metrics.
-pub fn count_outcomes(access: &Access, completed: &[CompletedUpdate]) {
+pub fn count_outcomes<'o>(access: &Access, outcomes: impl IntoIterator<Item = &'o CostOutcome>) {
     let (mut accepted, mut duplicate) = (0, 0);
-    for (_, _, outcome) in completed {
+    for outcome in outcomes {
         match outcome {
             CostOutcome::Accepted(..) | CostOutcome::Published(..) => accepted += 1,
             CostOutcome::Duplicate(..) | CostOutcome::AlreadyPublished(..) => duplicate += 1,

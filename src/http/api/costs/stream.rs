@@ -214,7 +214,7 @@ impl CostStream {
     /// permanently rejects updates, if any.
     async fn flush_pending(&mut self) -> Result<Option<Problem>, Disconnected> {
         let completed = self.pending.take_completed();
-        count_outcomes(&self.access, &completed);
+        count_outcomes(&self.access, completed.iter().map(|it| &it.2));
         self.acknowledge(completed).await?;
         let access = &self.access;
         self.pending

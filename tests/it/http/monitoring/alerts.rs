@@ -138,6 +138,18 @@ fn lost_quorum_is_reported_until_a_validator_returns() {
 }
 
 #[test]
+fn lost_quorum_names_its_reason_and_ends_when_there_is_nothing_to_certify() {
+    let (alertmanager, redis, dir) = (Alertmanager::start(), Redis::start(), ValidatorDir::new(2));
+    let owner = dir.start(&redis, 0, &alertmanager.flag());
+    let session = owner.open(&IDENTITY.replace("live", "swarm_enabled"));
+    let description = alertmanager.await_one("quorum_lost")["annotations"]["description"].take();
+    assert!(description.as_str().unwrap().contains("; v1 "), "{description}");
+    let singular = r#"{"matrix_updates": [{"row": 1, "col": 1, "new_value": 0}]}"#;
+    assert_eq!(post_json(owner.address, &format!("{session}/costs"), singular).status, 200);
+    alertmanager.await_resolution("quorum_lost");
+}
+
+#[test]
 fn expiring_tls_certificate_is_reported_until_it_is_replaced() {
     let (alertmanager, certificate) = (Alertmanager::start(), Certificate::generate());
     let flags = format!("{} {}", alertmanager.flag(), certificate.args().join(" "));

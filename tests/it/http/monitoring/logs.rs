@@ -1,12 +1,14 @@
 //! Reads the log of a real server.
 
-use std::io::BufRead;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use super::{ADD_ONE, Scrape, log_lines, open, start};
+use super::{ADD_ONE, Scrape, await_metric, log_lines, open, start};
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
 use crate::http::client::{get, post_json, request};
+use crate::http::names::{create, persistent};
 use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node};
 use crate::storage::Redis;
 
@@ -119,4 +121,34 @@ fn unread_log_blocks_no_client_and_its_losses_are_counted() {
     {
         (0..500).for_each(|_| assert_eq!(post_json(server.address, &costs, ADD_ONE).status, 200));
     }
+}
+
+#[test]
+fn expired_lease_and_lost_session_are_logged() {
+    let mut redis = Redis::start();
+    let flags = "--durability sync --lease 1s --max-idle 100ms --log-format json";
+    let [mut owner, other] = [(); 2].map(|()| Node::start(&redis, flags));
+    [&owner, &other].into_iter().for_each(|node| drop(node.await_nodes(2)));
+    let mut lines = log_lines(&mut owner.process);
+    owner.retry_on_503(|| create(owner.address, "grid", 0, persistent()));
+    assert_eq!(next(&mut lines, "session_evicted", &["session"]), json!(["grid"]));
+    await_metric(owner.address, r#"weir_sessions{state="evicted"}"#, 1.0);
+    redis.kill();
+    redis.wipe_data();
+    assert_eq!(next(&mut lines, "lease_expired", &["node"]), json!([owner.advertised]));
+    redis.restart();
+    let lost = next(&mut lines, "session_lost", &["level", "session", "tenant"]);
+    assert_eq!(lost, json!(["ERROR", "grid", "default"]));
+    assert_eq!(Scrape::of(owner.address).sum("weir_sessions_lost_total"), 1.0);
+}
+
+#[test]
+fn garbage_from_a_stranger_is_not_logged() {
+    let mut server = start("--log-level warn", &[]);
+    let log = server.stderr();
+    let mut socket = TcpStream::connect(server.address).unwrap();
+    socket.write_all(b"\x01 x\r\n\r\n").unwrap();
+    assert!(BufReader::new(socket).lines().next().unwrap().unwrap().contains("400"));
+    server.signal("-TERM");
+    assert_eq!(Vec::from_iter(log.lines().map(Result::unwrap)), [""; 0]);
 }

@@ -1,6 +1,9 @@
 //! Compares the metrics of one server with its clients' own counts.
 
 use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::TcpStream;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -154,6 +157,8 @@ fn scraping_needs_its_permission_is_not_rate_limited_and_counts_denials() {
     }
     let header = format!("authorization: {}\r\n", reader.header());
     let (_, mut socket) = upgrade(server.inner.address, "/ws/solver", &header);
+    socket.send_json(&json!({ "type": "cost_update", "session_id": "grid", "delta_costs": { "indices": [0], "values": [1] } }));
+    assert_eq!(socket.json()["status"], "rejected");
     socket.send_json(&json!({ "type": "authorize", "token": "weir_wrong" }));
     assert_eq!(socket.json()["type"], "error");
     let listings = (0..5).map(|_| status("GET /api/v1/sessions", Some(&scraper.header())));
@@ -163,6 +168,29 @@ fn scraping_needs_its_permission_is_not_rate_limited_and_counts_denials() {
     let scrape = Scrape::parse(&text);
     let failures =
         |code| scrape.sum(&format!("weir_authentication_failures_total{{reason=\"{code}"));
-    assert_eq!(["authentication", "invalid", "insufficient"].map(failures), [2.0, 3.0, 5.0]);
+    assert_eq!(["authentication", "invalid", "insufficient"].map(failures), [2.0, 3.0, 6.0]);
     assert_eq!(scrape.sum("weir_rate_limited_total"), 2.0);
+}
+
+#[test]
+fn hanging_disk_is_a_failing_store_and_an_abandoned_request_is_counted() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(&format!("--store {} --durability sync", dir.path().display()), &[]);
+    let (address, session) = (server.address, open(server.address, "grid"));
+    let id = get(address, &session).json()["internal_id"].as_str().unwrap().to_owned();
+    // Opening a pipe that has no reader blocks.
+    let next_checkpoint = dir.path().join(format!("{id}.new"));
+    assert!(Command::new("mkfifo").arg(next_checkpoint).status().unwrap().success());
+    let body = r#"{"matrix": [[2]], "vector": [1]}"#;
+    let mut socket = TcpStream::connect(address).unwrap();
+    let head = format!("PUT {session}/system HTTP/1.1\r\ncontent-type: application/json");
+    write!(socket, "{head}\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+        .unwrap();
+    await_metric(address, "weir_store_failing", 1.0);
+    assert_eq!(get(address, "/health").json()["status"], "degraded");
+    drop(socket);
+    let is_abandoned = |series: &String| series.contains(r#"/system",status="499""#);
+    eventually("the request is counted", || {
+        Scrape::of(address).0.keys().any(is_abandoned).then_some(())
+    });
 }

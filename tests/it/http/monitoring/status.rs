@@ -24,7 +24,7 @@ fn status(arguments: &[&str], key: &str) -> (i32, String) {
 #[test]
 fn status_covers_every_node_and_reports_one_that_does_not_respond() {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(2));
-    let [first, second] = [0, 1].map(|index| dir.start(&redis, index, LONG_LEASE));
+    let [first, mut second] = [0, 1].map(|index| dir.start(&redis, index, LONG_LEASE));
     first.await_nodes(2);
     for (node, name) in [(&first, "north"), (&second, "south")] {
         let session = open(node.address, name);
@@ -46,6 +46,12 @@ fn status_covers_every_node_and_reports_one_that_does_not_respond() {
     second.process.signal("-STOP");
     let (code, text) = status(&[&url], "");
     assert!(code == 1 && text.contains(&format!("{} is unreachable", second.name())), "{text}");
+    second.kill();
+    let departure = format!("Node {} on", second.name());
+    let (code, text) = eventually("the node has left", || {
+        Some(status(&[&url], "")).filter(|it| it.1.contains(&departure))
+    });
+    assert!(code == 1 && text.contains("no quorum"), "{text}");
 }
 
 #[test]

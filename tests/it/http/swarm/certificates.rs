@@ -523,7 +523,7 @@ fn session_without_validators_is_live_and_warns() {
     assert_eq!(request_certificate(&node, &session, json!({}))["type"], "/problems/not-certified");
     let mut log = node.process.stderr().lines().map(Result::unwrap);
     let warning = log.find(|line| line.contains("validators_missing")).unwrap();
-    assert!(warning.contains(&format!("node-{}", node.address.port())), "{warning}");
+    assert!(warning.contains(&node.advertised.to_string()), "{warning}");
 }
 
 #[test]
