@@ -28,6 +28,7 @@ mod generate;
 mod key;
 mod keygen;
 mod man;
+mod mcp;
 mod replay;
 mod report;
 mod serve;
@@ -56,6 +57,7 @@ enum Command {
     Serve(Box<serve::ServeArguments>),
     Cluster(cluster::ClusterArguments),
     Status(status::StatusArguments),
+    Mcp(mcp::McpArguments),
     Key(key::KeyArguments),
     Keygen(keygen::KeygenArguments),
     VerifyCertificate(verify_certificate::VerifyArguments),
@@ -80,6 +82,7 @@ pub fn main() -> ExitCode {
         Command::Serve(arguments) => serve::run(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
+        Command::Mcp(arguments) => mcp::run(&arguments),
         Command::Key(arguments) => key::run(&arguments),
         Command::Keygen(arguments) => keygen::run(&arguments),
         Command::VerifyCertificate(arguments) => verify_certificate::run(&arguments),

@@ -5,6 +5,7 @@ pub mod access;
 mod api;
 mod endpoint;
 mod error;
+mod mcp;
 mod middleware;
 mod openapi;
 pub mod request;

@@ -14,7 +14,7 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::{HttpProblem, method_not_allowed};
 use crate::http::openapi::{self, Operation, Tag};
 use crate::http::transport::text_body::static_text_body;
-use crate::http::websocket;
+use crate::http::{mcp, websocket};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::schema::Components;
 
@@ -60,6 +60,8 @@ static ENDPOINTS: &[Endpoint] = &[
     pages::GET_STATUS_PAGE,
     examples::GET_EXAMPLE,
     pages::GET_PROBLEM,
+    resource_metadata::GET_METADATA,
+    resource_metadata::GET_MCP_METADATA,
 ];
 
 /// Adds the routes of all API endpoints to the actix application, with a 404 handler for any other
@@ -72,6 +74,7 @@ pub(super) fn register(config: &mut ServiceConfig) {
             config.service(resource(path));
         }
     }
+    mcp::register(config);
     config.default_service(web::to(not_found));
     // Otherwise actix responds to an invalid path segment with its own error format.
     config.app_data(web::PathConfig::default().error_handler(|error, _| {

@@ -3,6 +3,7 @@
 use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,11 +29,11 @@ use crate::http::middleware::unread_body::{LINGER, TrackedBody, discard_body};
 use crate::http::middleware::{final_newline, observe};
 use crate::http::request::body::BodyLimits;
 use crate::http::request::decoder::RequestDecoder;
-use crate::http::router;
 use crate::http::state::AppState;
 use crate::http::transport::acceptor::PortAcceptor;
 use crate::http::transport::connection::{Connection, CountedBody};
 use crate::http::transport::tls::{TlsAcceptor, Transport};
+use crate::http::{mcp, router};
 use crate::node::Node;
 use crate::runtime::clock::Clock;
 use crate::runtime::event::Event;
@@ -165,34 +166,14 @@ pub fn serve_on_socket(
     config: &HttpConfig,
     node: Node,
 ) -> io::Result<RunningServer> {
-    let clock = Clock::system();
-    let limits = BodyLimits {
-        max_bytes: config.max_body_bytes,
-        idle_timeout: config.body_idle_timeout,
-        budget: Arc::new(Semaphore::new(config.max_total_body_bytes.div_ceil(1024))),
-        clock: clock.clone(),
-    };
     let origins = Data::new(AllowedOrigins { allowlist: config.cors_origins.clone() });
     let hosts = Data::new(AllowedHosts::new(config.bind.ip(), &config.allowed_hosts));
-    let decoder = RequestDecoder::new(
-        limits,
-        config.max_concurrent_decodes,
-        config.max_total_body_bytes,
-        config.max_queued_decodes,
-    );
+
     let (draining, draining_receiver) = watch::channel(false);
     let control =
         AccessControl::new(node.clone(), config.authenticator.clone(), config.proxies.clone());
     let control = Data::new(control);
-    let state = Data::new(AppState {
-        decoder,
-        clock,
-        download_slots: Arc::new(Semaphore::new(MAX_DOWNLOADS)),
-        max_subscriptions: config.max_subscriptions,
-        ping_interval: config.ping_interval,
-        idle_timeout: config.keep_alive,
-        draining: draining_receiver,
-    });
+    let state = Data::new(app_state(config, draining_receiver));
     listen(&socket)?;
     let listener = TcpListener::from(socket);
     let address = listener.local_addr()?;
@@ -256,6 +237,45 @@ pub fn serve_on_socket(
     let server = server.listen("weir", listener, service)?.run();
     let handle = server.handle();
     Ok(RunningServer { address, node, draining, handle, task: actix_web::rt::spawn(server) })
+}
+
+/// Serves MCP on standard input and output until the input ends, with the limits of `config`. Tools
+/// may read the files below `directory`. Must be called inside a running actix system.
+///
+/// # Errors
+/// Fails if the directory does not exist, or if the client does not follow the protocol.
+pub async fn serve_mcp_on_stdio(
+    config: &HttpConfig,
+    node: Node,
+    directory: &Path,
+) -> io::Result<()> {
+    let (_draining, draining) = watch::channel(false);
+    mcp::serve_stdio(node, app_state(config, draining), directory).await
+}
+
+fn app_state(config: &HttpConfig, draining: watch::Receiver<bool>) -> AppState {
+    let clock = Clock::system();
+    let limits = BodyLimits {
+        max_bytes: config.max_body_bytes,
+        idle_timeout: config.body_idle_timeout,
+        budget: Arc::new(Semaphore::new(config.max_total_body_bytes.div_ceil(1024))),
+        clock: clock.clone(),
+    };
+    let decoder = RequestDecoder::new(
+        limits,
+        config.max_concurrent_decodes,
+        config.max_total_body_bytes,
+        config.max_queued_decodes,
+    );
+    AppState {
+        decoder,
+        clock,
+        download_slots: Arc::new(Semaphore::new(MAX_DOWNLOADS)),
+        max_subscriptions: config.max_subscriptions,
+        ping_interval: config.ping_interval,
+        idle_timeout: config.keep_alive,
+        draining,
+    }
 }
 
 /// Periodically reports when the TLS certificate expires, which also picks up a replaced one.

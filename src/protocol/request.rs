@@ -12,7 +12,10 @@ mod solve;
 #[cfg(test)]
 mod tests;
 
-pub use costs::{CostReport, CostRequest, CostUpdate, JoinRequest};
+pub use costs::{
+    CostReport, CostRequest, CostUpdate, JoinRequest, MatrixUpdate, RhsUpdate, SparseMatrix,
+    SparseVector,
+};
 pub use queries::{EntriesRequest, EntriesUpload, VerifyRequest};
 pub use socket::SocketRequest;
-pub use solve::{Options, SolveRequest, System, SystemUpload};
+pub use solve::{Matrix, Options, SolveRequest, System, SystemUpload, Vector};

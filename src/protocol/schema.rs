@@ -200,7 +200,7 @@ fn normalize_response(schema: &mut Schema) {
 
 /// Rewrites each choice of strings as an `enum`, and removes line breaks and links from
 /// descriptions.
-fn normalize(schema: &mut Schema) {
+pub fn normalize(schema: &mut Schema) {
     if let Some(names) = schema.get("oneOf").and_then(unit_variants) {
         schema.remove("oneOf");
         schema.insert("type".into(), "string".into());
@@ -224,7 +224,7 @@ fn unit_variants(choices: &Value) -> Option<Vec<Value>> {
     Some(choices.as_array()?.iter().map(names).collect::<Option<Vec<_>>>()?.concat())
 }
 
-fn optional_fields(schema: &mut Schema) -> impl Iterator<Item = &mut Schema> {
+pub fn optional_fields(schema: &mut Schema) -> impl Iterator<Item = &mut Schema> {
     let required = schema.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
     let fields = schema.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten();
     schemas(fields.filter(move |(name, _)| required.iter().all(|it| it != *name)).map(|(_, it)| it))

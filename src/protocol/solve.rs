@@ -2,7 +2,7 @@
 //! hundreds of milliseconds for large systems, so run them on a background thread.
 
 use weir_solver::Options;
-use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError, matrix_errors};
 
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
@@ -109,6 +109,26 @@ impl SolveRequest {
             warnings,
             pointers,
         })
+    }
+
+    /// Parses a JSON matrix by itself. `b` is all ones.
+    ///
+    /// # Errors
+    /// See [`from_json`](Self::from_json).
+    pub fn from_matrix_json(text: &str) -> Result<Self, Problem> {
+        let (mut reader, RequestOptions { solve: options, stream, mut warnings }) =
+            (JsonReader::new(text, "/matrix"), RequestOptions::default());
+        let matrix = read_matrix(&mut reader, &mut warnings)?.filter(|_| reader.errors.is_empty());
+        let MatrixRequest { rows, cols, arrays, pointers } = matrix.ok_or_else(|| {
+            Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors)
+        })?;
+        // A short text can declare any number of rows, so validate the matrix before allocating `b`.
+        let errors = matrix_errors(rows, cols, &arrays);
+        if !errors.is_empty() {
+            return Err(invalid_system(&pointers, errors));
+        }
+        let (vector, initial_guess) = (vec![1.0; rows], None);
+        Ok(Self { rows, cols, arrays, vector, initial_guess, options, stream, warnings, pointers })
     }
 
     /// Validates the arrays and assembles the linear system. O(nnz).

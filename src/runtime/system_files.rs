@@ -130,7 +130,7 @@ fn open(path: &Path) -> Result<Box<dyn BufRead>, FileError> {
 
 /// Returns the existing file `NAME_b.mtx` for `NAME.mtx`, or `NAME_b.npy` for `NAME.npz`. Either
 /// file may have a `.gz` suffix.
-fn sibling_rhs_path(matrix: &Path) -> Option<PathBuf> {
+pub fn sibling_rhs_path(matrix: &Path) -> Option<PathBuf> {
     let name = matrix.file_name()?.to_str()?;
     let (stem, extension) = name.strip_suffix(".gz").unwrap_or(name).rsplit_once('.')?;
     let extension = if extension == "npz" { "npy" } else { extension };

@@ -74,8 +74,9 @@ impl TryFrom<PreparedSolve> for PreparedSession {
         let prepared = Self::new(system, analysis, initial_guess, options, stream);
         let prepared = prepared.map_err(|error| match error.diagnosis() {
             Diagnosis::Rejected(reason) => reason.clone().into(),
-            _ => Problem::new(ProblemKind::InvalidSystem, error.to_string())
-                .with_hint("to solve the system once, omit the options `live` and `swarm_enabled`"),
+            _ => Problem::new(ProblemKind::InvalidSystem, error.to_string()).with_hint(
+                "to solve the system once, turn off `live` (`real_time` in MCP) and the swarm",
+            ),
         })?;
         Ok(Self { warnings, ..prepared })
     }

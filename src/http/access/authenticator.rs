@@ -205,6 +205,10 @@ impl Authenticator {
         Ok(Self { source, state, link_secret, rate_limiter: Mutex::default(), clock })
     }
 
+    pub fn issuers(&self) -> Vec<String> {
+        self.config().settings.issuers.iter().map(|issuer| issuer.url.clone()).collect()
+    }
+
     /// Returns the API keys, token issuers and limits in force, reloading the access file if it has
     /// changed. If the reload fails, the previous configuration stays active.
     fn config(&self) -> Arc<AccessConfig> {

@@ -76,6 +76,11 @@ impl AccessControl {
         self.authenticator.is_none()
     }
 
+    /// Returns the URLs of the trusted token issuers.
+    pub fn issuers(&self) -> Vec<String> {
+        self.authenticator.as_ref().map_or_else(Vec::new, |it| it.issuers())
+    }
+
     /// Completes the context of a request that has been routed.
     pub fn route<'c>(
         &self,
@@ -147,6 +152,11 @@ impl FromRequest for Access {
 }
 
 impl Access {
+    /// Returns all permissions, for a client that has started this process.
+    pub(super) fn unrestricted(node: Node, state: Data<AppState>) -> Self {
+        Self { node, state, rule: AccessRule::AUTHENTICATED, auth: None, request: Rc::default() }
+    }
+
     /// Checks the permission that the endpoint's [`AccessRule`] requires. A handler calls this
     /// after it has validated the URL and headers, and before it reads the body or uses the node.
     ///

@@ -99,7 +99,7 @@ fn unsolvable_problem(unsolvable_reason: &str) -> Problem {
     .with_hint("update the system to make it solvable, or open a session with another `method`")
 }
 
-fn no_quorum_problem(outcome: &Certification) -> Problem {
+pub fn no_quorum_problem(outcome: &Certification) -> Problem {
     let Certification { signed, quorum, validators, .. } = outcome;
     let (validators, unconfirmed) = (validators.len(), outcome.describe_unconfirmed());
     let detail = format!(

@@ -11,6 +11,7 @@ pub(super) mod health;
 pub(super) mod monitoring;
 pub(super) mod pages;
 pub(super) mod picture;
+pub(super) mod resource_metadata;
 pub(super) mod sessions;
 pub(super) mod solution;
 pub(super) mod solve_document;

@@ -315,7 +315,7 @@ async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, Http
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(page))
 }
 
-fn parse_position(text: &str) -> Option<ListPosition> {
+pub fn parse_position(text: &str) -> Option<ListPosition> {
     let (name, internal_id) = text.split_once(':')?;
     SessionName::new(name).zip(internal_id.parse().ok())
 }

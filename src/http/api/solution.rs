@@ -130,7 +130,7 @@ async fn solution(
 }
 
 /// Fails for a live session that has reached the end of its lifetime.
-fn check_not_expired(status: &SessionStatus) -> Result<(), Problem> {
+pub fn check_not_expired(status: &SessionStatus) -> Result<(), Problem> {
     match status.end_reason {
         Some(reason) if status.live && reason.is_expiry() => {
             let detail =
@@ -143,7 +143,7 @@ fn check_not_expired(status: &SessionStatus) -> Result<(), Problem> {
 
 /// Waits at most `wait` for a solution that includes every update acknowledged so far, including
 /// feed updates. Returns the result and whether it is such a solution.
-async fn read_current(
+pub async fn read_current(
     access: &Access,
     session: SessionId,
     at_least: Option<SystemVersion>,

@@ -141,7 +141,7 @@ async fn get_system(
     Ok(response.body(SizedStream::new(size, body)))
 }
 
-async fn download_slot(access: &Access) -> Result<OwnedSemaphorePermit, Problem> {
+pub async fn download_slot(access: &Access) -> Result<OwnedSemaphorePermit, Problem> {
     let slot =
         access.clock.timeout(DEFAULT_WAIT, Arc::clone(&access.download_slots).acquire_owned());
     slot.await.and_then(Result::ok).ok_or_else(|| {

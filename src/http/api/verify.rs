@@ -66,15 +66,18 @@ async fn verify(
     Ok(HttpResponse::Ok()
         .content_type("application/json")
         .insert_header(("cache-control", "no-store"))
-        .body(run_verification(&access, query).await?))
+        .body(to_vec(&run_verification(&access, query).await?)))
 }
 
 /// Checks a session's solution against the requested rows of `A x = b`, gets a certificate if one
-/// was requested, and returns the JSON response body.
+/// was requested, and returns the response.
 ///
 /// # Errors
 /// Fails if the session cannot be queried or certified, or if a row is out of range.
-pub async fn run_verification(access: &Access, query: VerifyRequest) -> Result<Vec<u8>, Problem> {
+pub async fn run_verification(
+    access: &Access,
+    query: VerifyRequest,
+) -> Result<VerifyResponse, Problem> {
     let VerifyRequest { session: name, selection, certificate, warnings } = query;
     let session = access.node.resolve(Permission::Read, name).await.map_err(SessionError::from)?;
     // Certify first, because certification waits for a solved state.
@@ -97,7 +100,7 @@ pub async fn run_verification(access: &Access, query: VerifyRequest) -> Result<V
         (Err(unavailable), _) => return Err(unavailable.into()),
     };
     let result = VerificationResult::from(verification);
-    Ok(to_vec(&VerifyResponse {
+    Ok(VerifyResponse {
         r#type: VerifyResponse::TYPE,
         session_id: name,
         timestamp: access.clock.wall(),
@@ -105,7 +108,7 @@ pub async fn run_verification(access: &Access, query: VerifyRequest) -> Result<V
         result,
         certification,
         warnings,
-    }))
+    })
 }
 
 /// Builds the error response for a verification request, listing the requested row indices that are

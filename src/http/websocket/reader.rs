@@ -40,6 +40,7 @@ use crate::node::OpenedSession;
 use crate::policy::access::Permission;
 use crate::protocol::costs::CostOutcome;
 use crate::protocol::costs::{read_line, write_acknowledgement};
+use crate::protocol::json::to_vec;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::socket::{
     MessageKind, PartialJson, Reply, RequestEnvelope, SessionRequest, append_envelope,
@@ -561,7 +562,8 @@ impl SocketContext {
             self.access().check_rate_limit()?;
             let mut request = self.state.decoder.decode_in_background(decode).await??;
             request.warnings = drop_envelope_warnings(request.warnings);
-            verify::run_verification(&self.access().at_least(envelope.at_least), request).await
+            let access = self.access().at_least(envelope.at_least);
+            verify::run_verification(&access, request).await.map(|response| to_vec(&response))
         };
         match result.await {
             Ok(mut document) => {

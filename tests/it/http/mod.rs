@@ -16,6 +16,7 @@ mod file_formats;
 mod follow;
 mod fuzzing;
 mod large_bodies;
+mod mcp;
 mod monitoring;
 mod names;
 mod nginx;

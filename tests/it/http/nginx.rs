@@ -12,7 +12,7 @@ use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 use crate::http::websocket::client::Socket;
 
-/// An nginx process that proxies all requests to one server. Killed on drop.
+/// An nginx process that proxies requests to its servers in turn. Killed on drop.
 pub struct Nginx {
     pub address: SocketAddr,
     _process: Process,
@@ -21,14 +21,22 @@ pub struct Nginx {
 
 impl Nginx {
     pub fn start(upstream: SocketAddr) -> Self {
+        Self::round_robin(&[upstream])
+    }
+
+    pub fn round_robin(upstreams: &[SocketAddr]) -> Self {
+        let servers = String::from_iter(upstreams.iter().map(|it| format!("server {it}; ")));
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let manual = include_str!("../../../docs/operations/tls.md");
         let manual_config =
             manual.split("```nginx\n").nth(1).and_then(|rest| rest.split("```").next());
         let config = include_str!("nginx.conf")
-            .replace("MANUAL_CONFIG", manual_config.unwrap())
+            .replace(
+                "MANUAL_CONFIG",
+                &format!("upstream weir {{ {servers} }}\n{}", manual_config.unwrap()),
+            )
             .replace("listen 8080", &format!("listen {address}"))
-            .replace("127.0.0.1:3000", &upstream.to_string());
+            .replace("127.0.0.1:3000", "weir");
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("nginx.conf"), config).unwrap();
         let mut child = Command::new("/usr/sbin/nginx")

@@ -1,0 +1,61 @@
+//! `weir mcp`: a Model Context Protocol server on standard input and output, with its own node.
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use tracing::level_filters::LevelFilter;
+
+use crate::cli::bytes::parse_bytes;
+use crate::http::server::{HttpConfig, serve_mcp_on_stdio};
+use crate::ids::NodeId;
+use crate::node::Node;
+use crate::runtime::config::NodeConfig;
+use crate::telemetry::{LogFormat, LogWriter};
+
+/// A conversation can pause for days, so sessions last as long as the process.
+const NO_EXPIRY: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
+
+const EXAMPLES: &str = "\
+In the configuration of an MCP client:
+  { \"mcpServers\": { \"weir\": { \"command\": \"weir\", \"args\": [\"mcp\"] } } }";
+
+/// Serve the Model Context Protocol on standard input and output, for AI agents
+///
+/// Runs its own solver, and opens no port. Its tools can read the files below the current
+/// directory. Sessions last until the input is closed. To share sessions, connect the client to
+/// /mcp of `weir serve` instead.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct McpArguments {
+    /// Memory limit for all sessions together
+    #[arg(long, value_name = "SIZE", default_value = "8GiB", value_parser = parse_bytes, env = "WEIR_MAX_MEMORY")]
+    max_memory: u64,
+}
+
+pub fn run(arguments: &McpArguments) -> ExitCode {
+    let _log = LogWriter::install(LevelFilter::ERROR, LogFormat::Text);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let config = NodeConfig {
+        max_memory_bytes: arguments.max_memory,
+        max_session_duration: NO_EXPIRY,
+        session_idle_timeout: NO_EXPIRY,
+        ended_session_retention: NO_EXPIRY,
+        ..NodeConfig::for_cores(cores)
+    };
+    let limits = HttpConfig::new(([127, 0, 0, 1], 0).into(), cores);
+    let system = actix::System::new();
+    let served = system.block_on(async {
+        serve_mcp_on_stdio(&limits, Node::launch(&config, NodeId::default()), Path::new(".")).await
+    });
+    // Dropping the system would wait for the thread that reads standard input.
+    std::mem::forget(system);
+    served.map_or_else(
+        |error| {
+            errln!("weir: {error}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}

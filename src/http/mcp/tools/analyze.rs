@@ -1,0 +1,94 @@
+//! `analyze_matrix`: the properties of a matrix, and the methods that suit it.
+
+use std::fmt::Write as _;
+
+use futures_util::FutureExt;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::advanced::analysis::Analysis;
+
+use crate::http::api::system::download_slot;
+use crate::http::error::HttpProblem;
+use crate::http::mcp::files::SystemFiles;
+use crate::http::mcp::output::Output;
+use crate::http::mcp::schema;
+use crate::http::mcp::tool::{Call, Effect, Outcome, Tool, invalid_arguments};
+use crate::policy::access::Permission;
+use crate::protocol::options::RequestOptions;
+use crate::protocol::problem::Problem;
+use crate::protocol::request::Matrix;
+use crate::protocol::solve::SolveRequest;
+use crate::protocol::system::SystemSnapshot;
+
+pub const TOOL: Tool = Tool {
+    name: "analyze_matrix",
+    title: "Analyze a matrix",
+    description: "Reports the symmetry, diagonal dominance, definiteness, connected components and \
+        structural rank of a matrix, and which methods will converge, without solving. Give exactly \
+        one argument.",
+    permission: Permission::Read,
+    is_rate_limited: true,
+    effect: Effect::ReadOnly,
+    input: schema::input::<Arguments>,
+    output: schema::output::<Analysis>,
+    run: |call| run(call).boxed_local(),
+};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Arguments {
+    #[schemars(with = "Option<Matrix>")]
+    matrix: Option<Value>,
+    /// The path of a Matrix Market, Harwell-Boeing, .npz or .npy file.
+    matrix_file: Option<String>,
+    /// The session whose current matrix to analyze.
+    session_id: Option<String>,
+}
+
+async fn run(mut call: Call) -> Outcome {
+    let analysis = match call.parse()? {
+        Arguments { matrix: Some(matrix), matrix_file: None, session_id: None } => {
+            // Like any other request that brings its own system.
+            call.access.node.require(Permission::Solve)?;
+            let read = move || SolveRequest::from_matrix_json(&matrix.to_string())?.assemble();
+            analyze(&call, move || Ok(read()?.system)).await?
+        }
+        Arguments { matrix: None, matrix_file: Some(matrix), session_id: None } => {
+            let (root, files) =
+                (call.file_root()?, SystemFiles { matrix, ..SystemFiles::default() });
+            analyze(&call, move || Ok(root.read(files, RequestOptions::default())?.system)).await?
+        }
+        Arguments { matrix: None, matrix_file: None, session_id: Some(name) } => {
+            let (session, _slot) = (call.resolve(&name).await?, download_slot(&call.access).await?);
+            let SystemSnapshot { matrix, rhs, .. } = call.access.node.system(session).await?;
+            let system = || LinearSystem::new(matrix, rhs).expect("a session's system is valid");
+            analyze(&call, || Ok(system())).await?
+        }
+        _ => return Err(invalid_arguments("expected exactly one argument").into()),
+    };
+    Ok(Output::new(describe(&analysis), &analysis))
+}
+
+async fn analyze(
+    call: &Call,
+    read: impl FnOnce() -> Result<LinearSystem, Problem> + Send + 'static,
+) -> Result<Analysis, HttpProblem> {
+    Ok(call.access.decoder.decode_in_background(|| read().map(|it| Analysis::new(&it))).await??)
+}
+
+fn describe(analysis: &Analysis) -> String {
+    let Analysis { order, nonzeros, components, .. } = analysis;
+    let symmetry =
+        if analysis.symmetry.holds_up_to_rounding() { "symmetric" } else { "not symmetric" };
+    let mut text = format!(
+        "{order} × {order}, {nonzeros} nonzeros, {symmetry}; connected components: {}. Methods:",
+        components.count
+    );
+    for it in &analysis.suitability {
+        let verdict = format!("{:?}", it.verdict).to_lowercase();
+        let _ = write!(text, "\n{} ({verdict}): {}", it.method, it.reason);
+    }
+    text
+}

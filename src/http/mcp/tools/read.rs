@@ -1,0 +1,42 @@
+//! `read_entries`: the equivalent of `GET /api/v1/sessions/{id}/solution?settled=1`.
+
+use futures_util::FutureExt;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::http::api::solution::read_current;
+use crate::http::mcp::output::Output;
+use crate::http::mcp::schema;
+use crate::http::mcp::summary::{MAX_ENTRIES, Selection, Summary};
+use crate::http::mcp::tool::{Call, Effect, Outcome, Tool};
+use crate::http::request::params::DEFAULT_WAIT;
+use crate::policy::access::Permission;
+
+pub const TOOL: Tool = Tool {
+    name: "read_entries",
+    title: "Read entries of a solution",
+    description: "Returns entries of a session's current solution x, with their error bound.",
+    permission: Permission::Read,
+    is_rate_limited: false,
+    effect: Effect::ReadOnly,
+    input: schema::input::<Arguments>,
+    output: schema::output::<Summary>,
+    run: |call| run(call).boxed_local(),
+};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Arguments {
+    session_id: String,
+    /// Zero-based indices. By default, those of the largest entries.
+    #[schemars(length(max = MAX_ENTRIES))]
+    entries: Option<Vec<u32>>,
+}
+
+async fn run(mut call: Call) -> Outcome {
+    let Arguments { session_id, entries } = call.parse()?;
+    let (selection, session) = (Selection::new(entries)?, call.resolve(&session_id).await?);
+    let read = read_current(&call.access, session, None, DEFAULT_WAIT, selection.indices()).await?;
+    let summary = Summary::new(&read, &selection, &[])?;
+    Ok(Output::new(summary.to_string(), &summary))
+}

@@ -1,0 +1,150 @@
+//! The arguments of `sublinear_solver_stream`, and the session that they describe.
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use weir_solver::MethodName;
+
+use crate::http::error::HttpProblem;
+use crate::http::mcp::files::SystemFiles;
+use crate::http::mcp::schema;
+use crate::http::mcp::summary::{MAX_ENTRIES, Selection};
+use crate::http::mcp::tool::{Call, invalid_arguments, request_body};
+use crate::protocol::options::RequestOptions;
+use crate::protocol::problem::Problem;
+use crate::protocol::request::{Matrix, Vector};
+use crate::protocol::solve::{PreparedSolve, SolveRequest};
+use crate::session::prepared::PreparedSession;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Arguments {
+    #[schemars(with = "Option<Matrix>")]
+    matrix: Option<Value>,
+    /// The right-hand side `b`.
+    #[schemars(with = "Option<Vector>")]
+    vector: Option<Value>,
+    /// Instead of `matrix`: the path of a Matrix Market, Harwell-Boeing, .npz or .npy file, or of a
+    /// .csv table of resistors (from,to,ohm), below the server's directory.
+    matrix_file: Option<String>,
+    /// The path of `b`. By default it is NAME_b.mtx next to NAME.mtx.
+    vector_file: Option<String>,
+    /// For a .csv table: the nodes at potential 0. The others are the unknowns, in order of first
+    /// appearance.
+    ground: Option<Vec<String>>,
+    /// For a .csv table: the injected currents, each as NODE=AMPERES.
+    inject: Option<Vec<String>>,
+    /// The default, `hybrid`, chooses a method that suits the matrix.
+    #[schemars(with = "Option<MethodName>")]
+    method: Option<Value>,
+    #[serde(default)]
+    pub stream_options: StreamOptions,
+    /// A short name for the new session or, without a system, the session to report on.
+    session_id: Option<String>,
+    /// Zero-based indices of the entries of `x` to return. By default, the largest ones.
+    #[schemars(length(max = MAX_ENTRIES))]
+    pub entries: Option<Vec<u32>>,
+    #[serde(default)]
+    #[schemars(schema_with = "schema::solver_options")]
+    options: Map<String, Value>,
+}
+
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct StreamOptions {
+    /// Keep the session live, so that it accepts updates.
+    #[schemars(extend("default" = true))]
+    real_time: bool,
+    /// Check the solution by recomputing rows of `b − A x`.
+    #[schemars(extend("default" = true))]
+    pub verification_enabled: bool,
+    /// Return a certificate that a quorum of the cluster's validators has signed.
+    #[schemars(extend("default" = false))]
+    pub swarm_coordination: bool,
+}
+
+impl Default for StreamOptions {
+    fn default() -> Self {
+        Self { real_time: true, verification_enabled: true, swarm_coordination: false }
+    }
+}
+
+pub enum Target {
+    New(Box<PreparedSession>),
+    Existing(String),
+}
+
+type ReadSystem = Box<dyn FnOnce(RequestOptions) -> Result<PreparedSolve, Problem> + Send>;
+
+impl Arguments {
+    /// Reads and analyzes the system on the blocking pool, if there is one.
+    pub async fn target(
+        mut self,
+        call: &Call,
+        selection: &Selection,
+    ) -> Result<Target, HttpProblem> {
+        let Some(read) = self.system(call)? else {
+            return match (self.session_id, self.method.is_none() && self.options.is_empty()) {
+                (Some(name), true) => Ok(Target::Existing(name)),
+                (Some(_), false) => {
+                    Err(invalid_arguments("an existing session keeps its `method` and `options`")
+                        .with_hint("omit them, or pass the system under a new `session_id`")
+                        .into())
+                }
+                (None, _) => Err(no_system(call).into()),
+            };
+        };
+        let (options, selection) = (self.request_options()?, selection.clone());
+        let prepare = move || {
+            let request = read(options)?;
+            selection.check(request.system.order())?;
+            PreparedSession::try_from(request)
+        };
+        Ok(Target::New(Box::new(call.access.decoder.decode_in_background(prepare).await??)))
+    }
+
+    fn system(&mut self, call: &Call) -> Result<Option<ReadSystem>, Problem> {
+        let has_file_options =
+            self.vector_file.is_some() || self.ground.is_some() || self.inject.is_some();
+        match (self.matrix.take(), self.vector.take(), self.matrix_file.take()) {
+            (None, None, None) if !has_file_options => Ok(None),
+            (matrix, vector, None) if !has_file_options => Ok(Some(Box::new(|options| {
+                let body = request_body([("matrix", matrix), ("vector", vector)]);
+                SolveRequest::from_json_with_options(options, &body)?.assemble()
+            }))),
+            (None, None, Some(matrix)) => {
+                let (root, vector) = (call.file_root()?, self.vector_file.take());
+                let [ground, inject] =
+                    [self.ground.take(), self.inject.take()].map(Option::unwrap_or_default);
+                let files = SystemFiles { matrix, vector, ground, inject };
+                Ok(Some(Box::new(move |options| root.read(files, options))))
+            }
+            _ => Err(call.file_root().err().unwrap_or_else(|| {
+                invalid_arguments("the system is given partly inline and partly as files")
+                    .with_hint(
+                        "pass either `matrix` and `vector`, or `matrix_file` and `vector_file`",
+                    )
+            })),
+        }
+    }
+
+    fn request_options(self) -> Result<RequestOptions, Problem> {
+        let StreamOptions { real_time, verification_enabled, swarm_coordination } =
+            self.stream_options;
+        let mut options = self.options;
+        options.extend(self.method.map(|method| ("method".to_owned(), method)));
+        options.extend(self.session_id.map(|name| ("session_id".to_owned(), name.into())));
+        options.insert("live".to_owned(), real_time.into());
+        options.insert("verification_enabled".to_owned(), verification_enabled.into());
+        options.insert("swarm_enabled".to_owned(), swarm_coordination.into());
+        RequestOptions::default()
+            .with_json(Value::Object(options).to_string().as_bytes(), "options")
+    }
+}
+
+fn no_system(call: &Call) -> Problem {
+    let file = if call.files.is_some() { "`matrix_file`, " } else { "" };
+    invalid_arguments("no system was given").with_hint(format!(
+        "pass `matrix` and `vector`, {file}or the `session_id` of an existing session"
+    ))
+}

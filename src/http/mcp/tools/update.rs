@@ -1,0 +1,135 @@
+//! `update_session`: applies one update, and returns the new solution.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::http::api::costs::PendingUpdates;
+use crate::http::error::HttpProblem;
+use crate::http::mcp::output::Output;
+use crate::http::mcp::schema;
+use crate::http::mcp::summary::{MAX_ENTRIES, Selection, Summary};
+use crate::http::mcp::tool::{Call, Effect, Outcome, Tool, request_body, session_name};
+use crate::http::request::params::DEFAULT_WAIT;
+use crate::ids::{SessionName, SystemVersion};
+use crate::policy::access::Permission;
+use crate::protocol::costs::{CostOutcome, read_line};
+use crate::protocol::problem::Problem;
+use crate::protocol::request::{MatrixUpdate, RhsUpdate, SparseMatrix, SparseVector};
+use crate::protocol::warning::Warning;
+
+/// How long an update is retried while its session's queue is full.
+const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub const TOOL: Tool = Tool {
+    name: "update_session",
+    title: "Change a system",
+    description: "Changes entries of b or A in a live session, atomically, and returns the new \
+        solution. Other clients of the session see the change.",
+    permission: Permission::Change,
+    is_rate_limited: false,
+    effect: Effect::Destructive,
+    input: schema::input::<Arguments>,
+    output: schema::output::<Updated>,
+    run: |call| run(call).boxed_local(),
+};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Arguments {
+    session_id: String,
+    /// Values to add to entries of `b`.
+    #[schemars(with = "Option<SparseVector>")]
+    delta_costs: Option<Value>,
+    #[schemars(with = "Option<Vec<RhsUpdate>>")]
+    rhs_updates: Option<Value>,
+    /// Values to add to entries of `A`.
+    #[schemars(with = "Option<SparseMatrix>")]
+    delta_matrix: Option<Value>,
+    #[schemars(with = "Option<Vec<MatrixUpdate>>")]
+    matrix_updates: Option<Value>,
+    /// A unique ID that makes a retry safe: the update is applied only once.
+    update_id: Option<String>,
+    /// Zero-based indices of the entries of `x` to return. By default, the largest ones.
+    #[schemars(length(max = MAX_ENTRIES))]
+    entries: Option<Vec<u32>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Updated {
+    /// The version that the update produced.
+    system_version: SystemVersion,
+    /// Whether an earlier call with the same `update_id` had already applied it.
+    duplicate: bool,
+    /// Absent if the caller may not read the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    solution: Option<Summary>,
+}
+
+async fn run(mut call: Call) -> Outcome {
+    let mut arguments: Arguments = call.parse()?;
+    let (name, selection) =
+        (session_name(&arguments.session_id)?, Selection::new(arguments.entries.take())?);
+    if selection.indices().is_some() {
+        // An invalid index must not fail the call after its update has been applied.
+        selection
+            .check(call.access.node.status(call.resolve(name.as_str()).await?).await?.unknowns)?;
+    }
+    let (system_version, duplicate, warnings) = apply(&call, name, arguments).await?;
+    let applied = match duplicate {
+        true => format!("The update had already been applied, as version {}.", system_version.0),
+        false => format!("The update was applied as version {}.", system_version.0),
+    };
+    if call.access.node.require(Permission::Read).is_err() {
+        return Ok(Output::new(applied, &Updated { system_version, duplicate, solution: None }));
+    }
+    let summary =
+        summarize(&call, (name, system_version), &selection, &warnings).await.map_err(|it| {
+            let detail = format!("{applied} Do not send it again. But {}", it.0.detail);
+            Problem { detail, retry_after: None, ..*it.0 }
+        })?;
+    let text = format!("{applied}\n{summary}");
+    Ok(Output::new(text, &Updated { system_version, duplicate, solution: Some(summary) }))
+}
+
+async fn apply(
+    call: &Call,
+    name: SessionName,
+    arguments: Arguments,
+) -> Result<(SystemVersion, bool, Vec<Warning>), HttpProblem> {
+    let body = request_body([
+        ("delta_costs", arguments.delta_costs),
+        ("rhs_updates", arguments.rhs_updates),
+        ("delta_matrix", arguments.delta_matrix),
+        ("matrix_updates", arguments.matrix_updates),
+        ("source_node", arguments.update_id.as_ref().map(|_| "mcp".into())),
+        ("update_id", arguments.update_id.map(Value::from)),
+    ]);
+    let mut pending = PendingUpdates::default();
+    pending.push(None, read_line(&body, Some(name)));
+    let completed = pending.apply_all(&call.access, BACKPRESSURE_TIMEOUT).await.pop();
+    match completed.expect("every update has an outcome") {
+        (_, receipt, CostOutcome::Accepted(version, _)) => Ok((version, false, receipt.warnings)),
+        (_, receipt, CostOutcome::Duplicate(version, _)) => Ok((version, true, receipt.warnings)),
+        (_, _, CostOutcome::Rejected(problem)) => Err(HttpProblem(problem)),
+        (_, _, CostOutcome::Published(..) | CostOutcome::AlreadyPublished(..)) => {
+            unreachable!("the update names a session, not a feed")
+        }
+    }
+}
+
+async fn summarize(
+    call: &Call,
+    (name, version): (SessionName, SystemVersion),
+    selection: &Selection,
+    warnings: &[Warning],
+) -> Result<Summary, HttpProblem> {
+    let session = call.resolve(name.as_str()).await?;
+    let read =
+        call.access.node.read_solved(session, version, DEFAULT_WAIT, selection.indices()).await?;
+    let is_settled = read.solves(Some(version));
+    Ok(Summary::new(&(read, is_settled), selection, warnings)?)
+}

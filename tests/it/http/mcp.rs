@@ -1,0 +1,142 @@
+//! Tests of the MCP server, and the clients that they share.
+
+mod access;
+mod cancellation;
+mod heavy;
+mod task;
+mod tools;
+
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::path::Path;
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+
+use serde_json::{Value, json};
+
+use crate::http::process::Process;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const WEIR: &str = env!("CARGO_BIN_EXE_weir");
+const REVISIONS: [&str; 2] = ["2026-07-28", "2025-11-25"];
+const SOLVE: &str = "sublinear_solver_stream";
+const MAX_RESULT_CHARS: usize = 20_000;
+
+/// A child process that reads and writes one JSON value per line.
+struct JsonLines {
+    input: Option<ChildStdin>,
+    output: Lines<BufReader<ChildStdout>>,
+    process: Process,
+}
+
+impl JsonLines {
+    fn spawn(command: &mut Command) -> Self {
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let (input, output) =
+            (child.stdin.take(), BufReader::new(child.stdout.take().unwrap()).lines());
+        Self { input, output, process: Process::from_child(child) }
+    }
+
+    fn send(&mut self, line: impl std::fmt::Display) {
+        self.input.as_ref().unwrap().write_all(format!("{line}\n").as_bytes()).unwrap();
+    }
+
+    fn receive(&mut self) -> Option<Value> {
+        let line = self.output.next()?.unwrap();
+        Some(serde_json::from_str(&line).unwrap_or_else(|_| panic!("not JSON: {line}")))
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Sdk {
+    TypeScript,
+    Python,
+}
+
+/// An official client, connected to a URL or to `weir mcp`.
+struct Client {
+    lines: JsonLines,
+    tools: Vec<Value>,
+}
+
+impl Client {
+    fn connect(
+        sdk: Sdk,
+        revision: &str,
+        target: &str,
+        configure: impl FnOnce(&mut Command) -> &mut Command,
+    ) -> Self {
+        let (program, script) = match sdk {
+            Sdk::TypeScript => ("node".to_owned(), "client.mjs"),
+            Sdk::Python => (format!("{ROOT}/.tools/mcp/bin/python"), "client.py"),
+        };
+        let mut command = Command::new(program);
+        command.args([&format!("{ROOT}/tests/mcp/{script}"), revision, target]);
+        configure(&mut command);
+        let mut lines = JsonLines::spawn(&mut command);
+        let listing = lines.receive().expect("the client connects");
+        assert_eq!(listing["revision"], revision);
+        Self { lines, tools: listing["tools"].as_array().unwrap().clone() }
+    }
+
+    fn stdio(directory: impl AsRef<Path>) -> Self {
+        Self::connect(Sdk::TypeScript, REVISIONS[0], WEIR, |it| it.current_dir(directory))
+    }
+
+    fn http(url: &str, key: &str) -> Self {
+        Self::connect(Sdk::TypeScript, REVISIONS[0], url, |it| it.env("BEARER", key))
+    }
+
+    fn request(&mut self, request: Value) -> Value {
+        self.lines.send(&request);
+        let mut result = self.lines.receive().unwrap_or_else(|| panic!("no result for {request}"));
+        let progress = result["progress"].take();
+        assert!(result.to_string().chars().count() <= MAX_RESULT_CHARS, "{request}");
+        result["progress"] = progress;
+        result
+    }
+
+    fn call(&mut self, name: &str, arguments: Value) -> Value {
+        self.request(json!({ "name": name, "arguments": arguments }))
+    }
+
+    /// Returns the structured content of a call that must succeed.
+    #[track_caller]
+    fn ok(&mut self, name: &str, arguments: Value) -> Value {
+        let mut result = self.call(name, arguments);
+        assert_eq!(result["isError"], false, "{result}");
+        result["structuredContent"].take()
+    }
+
+    /// Asserts that a call fails as a tool result whose text contains all of `parts`.
+    #[track_caller]
+    fn fails(&mut self, name: &str, arguments: Value, parts: &[&str]) -> String {
+        let result = self.call(name, arguments);
+        assert_eq!(result["isError"], true, "{result}");
+        let text = result["content"][0]["text"].as_str().unwrap();
+        assert!(parts.iter().all(|part| text.contains(part)), "expected {parts:?} in: {text}");
+        text.to_owned()
+    }
+
+    /// Reads all pages of the resource `uri`.
+    fn read_x(&mut self, uri: &Value) -> Vec<f64> {
+        let (mut x, mut uri) = (vec![], uri.clone());
+        while !uri.is_null() {
+            let result = self.request(json!({ "uri": uri }));
+            let text = result["contents"][0]["text"].as_str().unwrap_or_else(|| panic!("{result}"));
+            let mut page: Value = serde_json::from_str(text).unwrap();
+            x.extend(page["x"].as_array().unwrap().iter().map(|it| it.as_f64().unwrap()));
+            uri = page["next"].take();
+        }
+        x
+    }
+}
+
+/// Returns the arguments for a system whose solution is `[1, 2]`, with further `fields`.
+fn small_system(mut fields: Value) -> Value {
+    (fields["matrix"], fields["vector"]) = (json!([[4, 1], [1, 3]]), json!([6, 7]));
+    fields
+}
+
+/// Returns the values of a summary's entries.
+fn values(summary: &Value) -> Vec<f64> {
+    summary["entries"].as_array().unwrap().iter().map(|it| it["value"].as_f64().unwrap()).collect()
+}

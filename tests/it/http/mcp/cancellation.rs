@@ -1,0 +1,146 @@
+//! Cancelled and invalid calls, on the wire.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::{JsonLines, SOLVE, WEIR, small_system};
+use crate::http::client::get;
+use crate::http::server::TestServer;
+use crate::http::swarm::node::eventually;
+use crate::http::systems::poisson;
+
+fn call(id: u64, name: &str, arguments: Value) -> Value {
+    let params = json!({ "name": name, "arguments": arguments, "_meta": { "progressToken": id } });
+    json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": params })
+}
+
+/// Returns a call whose solve takes hours.
+fn endless_call(id: u64) -> Value {
+    let options = json!({ "tolerance": 1e-12, "max_iterations": 10_000_000_000u64, "damping": 1e-5, "auto_correction": false });
+    call(id, SOLVE, serde_json::from_str(&poisson(8, "jacobi", options)).unwrap())
+}
+
+fn cancel(id: u64) -> Value {
+    json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": id } })
+}
+
+/// A client of `weir mcp` that checks every line of output.
+struct Wire {
+    lines: JsonLines,
+    unanswered: BTreeSet<u64>,
+}
+
+impl Wire {
+    fn start() -> Self {
+        let mut wire = Self {
+            lines: JsonLines::spawn(Command::new(WEIR).arg("mcp")),
+            unanswered: BTreeSet::new(),
+        };
+        let params = json!({ "protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": { "name": "t", "version": "1" } });
+        wire.request(
+            json!({ "jsonrpc": "2.0", "id": 0, "method": "initialize", "params": params }),
+        );
+        wire.lines.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }));
+        wire
+    }
+
+    fn send(&mut self, request: Value) {
+        self.unanswered.insert(request["id"].as_u64().unwrap());
+        self.lines.send(request);
+    }
+
+    fn request(&mut self, request: Value) -> Value {
+        let id = request["id"].clone();
+        self.send(request);
+        self.receive_until(|message| message["id"] == id)
+    }
+
+    fn receive_until(&mut self, is_awaited: impl Fn(&Value) -> bool) -> Value {
+        loop {
+            let message = self.lines.receive().expect("the server is running");
+            let kinds =
+                ["result", "error", "method"].iter().filter(|it| message.get(it).is_some()).count();
+            assert!(message["jsonrpc"] == "2.0" && kinds == 1, "{message}");
+            if let Some(id) = message["id"].as_u64() {
+                assert!(self.unanswered.remove(&id), "unexpected response {message}");
+            }
+            if is_awaited(&message) {
+                return message;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_thousand_calls_are_answered_or_cancelled_and_leave_no_solve_running() {
+    let mut wire = Wire::start();
+    wire.request(call(0, SOLVE, small_system(json!({ "session_id": "s" }))));
+    let add = json!({ "session_id": "s", "delta_costs": { "indices": [0], "values": [1] } });
+    for id in 1..=1_000 {
+        match id % 10 {
+            0 | 5 => {
+                wire.lines.send(endless_call(id));
+                if id % 10 == 0 {
+                    wire.receive_until(|message| message["params"]["progressToken"] == id);
+                }
+                wire.lines.send(cancel(id));
+            }
+            1 | 6 => wire.send(call(id, "update_session", add.clone())),
+            2 => wire.send(call(id, SOLVE, json!({ "matrix": [[0]], "vector": [1] }))),
+            3 => wire.send(call(id, "no_such_tool", json!({}))),
+            4 => wire.send(call(id, "read_entries", json!({ "session_id": 7 }))),
+            7 => wire.send(call(id, "solver_verification", json!({ "session_id": "s" }))),
+            8 => wire.send(call(id, SOLVE, json!("not an object"))),
+            _ => {
+                wire.lines.send(["", "not JSON", "{}", "[1"][id as usize / 10 % 4]);
+                wire.send(call(id, "read_entries", json!({ "session_id": "s" })));
+            }
+        }
+    }
+    while !wire.unanswered.is_empty() {
+        wire.receive_until(|_| true);
+    }
+    let expected =
+        json!([{ "session_id": "s", "state": "live", "unknowns": 2, "system_version": 200 }]);
+    eventually("only the first session is left", || {
+        let listing = wire.request(call(0, "list_sessions", json!({})));
+        (listing["result"]["structuredContent"]["sessions"] == expected).then_some(())
+    });
+}
+
+#[test]
+fn closing_the_input_ends_the_process_during_a_solve() {
+    let mut wire = Wire::start();
+    wire.send(endless_call(1));
+    wire.receive_until(|message| message["method"] == "notifications/progress");
+    wire.lines.input = None;
+    while wire.lines.receive().is_some() {}
+    assert!(wire.lines.process.wait().unwrap().success());
+}
+
+#[test]
+fn closing_the_http_request_cancels_its_solve() {
+    let server = TestServer::start();
+    let session_count =
+        || get(server.address, "/api/v1/sessions").json()["sessions"].as_array().unwrap().len();
+    for wants_progress in [true, false] {
+        let (mut socket, mut call) = (TcpStream::connect(server.address).unwrap(), endless_call(1));
+        if !wants_progress {
+            call["params"]["_meta"] = json!({});
+        }
+        let (body, accept) = (call.to_string(), "accept: application/json, text/event-stream");
+        let head = format!(
+            "POST /mcp HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n{accept}"
+        );
+        write!(socket, "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+        let mut lines = BufReader::new(socket).lines();
+        assert!(!wants_progress || lines.any(|line| line.unwrap().contains("relative residual")));
+        eventually("the solve has started", || (session_count() == 1).then_some(()));
+        drop(lines);
+        eventually("the solve is cancelled", || (session_count() == 0).then_some(()));
+    }
+}
