@@ -25,6 +25,7 @@
 //! |---|---|
 //! | solve once | [`solve`] |
 //! | keep a system solved | [`Solver`], [`Update`] |
+//! | solve for many right-hand sides, or with `Aᵀ` | [`Factorization`], [`Solver::solve_block`] |
 //! | supply `A` as triplets, CSR or CSC arrays, or an `sprs` matrix | [`Matrix`] |
 //! | choose a method, tolerance or memory limit | [`Options`] |
 //! | check the accuracy of `x` | [`ErrorBound`], [`Accuracy`] |
@@ -77,11 +78,13 @@ mod cold;
 mod direct;
 mod entries;
 mod error;
+mod factorization;
 mod hint;
 mod live;
 mod method;
 mod phase;
 mod preconditioner;
+mod replacement;
 mod solver;
 mod sparse;
 #[cfg(test)]
@@ -98,6 +101,7 @@ struct Readme;
 extern crate self as weir_solver;
 
 pub use error::{Error, ErrorKind};
+pub use factorization::{BlockSolution, Factorization};
 pub use solver::{Solution, Solver, Status, solve};
 pub use sparse::input::Matrix;
 pub use sparse::system::CsrMatrix;
@@ -106,5 +110,6 @@ pub use sprs;
 pub use types::accuracy::{Accuracy, BoundKind, ErrorBound};
 pub use types::cancel::CancelToken;
 pub use types::options::{MethodName, Options, ParseNameError, PreconditionerName, Sweep};
+pub use types::orientation::Orientation;
 pub use types::undetermined::{Freedom, Undetermined};
 pub use types::update::{Change, Update};

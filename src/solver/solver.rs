@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use crate::analysis::Analysis;
 use crate::error::{Diagnosis, Error};
+use crate::factorization::{BlockSolution, Factorization};
 use crate::live::solve::StepReport;
 use crate::phase::{Mode, Phase, Phases};
+use crate::replacement::Replacement;
 use crate::sparse::input::Matrix;
-use crate::sparse::system::{CsrMatrix, LinearSystem};
+use crate::sparse::system::{CsrMatrix, LinearSystem, rhs_errors};
 use crate::types::accuracy::{Accuracy, ErrorBound};
 use crate::types::cancel::CancelToken;
 use crate::types::options::{MethodName, Options};
+use crate::types::orientation::Orientation;
 use crate::types::outcome::Outcome;
 use crate::types::timer::{Clock, StepTimer, Timer};
 use crate::types::update::Update;
@@ -100,6 +103,8 @@ pub struct Solver {
     pub(crate) phases: Phases,
     cancel: CancelToken,
     clock: Option<Clock>,
+    /// The factorization for block solves, with the version of the matrix that it belongs to.
+    pub(crate) factorization: Option<(u64, Factorization)>,
 }
 
 impl Solver {
@@ -154,7 +159,24 @@ impl Solver {
         mode: Mode,
     ) -> Result<Self, Error> {
         let phases = Phases::new(system, analysis, guess, options, mode)?;
-        Ok(Self { phases, cancel: CancelToken::new(), clock: None })
+        Ok(Self { phases, cancel: CancelToken::new(), clock: None, factorization: None })
+    }
+
+    /// Returns a live solver for another `system`, as the next version. It starts from `x`, padded
+    /// with zeros or truncated.
+    pub(crate) fn succeed(
+        &mut self,
+        system: LinearSystem,
+        options: Options,
+    ) -> Result<Self, Error> {
+        let mut x = self.x();
+        x.resize(system.order(), 0.0);
+        let analysis = Analysis::new(&system);
+        let mut next = Self::from_analysis(system, analysis, Some(x), options, Mode::Live)?;
+        next.phases.initial_version = self.version() + 1;
+        next.phases.earlier_iterations = self.phases.iteration();
+        next.phases.go_live()?;
+        Ok(next)
     }
 
     #[cfg(test)]
@@ -163,6 +185,7 @@ impl Solver {
             phases: Phases::from_cold(cold, Mode::Live),
             cancel: CancelToken::new(),
             clock: None,
+            factorization: None,
         }
     }
 
@@ -182,6 +205,72 @@ impl Solver {
         let live = self.phases.go_live()?;
         live.apply(update).map_err(Diagnosis::Update)?;
         Ok(live.state().version())
+    }
+
+    /// Replaces `A`, `b` or both atomically, and returns the new [`version`](Self::version).
+    ///
+    /// It compares them with the current system, in O(nnz + n). A few changes are applied as an
+    /// [`Update`], and many are written in bulk, which suits time steps and Newton iterations. If
+    /// n or much of the sparsity pattern changes, the solver starts again from the current `x`.
+    ///
+    /// # Errors
+    /// Fails if `a` or `b` is invalid, their sizes differ, or a value exceeds 1e30. The system is
+    /// then unchanged.
+    pub fn replace(&mut self, a: Option<Matrix>, b: Option<&[f64]>) -> Result<u64, Error> {
+        let a = a.map(Matrix::into_csr).transpose().map_err(Diagnosis::System)?;
+        let order = a.as_ref().map_or(self.order(), CsrMatrix::rows);
+        if b.is_some() || order != self.order() {
+            let errors = rhs_errors(order, b.unwrap_or(self.rhs()));
+            if !errors.is_empty() {
+                return Err(Diagnosis::System(errors).into());
+            }
+        }
+        if order == self.order() {
+            let live = self.phases.go_live()?;
+            if a.is_some() {
+                live.state_mut().merge();
+            }
+            match Replacement::new(live.state().system(), a.as_ref(), b) {
+                Replacement::Edits(update) => return self.apply(&update),
+                Replacement::Bulk(values) => {
+                    live.overwrite(values, b);
+                    return Ok(self.version());
+                }
+                Replacement::Restart => {}
+            }
+        }
+        let a = a.expect("only a new matrix changes the order or the pattern");
+        let system = LinearSystem::new(a, b.unwrap_or(self.rhs()).to_vec());
+        let options = self.options().clone();
+        self.phases = self.succeed(system.map_err(Diagnosis::System)?, options)?.phases;
+        self.factorization = None;
+        self.set_cancel_token(self.cancel.clone());
+        Ok(self.version())
+    }
+
+    /// Solves `A X = B` or `Aᵀ X = B` for the current `A`, as [`Factorization::solve`] does. Neither
+    /// `b` nor `x` changes.
+    ///
+    /// The first call after `A` has changed factorizes it, and reuses the symbolic analysis if the
+    /// pattern allows. This factorization is separate from any that keeps `x` solved.
+    ///
+    /// # Errors
+    /// Fails like [`Factorization::new`] and [`Factorization::solve`].
+    pub fn solve_block(
+        &mut self,
+        b: &[f64],
+        orientation: Orientation,
+    ) -> Result<BlockSolution, Error> {
+        let version = match self.phases.get() {
+            Phase::Cold(_) => 0,
+            Phase::Live(live) => live.state().system().matrix().version(),
+        };
+        let factorization = match self.factorization.take() {
+            Some((cached, factorization)) if cached == version => factorization,
+            Some((_, outdated)) => outdated.refactorize(self.matrix(), &self.cancel)?,
+            None => Factorization::new(self.matrix(), self.options(), &self.cancel)?,
+        };
+        self.factorization.insert((version, factorization)).1.solve(b, orientation, &self.cancel)
     }
 
     /// Runs until `x` solves the current system and the solver is [idle](Status::Idle).

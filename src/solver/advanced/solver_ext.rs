@@ -266,14 +266,7 @@ impl SolverExt for Solver {
     }
 
     fn successor(&mut self, system: LinearSystem, options: Options) -> Result<Self, Error> {
-        let mut x = self.x();
-        x.resize(system.order(), 0.0);
-        let analysis = Analysis::new(&system);
-        let mut next = Self::from_analysis(system, analysis, Some(x), options, Mode::Live)?;
-        next.phases.initial_version = self.version() + 1;
-        next.phases.earlier_iterations = self.iteration();
-        next.go_live()?;
-        Ok(next)
+        self.succeed(system, options)
     }
 
     fn mode(&self) -> Mode {
@@ -424,7 +417,8 @@ impl SolverExt for Solver {
     }
 
     fn memory_bytes(&self) -> u64 {
-        either!(self, phase => phase.memory_bytes())
+        let block_solves = self.factorization.as_ref().map_or(0, |(_, it)| it.memory_bytes());
+        either!(self, phase => phase.memory_bytes()) + block_solves
     }
 
     fn next_step_bytes(&self) -> u64 {

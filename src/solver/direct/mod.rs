@@ -39,13 +39,14 @@ use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::sparse::system::{CsrMatrix, Rows};
 use crate::sparse::{assembly, kernel, residual};
 use crate::types::decimal::Decimal;
+use crate::types::orientation::Orientation;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
 pub(crate) use condition::estimate_inverse_norm;
 use factor::Factor;
 use refinement::Refinement;
-pub(crate) use singularity::Pin;
 use singularity::{CheckOptions, Singularity};
+pub(crate) use singularity::{Pin, random_probe};
 
 /// Whether a matrix is symmetric with a positive diagonal, merely symmetric, or general. Determines
 /// which factorization is tried first: LLᵀ, LDLᵀ or LU, respectively.
@@ -618,6 +619,18 @@ impl DirectSolver {
     /// refinement has converged.
     pub fn error_estimate(&self, x_norm: f64) -> Option<f64> {
         self.refinement.error_estimate(x_norm)
+    }
+
+    /// Overwrites `r` with `A⁻¹ r` or `A⁻ᵀ r`, without refinement.
+    ///
+    /// # Panics
+    /// Panics if there is no factor yet.
+    pub fn substitute(&self, r: &mut [f64], orientation: Orientation) {
+        let Phase::Factorized(factor) = &self.phase else { panic!("`A` is not factorized") };
+        match orientation {
+            Orientation::Normal => factor.solve(r),
+            Orientation::Transposed => factor.solve_transposed(r),
+        }
     }
 
     /// Solves `A x = rhs` with iterative refinement. Returns `None` if there is no factor yet.

@@ -127,7 +127,7 @@ pub(super) fn perturb(values: &[f64]) -> Vec<f64> {
 
 /// Returns a fixed pseudorandom vector with magnitudes from 0.5 to 1 and random signs. With equal
 /// magnitudes, it could be orthogonal to an integer null vector.
-pub(super) fn random_probe(n: usize) -> Vec<f64> {
+pub(crate) fn random_probe(n: usize) -> Vec<f64> {
     random_values().take(n).map(|random| (0.5 + 0.5 * random.abs()).copysign(random)).collect()
 }
 

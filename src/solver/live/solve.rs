@@ -176,6 +176,19 @@ impl LiveSolve {
         Ok(())
     }
 
+    /// Applies a bulk change; see [`LiveState::overwrite`].
+    pub fn overwrite(&mut self, values: Option<Vec<f64>>, rhs: Option<&[f64]>) {
+        let entries = values.as_ref().map_or(0, Vec::len);
+        self.state_mut().overwrite(values, rhs);
+        if entries > 0 && self.state.may_hide_singularity() {
+            self.state.request_cold_solve();
+        }
+        self.update_stats.updates += 1;
+        self.update_stats.costs += rhs.map_or(0, <[f64]>::len) as u64;
+        self.update_stats.entries += entries as u64;
+        (self.stop, self.failure) = (None, None);
+    }
+
     /// Applies a correction for drift. Strategies that failed may be tried again.
     pub fn correct(&mut self, correction: Correction) -> Result<CorrectionReport, StopReason> {
         let corrected = self.state_mut().correct(correction)?;

@@ -70,6 +70,12 @@ impl Tolerance {
         self.rounding_error += 2.0 * f64::EPSILON * (before + after + self.sum_of_squares.abs());
     }
 
+    /// Does a [`refresh`](Self::refresh) for an entirely new `b`. O(n).
+    pub fn rhs_replaced(&mut self, rhs: &[f64]) -> bool {
+        self.recompute_norm(rhs);
+        self.refresh(rhs)
+    }
+
     /// Returns whether the row threshold must be updated. Call this after changing `b`. O(1), or
     /// O(n) if the sum of squares has lost accuracy.
     pub fn refresh(&mut self, rhs: &[f64]) -> bool {

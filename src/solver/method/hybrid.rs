@@ -119,7 +119,7 @@ fn dominance_gap(analysis: &Analysis) -> f64 {
     analysis.row_dominance.min_relative_gap.max(analysis.column_dominance.min_relative_gap)
 }
 
-fn symmetry_class(analysis: &Analysis) -> SymmetryClass {
+pub(crate) fn symmetry_class(analysis: &Analysis) -> SymmetryClass {
     match &analysis.definiteness {
         Definiteness::NotSymmetric => SymmetryClass::General,
         Definiteness::Positive => SymmetryClass::SymmetricPositiveDiagonal,

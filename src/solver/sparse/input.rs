@@ -4,7 +4,8 @@ use std::fmt::Display;
 
 use sprs::{CsMatI, CsMatViewI, SpIndex, TriMatI};
 
-use crate::sparse::system::{LinearSystem, MatrixArrays, SystemError, SystemField};
+use crate::sparse::assembly;
+use crate::sparse::system::{CsrMatrix, LinearSystem, MatrixArrays, SystemError, SystemField};
 
 /// The matrix `A` as input to [`solve`](crate::solve) or [`Solver::new`](crate::Solver::new).
 ///
@@ -85,6 +86,14 @@ impl Matrix {
     pub(crate) fn into_system(self, rhs: Vec<f64>) -> Result<LinearSystem, Vec<SystemError>> {
         let (rows, cols) = self.shape;
         LinearSystem::assemble(rows, cols, self.arrays.map_err(|error| vec![error])?, rhs)
+    }
+
+    /// Validates and assembles the matrix, which may be 0 × 0.
+    pub(crate) fn into_csr(self) -> Result<CsrMatrix, Vec<SystemError>> {
+        match (self.shape, self.arrays.map_err(|error| vec![error])?) {
+            ((0, 0), _) => Ok(CsrMatrix::zero((0, 0))),
+            ((rows, cols), arrays) => assembly::assemble(rows, cols, arrays),
+        }
     }
 }
 

@@ -268,7 +268,7 @@ impl<'a> Rows<'a> {
     }
 }
 
-fn rhs_errors(rows: usize, rhs: &[f64]) -> Vec<SystemError> {
+pub(crate) fn rhs_errors(rows: usize, rhs: &[f64]) -> Vec<SystemError> {
     let mut errors = vec![];
     if rhs.len() != rows {
         let expected = format!("length {rows} (one entry per row)");

@@ -9,6 +9,7 @@ mod assembly;
 mod dense_rows;
 mod drift;
 mod error_bounds;
+mod factorization;
 mod hard_systems;
 mod live_state;
 mod live_system;

@@ -6,6 +6,7 @@ pub mod correction;
 pub mod decimal;
 pub mod memory_fault;
 pub mod options;
+pub mod orientation;
 pub mod outcome;
 pub mod probe;
 pub mod timer;

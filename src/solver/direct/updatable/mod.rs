@@ -15,6 +15,7 @@
 //! modification).
 
 mod accuracy;
+mod block;
 mod elimination_tree;
 mod error;
 mod graph;
@@ -27,6 +28,7 @@ mod symbolic;
 mod undo;
 mod updatable_factor;
 
+pub(crate) use block::{BlockFactor, subtract_scaled};
 pub use error::{FactorUpdateError, FactorizationError};
 pub use plan::{FactorUpdateForecast, FactorUpdateLimits, FactorUpdatePlan};
 pub use updatable_factor::UpdatableFactor;

@@ -107,17 +107,35 @@ impl FactorUpdate {
                 ready.pending.is_invalid && !ready.has_solved
             }
             Stage::Planned(plan) => change.is_new && !plan.is_in_pattern(change.row, change.col),
-            Stage::BackedOff { changed } => {
-                *changed += 1;
-                if *changed >= self.retry_after {
-                    self.stage = Stage::Unplanned;
-                }
-                false
-            }
-            Stage::Unplanned => false,
+            Stage::BackedOff { .. } | Stage::Unplanned => false,
         };
+        self.count_changes(1);
         if is_futile {
             self.back_off();
+        }
+    }
+
+    pub fn rhs_replaced(&mut self) {
+        if let Stage::Ready(ready) = &mut self.stage {
+            ready.pending.invalidate_rhs();
+        }
+    }
+
+    /// Records that `count` stored entries of `A` were overwritten, which takes a refactorization.
+    pub fn values_replaced(&mut self, count: u64) {
+        if let Stage::Ready(ready) = &mut self.stage {
+            ready.pending.invalidate();
+        }
+        self.count_changes(count);
+    }
+
+    /// Ends the backoff once enough entries of `A` have changed.
+    fn count_changes(&mut self, count: u64) {
+        if let Stage::BackedOff { changed } = &mut self.stage {
+            *changed += count;
+            if *changed >= self.retry_after {
+                self.stage = Stage::Unplanned;
+            }
         }
     }
 

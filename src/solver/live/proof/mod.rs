@@ -74,6 +74,15 @@ impl ProofState {
         }
     }
 
+    /// Records that `count` entries were overwritten, and verifies the scaling vector for the new
+    /// `rows`. O(nnz) if there is one.
+    pub fn values_replaced(&mut self, rows: Rows, count: u64) {
+        self.changed_entries += count;
+        let verify =
+            |it: TrackedScaling| ScalingVector::verify(rows, it.scaling().v().to_vec()).ok();
+        self.tracked = self.tracked.take().and_then(verify).map(TrackedScaling::new);
+    }
+
     /// Returns whether `A` is proven to be an H-matrix.
     pub fn holds(&self) -> bool {
         self.tracked.as_ref().is_some_and(|tracked| tracked.scaling().is_valid())

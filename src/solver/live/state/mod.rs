@@ -5,6 +5,7 @@
 //! for how long.
 
 mod background;
+mod bulk;
 mod cold_fallback;
 mod cost_estimates;
 pub(crate) mod entry_query;
@@ -228,7 +229,7 @@ impl LiveState {
         for change in &applied.entries {
             self.class_tracker.entry_changed(self.system.matrix(), change);
             self.proof.entry_changed(change);
-            self.norm_estimate.entry_changed(change);
+            self.norm_estimate.entries_changed(1, (change.new - change.old).abs());
             self.warm.entry_changed(change);
             self.factor_update
                 .iter_mut()
@@ -240,10 +241,7 @@ impl LiveState {
         }
         self.update_thresholds();
         if !applied.rhs.is_empty() && self.tolerance.refresh(self.system.rhs()) {
-            let threshold = self.tolerance.row_threshold();
-            self.system
-                .set_threshold(threshold)
-                .expect("a row threshold must be a positive normal number; please report this bug");
+            self.apply_row_threshold();
         }
         if !(applied.rhs.is_empty() && applied.entries.is_empty()) {
             self.warm.system_changed();

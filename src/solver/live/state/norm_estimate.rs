@@ -1,8 +1,6 @@
 //! An estimate of `‖A⁻¹‖`, for error bounds when none can be proven. It compares each change of `x`
 //! with the resulting change of the residual, and costs one pass over `x` with any strategy.
 
-use crate::live::system::EntryChange;
-
 /// The factor by which estimated errors are inflated. The latest residual may lie more in the
 /// directions that `A⁻¹` amplifies than the earlier ones did.
 const SAFETY_FACTOR: f64 = 30.0;
@@ -39,9 +37,10 @@ impl InverseNormEstimate {
         Self { observed: estimate, perturbation: 0.0, changes: 0, probed: None }
     }
 
-    pub fn entry_changed(&mut self, change: &EntryChange) {
-        self.perturbation += (change.new - change.old).abs();
-        self.changes += 1;
+    /// Records that `count` entries of `A` have changed, by `perturbation` in total.
+    pub fn entries_changed(&mut self, count: usize, perturbation: f64) {
+        self.perturbation += perturbation;
+        self.changes += count;
     }
 
     /// Returns whether `A` has changed enough to have become singular since the estimate was

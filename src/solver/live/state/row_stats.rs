@@ -96,7 +96,19 @@ impl LiveState {
             let EntryChange { row, col, old, new, is_new: _ } = *change;
             row != col && old != 0.0 && new == 0.0 && self.rows.is_zero_sum(row)
         };
-        may_be_ungrounded |= applied.entries.iter().any(is_cut);
+        self.check_rows(may_be_ungrounded || applied.entries.iter().any(is_cut));
+    }
+
+    /// Does the same after a bulk change of `A`. `has_cut` is whether an entry has become zero.
+    pub(super) fn replace_row_stats(&mut self, has_cut: bool) {
+        self.fallback.matrix_changed(self.version);
+        let previous = std::mem::replace(&mut self.rows, RowStats::new(self.system.matrix()));
+        let mut words = self.rows.zero_sum.iter().zip(previous.zero_sum);
+        let may_be_ungrounded = words.any(|(&new, old)| new & !old != 0 || has_cut && new != 0);
+        self.check_rows(may_be_ungrounded);
+    }
+
+    fn check_rows(&mut self, may_be_ungrounded: bool) {
         if self.has_badly_scaled_rows() || (may_be_ungrounded && self.has_floating_component()) {
             self.request_cold_solve();
         }
@@ -180,10 +192,14 @@ impl LiveState {
         if self.tolerance.set_cap(self.row_cap())
             | self.tolerance.set_update_limit(limit, attainable)
         {
-            let threshold = self.tolerance.row_threshold();
-            self.system
-                .set_threshold(threshold)
-                .expect("a row threshold must be a positive normal number; please report this bug");
+            self.apply_row_threshold();
         }
+    }
+
+    /// Passes a changed row threshold on to the system. O(n).
+    pub(super) fn apply_row_threshold(&mut self) {
+        self.system
+            .set_threshold(self.tolerance.row_threshold())
+            .expect("a row threshold must be a positive normal number; please report this bug");
     }
 }

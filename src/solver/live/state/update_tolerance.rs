@@ -57,13 +57,20 @@ impl UpdateTolerance {
 
     /// Returns the size of an update, given as pairs of a row and the change of its residual.
     /// `None` if no residual changes.
-    fn size(&self, changes: impl Iterator<Item = (usize, f64)>) -> Option<f64> {
-        let mut sums: BTreeMap<Option<u32>, (f64, f64)> = BTreeMap::new();
-        for (row, change) in changes.filter(|(_, change)| *change != 0.0) {
-            let (sum, count) = sums.entry(self.components.get(row).copied()).or_default();
-            (*sum, *count) = (*sum + change.abs(), *count + 1.0);
+    pub fn size(&self, changes: impl Iterator<Item = (usize, f64)>) -> Option<f64> {
+        let add = |(sum, count): (f64, u64), change: f64| {
+            (sum + change.abs(), count + u64::from(change != 0.0))
+        };
+        let mean = |(sum, count): (f64, u64)| (count > 0).then(|| sum / count as f64);
+        if self.components.is_empty() {
+            return mean(changes.map(|(_, change)| change).fold((0.0, 0), add));
         }
-        sums.values().map(|(sum, count)| sum / count).reduce(f64::min)
+        let mut sums: BTreeMap<u32, (f64, u64)> = BTreeMap::new();
+        for (row, change) in changes {
+            let sum = sums.entry(self.components[row]).or_default();
+            *sum = add(*sum, change);
+        }
+        sums.into_values().filter_map(mean).reduce(f64::min)
     }
 
     pub fn memory_bytes(&self) -> u64 {
@@ -91,9 +98,12 @@ impl LiveState {
         let rhs_changes = applied.rhs.iter().map(|it| (it.row, it.new - it.old));
         let matrix_changes =
             applied.entries.iter().map(|it| (it.row, (it.new - it.old) * self.system.x(it.col)));
-        let Some(size) = self.update_tolerance.size(rhs_changes.chain(matrix_changes)) else {
-            return;
-        };
+        let size = self.update_tolerance.size(rhs_changes.chain(matrix_changes));
+        self.limit_residual(size, was_settled);
+    }
+
+    pub(super) fn limit_residual(&mut self, update_size: Option<f64>, was_settled: bool) {
+        let Some(size) = update_size else { return };
         let tolerance = &mut self.update_tolerance;
         tolerance.is_refined = false;
         if tolerance.fraction == 0.0 {

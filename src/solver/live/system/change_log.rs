@@ -47,9 +47,13 @@ impl ChangeLog {
         }
         self.rhs.entry(change.row as u32).or_insert(change.old);
         if self.rhs.len() > self.max_rhs {
-            self.rhs.clear();
-            self.is_rhs_invalid = true;
+            self.invalidate_rhs();
         }
+    }
+
+    pub fn invalidate_rhs(&mut self) {
+        self.rhs.clear();
+        self.is_rhs_invalid = true;
     }
 
     pub fn entry_changed(&mut self, change: &EntryChange) {

@@ -243,6 +243,19 @@ impl LiveMatrix {
         }
     }
 
+    /// Replaces the values of the compressed rows, and returns the previous ones. The overlay must
+    /// be empty. O(nnz + n).
+    pub(crate) fn overwrite(&mut self, values: Vec<f64>) -> Vec<f64> {
+        assert!(self.overlay.is_empty() && values.len() == self.row_values.len());
+        self.version += values.len() as u64;
+        let mut next = self.column_pointers.clone();
+        for (&col, &value) in self.col_indices.iter().zip(&values) {
+            self.column_entries[next[col as usize] as usize].value = value;
+            next[col as usize] += 1;
+        }
+        std::mem::replace(&mut self.row_values, values)
+    }
+
     /// Overwrites a compressed row with its values from the columns. Returns the previous values.
     pub(crate) fn restore_row_from_columns(&mut self, row: usize) -> Vec<f64> {
         let range = self.row_range(row);

@@ -195,18 +195,45 @@ impl LiveSystem {
             sliced: SlicedCopy::NONE,
         };
         live.sync_column_ranges();
-        for (row, node) in live.nodes.iter_mut().enumerate() {
-            node.set_diagonal(live.matrix.stored_rows().diagonal(row).unwrap_or(0.0));
-            node.digest = RowDigest::new(live.matrix.row(row), live.rhs[row]);
-        }
+        live.read_values();
         let matrix = &live.matrix;
         let row_len = |row| matrix.row_len_up_to(row, 0).unwrap_or(0);
         let column_len = |col| matrix.column_len_up_to(col, 0).unwrap_or(0);
         live.max_row_entries = (0..order).map(row_len).max().unwrap_or(0);
         live.max_column_entries = (0..order).map(column_len).max().unwrap_or(0);
-        live.growth = (0..order).map(|col| live.column_growth(col)).fold(0.0, f64::max);
         live.write_x(x);
         Ok(live)
+    }
+
+    /// Computes what depends on the values of `A`, except the residual. The overlay must be empty.
+    fn read_values(&mut self) {
+        let rows = self.matrix.stored_rows();
+        for (row, node) in self.nodes.iter_mut().enumerate() {
+            node.set_diagonal(rows.diagonal(row).unwrap_or(0.0));
+            node.digest = RowDigest::new(rows.entries(row), self.rhs[row]);
+        }
+        let growth = |(&col, value): (&u32, &f64)| {
+            value.abs() * self.nodes[col as usize].inverse_diagonal().abs() * INVERSE_SLACK
+        };
+        let larger = |max: f64, value: f64| if value > max { value } else { max };
+        self.growth = rows.indices.iter().zip(rows.values).map(growth).fold(0.0, larger);
+    }
+
+    /// Replaces the values of the compressed rows of `A`, and `b`, and measures `r`. Returns the
+    /// previous values of `A` if they were replaced. O(nnz + n).
+    pub fn overwrite(&mut self, values: Option<Vec<f64>>, rhs: Option<&[f64]>) -> Option<Vec<f64>> {
+        let previous = values.map(|values| self.matrix.overwrite(values));
+        for ((node, old), &new) in
+            self.nodes.iter_mut().zip(&mut self.rhs).zip(rhs.unwrap_or_default())
+        {
+            node.digest.update_rhs(std::mem::replace(old, new), new);
+        }
+        if previous.is_some() {
+            self.sliced = SlicedCopy::NONE;
+            self.read_values();
+        }
+        self.measure_at(&self.copy_x());
+        previous
     }
 
     /// Returns the number of unknowns.

@@ -86,6 +86,22 @@ impl ClassTracker {
         }
     }
 
+    /// Recomputes the class after the values of `matrix` were overwritten. O(n), or O(nnz) as long
+    /// as it is symmetric.
+    pub fn values_replaced(&mut self, matrix: &LiveMatrix) {
+        let (rows, n) = (matrix.stored_rows(), matrix.order());
+        (self.zeros, self.negatives) = (0, 0);
+        for diagonal in (0..n).map(|row| rows.diagonal(row).unwrap_or(0.0)) {
+            self.zeros += usize::from(diagonal == 0.0);
+            self.negatives += usize::from(diagonal < 0.0);
+        }
+        let is_symmetric = |row: usize| {
+            rows.entries(row)
+                .all(|(col, a)| is_mirrored(a, rows.value_at(col as usize, row as u32)))
+        };
+        self.asymmetric_pairs = (0..n).all(is_symmetric).then(BTreeSet::new);
+    }
+
     /// Updates the counts of zero and negative diagonal entries, or the set of asymmetric pairs,
     /// for a change that has already been applied to `matrix`.
     pub fn entry_changed(&mut self, matrix: &LiveMatrix, change: &EntryChange) {
@@ -96,10 +112,9 @@ impl ClassTracker {
             return;
         }
         let Some(pairs) = &mut self.asymmetric_pairs else { return };
-        let (value, mirrored) = (matrix.value(row, col), matrix.value(col, row));
-        let largest = value.abs().max(mirrored.abs());
+
         let pair = (row.min(col) as u32, row.max(col) as u32);
-        if (value - mirrored).abs() <= SYMMETRY_ROUNDING * largest {
+        if is_mirrored(matrix.value(row, col), matrix.value(col, row)) {
             pairs.remove(&pair);
         } else {
             pairs.insert(pair);
@@ -108,4 +123,8 @@ impl ClassTracker {
             }
         }
     }
+}
+
+fn is_mirrored(value: f64, mirrored: f64) -> bool {
+    (value - mirrored).abs() <= SYMMETRY_ROUNDING * value.abs().max(mirrored.abs())
 }

@@ -192,7 +192,7 @@ impl WarmMethod {
 
     pub fn entry_changed(&mut self, change: &EntryChange) {
         self.changed_since_analysis += 1;
-        self.staleness.entry_changed();
+        self.staleness.entries_changed(1);
         if change.row == change.col && !self.choice.candidate.has_long_setup() {
             self.diagonals.mark(change.row);
         }
@@ -202,6 +202,16 @@ impl WarmMethod {
             // A partial setup's ordering is for the old sparsity pattern.
             self.method = self.choice.new_method();
         }
+    }
+
+    /// Records that `count` stored entries of `A` were overwritten. No run may be in progress.
+    pub fn values_replaced(&mut self, count: u64, order: usize) {
+        self.changed_since_analysis += count;
+        self.staleness.entries_changed(count);
+        if !self.choice.candidate.has_long_setup() {
+            (0..order).for_each(|row| self.diagonals.mark(row));
+        }
+        self.method.mark_stale();
     }
 
     pub fn is_running(&self) -> bool {

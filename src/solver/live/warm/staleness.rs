@@ -71,9 +71,9 @@ impl Staleness {
         }
     }
 
-    pub fn entry_changed(&mut self) {
-        self.changed += 1;
-        self.changed_since_snapshot += 1;
+    pub fn entries_changed(&mut self, count: u64) {
+        self.changed += count;
+        self.changed_since_snapshot += count;
     }
 
     /// Adds `work` to the cost of the preconditioner or factor that is being built in stages.
@@ -230,12 +230,12 @@ mod tests {
         let mut staleness = Staleness::after_solve(&candidate, 20, 1e-10);
         let mut age = 0;
         let runs = (0..50).filter(|_| {
-            staleness.entry_changed();
+            staleness.entries_changed(1);
             staleness.record_iteration(work(10));
             let is_due = staleness.should_rebuild(work(40), 0);
             if is_due {
                 staleness.on_rebuild();
-                staleness.entry_changed();
+                staleness.entries_changed(1);
                 age = 0;
             }
             age += 1;
