@@ -1,6 +1,7 @@
 //! Replacing all of `A` or `b`: finds what has changed, and the cheapest way to apply it.
 
 use crate::live::system::LiveSystem;
+use crate::sparse::kernel;
 use crate::sparse::system::{CsrMatrix, Rows};
 use crate::types::update::{Change, MAX_VALUE, Update};
 
@@ -36,7 +37,7 @@ impl Replacement {
         let (entries, rhs) =
             (count_changes(stored.values, &values), count_changes(system.rhs(), b));
         // As edits, values that are out of range get their error.
-        let is_valid = |values: &[f64]| values.iter().all(|value| value.abs() <= MAX_VALUE);
+        let is_valid = |values: &[f64]| kernel::max_abs(values) <= MAX_VALUE;
         let is_bulk = BULK_DIVISOR * (entries + rhs) > nonzeros + system.order();
         if is_bulk && new_entries == 0 && is_valid(&values) && is_valid(b) {
             return Self::Bulk((entries > 0).then_some(values));

@@ -14,7 +14,7 @@ pub const BUCKETS: [f64; 16] = [
     1e-4, 2.5e-4, 5e-4, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0,
 ];
 
-/// The period that recent latencies cover, give or take one [`SNAPSHOT_INTERVAL`].
+/// The period that recent latencies cover, give or take one snapshot interval.
 pub const WINDOW: Duration = Duration::from_secs(300);
 pub const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(10);
 

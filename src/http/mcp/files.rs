@@ -3,19 +3,21 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use weir_solver::advanced::LinearSystem;
+
 use crate::protocol::network::NetworkParts;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::{PreparedSolve, SolveRequest};
 use crate::protocol::warning::Warning;
-use crate::runtime::system_files::{RhsSource, read_system, sibling_rhs_path};
+use crate::runtime::system_files::{RhsSource, read_matrix_file, read_system, sibling_rhs_path};
 
 /// A directory, as an absolute path without symbolic links.
 #[derive(Debug, Clone)]
 pub struct FileRoot(PathBuf);
 
 /// The files that hold a system, as relative or absolute paths.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct SystemFiles {
     pub matrix: String,
     pub vector: Option<String>,
@@ -39,7 +41,7 @@ impl FileRoot {
         options: RequestOptions,
     ) -> Result<PreparedSolve, Problem> {
         let SystemFiles { matrix, vector, ground, inject } = files;
-        let is_edge_table = matrix.to_ascii_lowercase().ends_with(".csv");
+        let (is_edge_table, named) = (is_edge_table(&matrix), self.0.join(&matrix));
         let matrix = self.resolve(Path::new(&matrix))?;
         if is_edge_table && vector.is_none() {
             let bytes = |texts: Vec<String>| texts.into_iter().map(String::into_bytes).collect();
@@ -52,7 +54,9 @@ impl FileRoot {
                 "a .csv table of edges takes `ground` and `inject`; other files take `vector_file`";
             return Err(invalid(detail.to_owned()));
         }
-        let vector = vector.map(PathBuf::from).or_else(|| sibling_rhs_path(&matrix));
+        // If the matrix is a symbolic link, the file next to the link comes first.
+        let sibling = || sibling_rhs_path(&named).or_else(|| sibling_rhs_path(&matrix));
+        let vector = vector.map(PathBuf::from).or_else(sibling);
         let vector = vector.map(|path| self.resolve(&path)).transpose()?;
         let (system, source) =
             read_system(&matrix, vector.as_deref()).map_err(|error| invalid(error.to_string()))?;
@@ -65,6 +69,19 @@ impl FileRoot {
         Ok(PreparedSolve { system, initial_guess: None, options: solve, stream, warnings })
     }
 
+    /// Reads only a matrix, with a placeholder for `b`. This blocks.
+    ///
+    /// # Errors
+    /// Fails like [`read`](Self::read), and for a table of edges.
+    pub fn read_matrix(&self, path: &str) -> Result<LinearSystem, Problem> {
+        if is_edge_table(path) {
+            return Err(invalid("a table of edges has no matrix until it is grounded".to_owned())
+                .with_hint("solve it first, and then pass its `session_id`"));
+        }
+        read_matrix_file(&self.resolve(Path::new(path))?)
+            .map_err(|error| invalid(error.to_string()))
+    }
+
     /// Returns the real path of a regular file below the root. The error does not reveal whether a
     /// file outside the root exists.
     fn resolve(&self, path: &Path) -> Result<PathBuf, Problem> {
@@ -74,6 +91,10 @@ impl FileRoot {
                 .with_hint("use a file in that directory; a symbolic link must not lead out of it")
         })
     }
+}
+
+fn is_edge_table(path: &str) -> bool {
+    path.to_ascii_lowercase().ends_with(".csv")
 }
 
 fn invalid(detail: String) -> Problem {

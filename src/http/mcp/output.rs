@@ -43,7 +43,11 @@ pub fn to_result(outcome: Result<Output, Problem>) -> CallToolResult {
 
 /// Says what is wrong and what would work, in a bounded number of characters.
 pub fn describe(problem: &Problem) -> String {
-    let mut text = format!("{}: {}", problem.kind.title(), shorten(&problem.detail));
+    let title = match problem.kind {
+        ProblemKind::SolutionNotReady => "No solution",
+        kind => kind.title(),
+    };
+    let mut text = format!("{title}: {}", shorten(&problem.detail));
     // The detail already has the only error.
     let errors = if problem.errors.len() > 1 { problem.errors.as_slice() } else { &[] };
     for error in errors.iter().take(MAX_LISTED_ERRORS) {

@@ -181,7 +181,7 @@ impl DirectSolver {
         match std::mem::replace(&mut self.phase, Phase::Unordered) {
             Phase::Unordered => self.compute_ordering(problem),
             Phase::Symmetric { .. } | Phase::General { .. }
-                if self.pattern_hash != pattern_hash(problem) =>
+                if self.pattern_hash != pattern_hash(problem.rows) =>
             {
                 self.compute_ordering(problem)
             }
@@ -203,7 +203,7 @@ impl DirectSolver {
     }
 
     fn compute_ordering(&mut self, problem: &Problem) -> MethodStep {
-        self.pattern_hash = pattern_hash(problem);
+        self.pattern_hash = pattern_hash(problem.rows);
         let is_ordered = self.symmetry != SymmetryClass::General && fill::has_no_fill(problem.rows);
         if !is_ordered && let Some(rejection) = self.check_front_size(problem.rows) {
             return rejection;
@@ -767,8 +767,7 @@ fn with_diagonal_pivots(columns: Rows<'_>) -> Vec<f64> {
 }
 
 /// Hashes the sparsity pattern. O(nnz), much cheaper than an ordering.
-fn pattern_hash(problem: &Problem) -> u64 {
-    let Rows { pointers, indices, .. } = problem.rows;
+fn pattern_hash(Rows { pointers, indices, .. }: Rows) -> u64 {
     let words = pointers.iter().chain(indices);
     words.fold(indices.len() as u64, |sum, &word| {
         (sum.rotate_left(5) ^ u64::from(word)).wrapping_mul(0x9E37_79B9_7F4A_7C15)

@@ -12,10 +12,6 @@ use crate::types::cancel::CancelToken;
 use crate::types::orientation::Orientation;
 use crate::types::outcome::StopReason;
 
-/// Above this many operations per entry of `A`, the factor has large dense blocks, for which the
-/// kernels of the pivoting solver are faster.
-const MAX_FLOPS_PER_ENTRY: f64 = 2_000.0;
-
 #[derive(Debug)]
 pub(super) enum Factor {
     Unpivoted(Box<BlockFactor>),
@@ -32,7 +28,7 @@ impl Factor {
         cancel: &CancelToken,
     ) -> Option<Self> {
         let factorize = |plan| BlockFactor::new(plan, rows, cancel).ok();
-        let max_flops = MAX_FLOPS_PER_ENTRY * rows.values.len() as f64;
+        let max_flops = FactorUpdateLimits::SPARSE_FLOPS_PER_ENTRY * rows.values.len() as f64;
         let limits = FactorUpdateLimits { max_memory_bytes, max_flops };
         let factor = previous.and_then(factorize);
         let factor = factor.or_else(|| factorize(FactorUpdatePlan::new(rows, limits).ok()?))?;

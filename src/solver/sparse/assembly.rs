@@ -62,10 +62,12 @@ impl CompressedArrays {
         })
     }
 
-    /// Wraps the arrays in a CSR matrix. `sprs` checks their structure again, which cannot fail
-    /// here.
+    /// Wraps the arrays in a CSR matrix. The indices of each row must be strictly increasing.
     pub fn into_matrix(self, rows: usize, cols: usize) -> CsrMatrix {
-        CsrMatrix::new((rows, cols), self.pointers, self.indices, self.values)
+        debug_assert!(self.pointers.len() == rows + 1 && self.is_canonical());
+        let Self { pointers, indices, values } = self;
+        // SAFETY: the arrays are consistent by the invariant of this type, and their rows are sorted.
+        unsafe { CsrMatrix::new_unchecked(sprs::CSR, (rows, cols), pointers, indices, values) }
     }
 }
 

@@ -84,7 +84,7 @@ fn singular_matrices_are_rejected() {
 fn empty_extreme_and_invalid_input_is_handled() {
     let (cancel, normal) = (CancelToken::new(), Orientation::Normal);
     let empty = factorize(Matrix::from_triplets::<u32>(0, []), u64::MAX).unwrap();
-    assert_eq!(empty.solve(&[], normal, &cancel).unwrap().x, []);
+    assert!(empty.solve(&[], normal, &cancel).unwrap().x.is_empty());
     let penalty = factorize(sparse(&vec![vec![1e200, -1.0], vec![-1.0, 2.0]]), u64::MAX).unwrap();
     assert_eq!(penalty.solve(&[3e200, 0.0], normal, &cancel).unwrap().x, [3.0, 1.5]);
     for (factorization, b) in

@@ -15,5 +15,6 @@ mod live_state;
 mod live_system;
 mod methods;
 mod oracle;
+mod replacement;
 mod support;
 mod updatable_factor;

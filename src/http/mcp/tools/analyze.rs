@@ -11,12 +11,12 @@ use weir_solver::advanced::analysis::Analysis;
 
 use crate::http::api::system::download_slot;
 use crate::http::error::HttpProblem;
-use crate::http::mcp::files::SystemFiles;
+
 use crate::http::mcp::output::Output;
 use crate::http::mcp::schema;
 use crate::http::mcp::tool::{Call, Effect, Outcome, Tool, invalid_arguments};
 use crate::policy::access::Permission;
-use crate::protocol::options::RequestOptions;
+
 use crate::protocol::problem::Problem;
 use crate::protocol::request::Matrix;
 use crate::protocol::solve::SolveRequest;
@@ -26,7 +26,7 @@ pub const TOOL: Tool = Tool {
     name: "analyze_matrix",
     title: "Analyze a matrix",
     description: "Reports the symmetry, diagonal dominance, definiteness, connected components and \
-        structural rank of a matrix, and which methods will converge, without solving. Give exactly \
+        structural rank of a matrix, and which methods will converge. Give exactly \
         one argument.",
     permission: Permission::Read,
     is_rate_limited: true,
@@ -56,9 +56,8 @@ async fn run(mut call: Call) -> Outcome {
             analyze(&call, move || Ok(read()?.system)).await?
         }
         Arguments { matrix: None, matrix_file: Some(matrix), session_id: None } => {
-            let (root, files) =
-                (call.file_root()?, SystemFiles { matrix, ..SystemFiles::default() });
-            analyze(&call, move || Ok(root.read(files, RequestOptions::default())?.system)).await?
+            let root = call.file_root()?;
+            analyze(&call, move || root.read_matrix(&matrix)).await?
         }
         Arguments { matrix: None, matrix_file: None, session_id: Some(name) } => {
             let (session, _slot) = (call.resolve(&name).await?, download_slot(&call.access).await?);

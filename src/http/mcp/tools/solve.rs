@@ -37,6 +37,9 @@ use progress::History;
 const NO_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3_600);
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(30);
 
+const ALREADY_UPDATED: &str = "the session already existed and has been updated, so x does NOT \
+    solve the given system; use another `session_id` for that";
+
 pub const TOOL: Tool = Tool {
     name: "sublinear_solver_stream",
     title: "Solve a linear system",
@@ -78,7 +81,9 @@ async fn run(mut call: Call) -> Outcome {
         return Err(Problem::new(ProblemKind::NotCertified, detail).into());
     }
     let _permit = call.access.acquire_stream_permit()?;
-    let (session, unfinished) = match arguments.target(&call, &selection).await? {
+    let target = arguments.target(&call, &selection).await?;
+    let has_system = matches!(target, Target::New(_));
+    let (session, unfinished) = match target {
         Target::Existing(name) => (call.resolve(&name).await?, UnfinishedSession(None)),
         Target::New(prepared) => open(call.access.clone(), *prepared).await?,
     };
@@ -88,7 +93,13 @@ async fn run(mut call: Call) -> Outcome {
         access.node.subscribe(session, Follow::Progress, None, &ClientSocket::default()).await?;
     let read = read_current(access, session, None, NO_TIMEOUT, selection.indices());
     let read = history.follow(&call, frames, read).await?;
-    let summary = Summary::new(&read, &selection, &history.warnings)?;
+    let mut summary = Summary::new(&read, &selection, &history.warnings).map_err(|problem| {
+        let hint = "no session was created; correct the system or the options, and solve again";
+        if unfinished.0.is_some() { problem.with_hint(hint) } else { problem }
+    })?;
+    if has_system && summary.system_version.0 > 0 {
+        summary.warnings.push(ALREADY_UPDATED.to_owned());
+    }
 
     let verification = options.verification_enabled.then(|| verify(access, session));
     let verification = futures_util::future::OptionFuture::from(verification).await.transpose()?;

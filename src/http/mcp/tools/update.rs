@@ -28,7 +28,7 @@ pub const TOOL: Tool = Tool {
     name: "update_session",
     title: "Change a system",
     description: "Changes entries of b or A in a live session, atomically, and returns the new \
-        solution. Other clients of the session see the change.",
+        solution. Other clients see the change. A symmetric change needs both triangles.",
     permission: Permission::Change,
     is_rate_limited: false,
     effect: Effect::Destructive,

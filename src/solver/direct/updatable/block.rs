@@ -5,6 +5,7 @@
 
 use super::error::FactorizationError;
 use super::numeric::NumericFactor;
+use super::placement::Placement;
 use super::plan::FactorUpdatePlan;
 use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
@@ -27,7 +28,9 @@ impl BlockFactor {
         rows: Rows,
         cancel: &CancelToken,
     ) -> Result<Self, FactorizationError> {
-        Ok(Self { factor: NumericFactor::compute(&plan.structure, rows, cancel)?, plan })
+        let factor =
+            NumericFactor::compute(&plan.structure, &mut Placement::default(), rows, cancel)?;
+        Ok(Self { plan, factor })
     }
 
     /// Returns the symbolic analysis, for another matrix with the same pattern.
@@ -37,7 +40,8 @@ impl BlockFactor {
 
     /// Overwrites the n × `K` `block` with `A⁻¹ block` or `A⁻ᵀ block`.
     pub fn solve<const K: usize>(&self, block: &mut [[f64; K]], orientation: Orientation) {
-        let NumericFactor { lower, upper, inverse_pivots, .. } = &self.factor;
+        let NumericFactor { lower, inverse_pivots, .. } = &self.factor;
+        let (lower, upper) = (lower.as_slice(), self.factor.upper_values());
         let (lower, upper) = match orientation {
             Orientation::Normal => (lower, upper),
             Orientation::Transposed => (upper, lower),

@@ -20,6 +20,7 @@ mod elimination_tree;
 mod error;
 mod graph;
 mod numeric;
+mod placement;
 mod plan;
 mod rank_one;
 mod simd;

@@ -11,6 +11,7 @@
 
 use super::elimination_tree::NONE;
 use super::error::FactorizationError;
+use super::placement::Placement;
 use super::symbolic::{Column, SymbolicFactor};
 use crate::sparse::huge_pages;
 use crate::sparse::system::Rows;
@@ -32,6 +33,8 @@ pub(super) struct NumericFactor {
     pub inverse_pivots: Vec<f64>,
     /// Worst cancellation in any pivot: the maximum of `Σ|terms| / |pivot|`.
     pub cancellation: f64,
+    /// Whether `M` equals `L`. Back substitution then reads `L` too, which is already in the cache.
+    pub is_symmetric: bool,
 }
 
 /// Returns the workspace size of a factorization of order `n`, excluding the factor.
@@ -68,21 +71,23 @@ impl NumericFactor {
     /// [`Cancelled`](FactorizationError::Cancelled).
     pub fn compute(
         structure: &SymbolicFactor,
+        placement: &mut Placement,
         rows: Rows,
         cancel: &CancelToken,
     ) -> Result<Self, FactorizationError> {
-        let n = structure.count();
-        if rows.count() != n {
-            return Err(FactorizationError::DimensionMismatch { expected: n, found: rows.count() });
-        }
+        let (n, places) = (structure.count(), placement.places(structure, rows)?);
         let mut factor = Self {
             lower: huge_pages::zeros(structure.entries()),
             upper: huge_pages::zeros(structure.entries()),
             pivots: vec![0.0; n],
             inverse_pivots: vec![0.0; n],
             cancellation: 1.0,
+            is_symmetric: false,
         };
-        factor.scatter(structure, rows)?;
+        let arrays = [&mut factor.lower[..], &mut factor.upper[..], &mut factor.pivots[..]];
+        for (&[array, index], &value) in places.iter().zip(rows.values) {
+            arrays[array as usize][index as usize] = value;
+        }
         let mut scratch = Scratch {
             magnitudes: factor.pivots.iter().map(|pivot| pivot.abs()).collect(),
             relative_indices: vec![0; n],
@@ -105,31 +110,13 @@ impl NumericFactor {
             scratch.enqueue(structure, last, 0);
             first = last + 1;
         }
+        factor.is_symmetric = factor.lower == factor.upper;
         Ok(factor)
     }
 
-    /// Copies the entries of `A` into the storage of the factors.
-    fn scatter(
-        &mut self,
-        structure: &SymbolicFactor,
-        rows: Rows,
-    ) -> Result<(), FactorizationError> {
-        for (row, &row_pos) in structure.position.iter().enumerate() {
-            let (cols, values) = rows.row(row);
-            for (&col, &value) in cols.iter().zip(values) {
-                let col_pos = structure.position[col as usize];
-                if row_pos == col_pos {
-                    self.pivots[row_pos as usize] = value;
-                    continue;
-                }
-                let slot = structure
-                    .slot(row_pos.min(col_pos), row_pos.max(col_pos))
-                    .ok_or(FactorizationError::OutsideFill { row, col: col as usize })?;
-                let triangle = if row_pos > col_pos { &mut self.lower } else { &mut self.upper };
-                triangle[slot] = value;
-            }
-        }
-        Ok(())
+    /// Returns the values of `M` for reading.
+    pub fn upper_values(&self) -> &[f64] {
+        if self.is_symmetric { &self.lower } else { &self.upper }
     }
 
     /// Subtracts the contributions of earlier supernodes from the supernode that starts at column

@@ -44,6 +44,12 @@ pub struct FactorUpdateForecast {
     pub max_path_columns: usize,
 }
 
+impl FactorUpdateLimits {
+    /// Above this many operations per entry of `A`, a factor has large dense blocks, for which the
+    /// kernels of the direct solver are faster.
+    pub const SPARSE_FLOPS_PER_ENTRY: f64 = 2_000.0;
+}
+
 /// An ordering and its symbolic factor, the input to
 /// [`UpdatableFactor::factorize`](super::UpdatableFactor::factorize).
 #[derive(Debug)]

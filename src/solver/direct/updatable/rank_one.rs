@@ -94,6 +94,7 @@ impl UpdatableFactor {
         if !delta.is_finite() {
             return Err(FactorUpdateError::NotFinite { found: delta });
         }
+        self.factor.is_symmetric = false;
         let (first, second) = (row_pos.min(col_pos), row_pos.max(col_pos));
         if first != second && self.structure.slot(first as u32, second as u32).is_none() {
             return Err(FactorUpdateError::OutsideFill { row, col });

@@ -6,6 +6,7 @@
 
 use super::error::{FactorUpdateError, FactorizationError};
 use super::numeric::NumericFactor;
+use super::placement::Placement;
 use super::plan::FactorUpdatePlan;
 use super::substitution::{self, BackSubstitution};
 use super::symbolic::SymbolicFactor;
@@ -20,6 +21,8 @@ use crate::types::cancel::CancelToken;
 pub struct UpdatableFactor {
     pub(super) structure: SymbolicFactor,
     pub(super) factor: NumericFactor,
+    /// Empty until the first refactorization.
+    placement: Placement,
     /// The forward substitution result `L⁻¹ P b`, plus any corrections from iterative refinement.
     /// Back substitution turns it into `x`.
     pub(super) y: Vec<f64>,
@@ -86,7 +89,8 @@ impl UpdatableFactor {
         let structure = plan.structure;
         let n = structure.count();
         let mut updatable = Self {
-            factor: NumericFactor::compute(&structure, rows, cancel)?,
+            factor: NumericFactor::compute(&structure, &mut Placement::default(), rows, cancel)?,
+            placement: Placement::default(),
             structure,
             y: vec![0.0; n],
             x: vec![0.0; n],
@@ -128,7 +132,7 @@ impl UpdatableFactor {
         cancel: &CancelToken,
     ) -> Result<(), FactorizationError> {
         self.check_order(rhs.len())?;
-        let fresh = NumericFactor::compute(&self.structure, rows, cancel)?;
+        let fresh = NumericFactor::compute(&self.structure, &mut self.placement, rows, cancel)?;
         let previous = std::mem::replace(&mut self.factor, fresh);
         if let Err(error) = self.check_on_known_solution(rows) {
             self.factor = previous;
@@ -224,7 +228,7 @@ impl UpdatableFactor {
             self.path_stack.push(segment.start as u32);
         }
         let Self { structure, factor, y, x, stamps, .. } = self;
-        let NumericFactor { upper: values, inverse_pivots, .. } = factor;
+        let (values, inverse_pivots) = (factor.upper_values(), &factor.inverse_pivots);
         let backward = BackSubstitution { structure, values, inverse_pivots, y };
         for &first in self.path_stack.iter().rev() {
             backward.solve_supernode(x, first as usize);
@@ -261,7 +265,7 @@ impl UpdatableFactor {
     /// Computes and caches every entry of `x`.
     pub(super) fn solve_all(&mut self) {
         let Self { structure, factor, y, x, .. } = self;
-        let NumericFactor { upper: values, inverse_pivots, .. } = factor;
+        let (values, inverse_pivots) = (factor.upper_values(), &factor.inverse_pivots);
         let backward = BackSubstitution { structure, values, inverse_pivots, y };
         let mut end = structure.count();
         while end > 0 {
@@ -311,6 +315,9 @@ impl UpdatableFactor {
         let vectors = 8 * (self.y.len() + self.x.len() + self.u.len() + self.v.len());
         let factor = 8 * (2 * self.factor.lower.len() + 2 * self.factor.pivots.len());
         let rest = 4 * (self.stamps.len() + self.path_stack.capacity());
-        self.structure.memory_bytes() + self.undo.memory_bytes() + (vectors + factor + rest) as u64
+        self.structure.memory_bytes()
+            + self.placement.memory_bytes()
+            + self.undo.memory_bytes()
+            + (vectors + factor + rest) as u64
     }
 }

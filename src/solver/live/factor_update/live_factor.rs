@@ -116,10 +116,10 @@ impl LiveFactor {
         let mut x = vec![0.0; system.order()];
         work += entry_work(self.forecast.entries + measure_entries);
         let is_finite = self.factor.solution(&mut x).is_ok() && system.replace_x(&x).is_ok();
-        let is_accurate = |system: &LiveSystem, x: &[f64]| {
-            system.residual_norm() <= goal.threshold && system.is_backward_stable(x)
+        let is_accurate = |system: &LiveSystem| {
+            system.residual_norm() <= goal.threshold && system.is_backward_stable()
         };
-        let mut is_done = is_finite && !goal.is_near_floor && is_accurate(system, &x);
+        let mut is_done = is_finite && !goal.is_near_floor && is_accurate(system);
         if is_finite && !is_done {
             // Incremental updates of b leave rounding errors in the forward solve. Start the next
             // solve without them.
@@ -129,8 +129,7 @@ impl LiveFactor {
             for _ in 0..MAX_CORRECTIONS {
                 work += entry_work(2 * self.forecast.entries + 2 * measure_entries);
                 let Some(correction) = self.refine(system, &mut x) else { break };
-                is_done =
-                    is_accurate(system, &x) || correction <= f64::EPSILON * kernel::max_abs(&x);
+                is_done = is_accurate(system) || correction <= f64::EPSILON * kernel::max_abs(&x);
                 if is_done {
                     break;
                 }

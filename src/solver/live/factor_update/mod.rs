@@ -65,6 +65,8 @@ pub(crate) struct FactorUpdate {
     limits: FactorUpdateLimits,
     retry_after: u64,
     max_retry_after: u64,
+    /// Whether most values of `A` have ever changed at once, as in Newton's method.
+    has_seen_bulk_change: bool,
 }
 
 impl FactorUpdate {
@@ -73,7 +75,13 @@ impl FactorUpdate {
     pub fn new(max_memory_bytes: u64, nonzeros: usize) -> Self {
         let limits = FactorUpdateLimits { max_memory_bytes, max_flops: MAX_FLOPS };
         let max_retry_after = MIN_RETRY_CAP.max(nonzeros as u64);
-        Self { stage: Stage::Unplanned, limits, retry_after: MIN_RETRY_CHANGES, max_retry_after }
+        Self {
+            stage: Stage::Unplanned,
+            limits,
+            retry_after: MIN_RETRY_CHANGES,
+            max_retry_after,
+            has_seen_bulk_change: false,
+        }
     }
 
     pub fn limit_memory(&mut self, max_bytes: u64) {
@@ -82,6 +90,23 @@ impl FactorUpdate {
 
     pub fn is_ready(&self) -> bool {
         matches!(self.stage, Stage::Ready(_))
+    }
+
+    pub fn expect_bulk_changes(&mut self) {
+        self.has_seen_bulk_change = true;
+    }
+
+    /// Returns whether this strategy is known to beat the direct solver on a matrix with `nonzeros`
+    /// entries, so that their measured times need not be compared. On sparse factors it solves and
+    /// refactorizes faster, and bulk changes make its setup worthwhile at once.
+    pub fn beats_direct_solver(&self, nonzeros: usize) -> bool {
+        let max_flops = FactorUpdateLimits::SPARSE_FLOPS_PER_ENTRY * nonzeros as f64;
+        match &self.stage {
+            Stage::Ready(ready) => ready.forecast.flops <= max_flops,
+            Stage::Planned(plan) => self.has_seen_bulk_change && plan.forecast().flops <= max_flops,
+            Stage::Unplanned => self.has_seen_bulk_change,
+            Stage::BackedOff { .. } => false,
+        }
     }
 
     /// Estimates `‖A⁻¹‖` with one solve. Returns 0 without a factorization.

@@ -1,7 +1,11 @@
 //! Bulk changes: new values for much of `A` or `b`, without bookkeeping for each entry.
 
-use super::LiveState;
 use super::watchdog::Watchdog;
+use super::{LiveState, allows_factor_update};
+use crate::live::factor_update::FactorUpdate;
+
+/// Below this many unknowns every strategy is cheap, so that a bulk change needs no special plan.
+const MIN_ORDER: usize = 500;
 
 impl LiveState {
     /// Merges the new entries of `A` into its compressed arrays.
@@ -26,9 +30,8 @@ impl LiveState {
                 self.apply_row_threshold();
             }
         }
-        if let Some(previous) = previous {
-            self.matrix_replaced(&previous);
-        }
+        let entries = previous.map_or(0, |previous| self.matrix_replaced(&previous));
+        self.plan_for_bulk_changes(entries, rhs.map_or(0, <[f64]>::len));
         self.record_norm(self.system.residual_norm());
         self.warm.system_changed();
         self.relaxation_failed = false;
@@ -48,13 +51,27 @@ impl LiveState {
         self.update_tolerance.size(rhs.enumerate().chain(entries))
     }
 
-    fn matrix_replaced(&mut self, previous: &[f64]) {
+    /// Prepares the strategies if an update has changed most `entries` of `A`, or most of the `rhs`.
+    pub(super) fn plan_for_bulk_changes(&mut self, entries: usize, rhs: usize) {
+        let (order, nonzeros) = (self.order(), self.nonzeros());
+        if order >= MIN_ORDER && 2 * rhs > order && allows_factor_update(self.options().method) {
+            // However dominant the diagonal is, one solve with a factor may beat an iteration.
+            let max_bytes = self.options().max_memory_bytes;
+            self.factor_update.get_or_insert_with(|| FactorUpdate::new(max_bytes, nonzeros));
+        }
+        if order >= MIN_ORDER && 2 * entries > nonzeros {
+            self.factor_update.iter_mut().for_each(FactorUpdate::expect_bulk_changes);
+            self.warm.expire_factor();
+        }
+    }
+
+    /// Updates what depends on the values of `A`, and returns how many of them have changed.
+    fn matrix_replaced(&mut self, previous: &[f64]) -> usize {
         let matrix = self.system.matrix();
-        let (mut count, mut perturbation, mut has_cut) = (0, 0.0, false);
+        let (mut count, mut perturbation) = (0, 0.0);
         for (old, new) in previous.iter().zip(matrix.stored_rows().values) {
             count += u64::from(old != new);
             perturbation += (new - old).abs();
-            has_cut |= (*old != 0.0) & (*new == 0.0);
         }
         self.pending.iter_mut().for_each(|pending| pending.change_log.invalidate());
         self.class_tracker.values_replaced(matrix);
@@ -62,6 +79,7 @@ impl LiveState {
         self.norm_estimate.entries_changed(count as usize, perturbation);
         self.warm.values_replaced(count, matrix.order());
         self.factor_update.iter_mut().for_each(|it| it.values_replaced(count));
-        self.replace_row_stats(has_cut);
+        self.replace_row_stats(previous);
+        count as usize
     }
 }

@@ -97,7 +97,13 @@ impl LiveState {
 
     fn estimate_iteration(&self, is_settled: bool) -> Option<CostEstimate> {
         let cannot_refine = self.needs_refinement() && !self.warm.is_direct();
-        if is_settled || cannot_refine || self.warm.stop().is_some() {
+        let is_superseded = self.warm.is_direct()
+            && !self.is_pending(SetupKind::FactorUpdate)
+            && self
+                .factor_update
+                .as_ref()
+                .is_some_and(|it| it.beats_direct_solver(self.nonzeros()));
+        if is_settled || cannot_refine || is_superseded || self.warm.stop().is_some() {
             return None;
         }
         let norm =

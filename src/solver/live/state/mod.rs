@@ -239,6 +239,7 @@ impl LiveState {
         if !applied.entries.is_empty() {
             self.update_row_stats(&applied);
         }
+        self.plan_for_bulk_changes(applied.entries.len(), applied.rhs.len());
         self.update_thresholds();
         if !applied.rhs.is_empty() && self.tolerance.refresh(self.system.rhs()) {
             self.apply_row_threshold();

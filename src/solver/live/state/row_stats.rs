@@ -69,11 +69,11 @@ impl RowStats {
 
 fn row_sum(matrix: &LiveMatrix, row: usize) -> RowSum {
     let (mut sum, mut norm, mut entries) = (0.0, 0.0, 0);
-    for (_, value) in matrix.row(row) {
+    matrix.row(row).for_each(|(_, value)| {
         sum += value;
         norm += value.abs();
         entries += 1;
-    }
+    });
     RowSum { norm, is_zero: norm == 0.0 || floating::is_zero_sum(sum, norm, entries) }
 }
 
@@ -99,17 +99,29 @@ impl LiveState {
         self.check_rows(may_be_ungrounded || applied.entries.iter().any(is_cut));
     }
 
-    /// Does the same after a bulk change of `A`. `has_cut` is whether an entry has become zero.
-    pub(super) fn replace_row_stats(&mut self, has_cut: bool) {
+    /// Does the same after a bulk change of `A`. `previous` has its former values.
+    pub(super) fn replace_row_stats(&mut self, previous: &[f64]) {
         self.fallback.matrix_changed(self.version);
-        let previous = std::mem::replace(&mut self.rows, RowStats::new(self.system.matrix()));
-        let mut words = self.rows.zero_sum.iter().zip(previous.zero_sum);
-        let may_be_ungrounded = words.any(|(&new, old)| new & !old != 0 || has_cut && new != 0);
+        let before = std::mem::replace(&mut self.rows, RowStats::new(self.system.matrix()));
+        let rows = self.system.matrix().stored_rows();
+        let is_cut = |row: usize| {
+            let mut values = rows.row(row).1.iter().zip(&previous[rows.pointers[row] as usize..]);
+            values.any(|(new, old)| *old != 0.0 && *new == 0.0)
+        };
+        let mut zero_sum_rows = (0..rows.count()).filter(|row| self.rows.is_zero_sum(*row));
+        let may_be_ungrounded = zero_sum_rows.any(|row| !before.is_zero_sum(row) || is_cut(row));
         self.check_rows(may_be_ungrounded);
     }
 
     fn check_rows(&mut self, may_be_ungrounded: bool) {
-        if self.has_badly_scaled_rows() || (may_be_ungrounded && self.has_floating_component()) {
+        // In a floating component, a row and all of its neighbors sum to zero.
+        let is_surrounded = |row: usize| {
+            let is_zero_sum =
+                |(col, a): (u32, f64)| a == 0.0 || self.rows.is_zero_sum(col as usize);
+            self.rows.is_zero_sum(row) && self.system.matrix().row(row).all(is_zero_sum)
+        };
+        let may_float = may_be_ungrounded && (0..self.order()).any(is_surrounded);
+        if self.has_badly_scaled_rows() || (may_float && self.has_floating_component()) {
             self.request_cold_solve();
         }
     }

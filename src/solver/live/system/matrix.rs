@@ -2,6 +2,7 @@
 //! an overlay for new entries that are in neither yet.
 
 use crate::live::system::overlay::Overlay;
+use crate::sparse::assembly::CompressedArrays;
 use crate::sparse::stencils::Stencils;
 use crate::sparse::system::{CsrMatrix, Rows};
 use crate::sparse::{huge_pages, kernel};
@@ -167,7 +168,7 @@ impl LiveMatrix {
             true => (self.row_pointers.clone(), self.col_indices.clone(), self.row_values.clone()),
             false => self.merged_rows(),
         };
-        CsrMatrix::new((self.order(), self.order()), pointers, indices, values)
+        CompressedArrays { pointers, indices, values }.into_matrix(self.order(), self.order())
     }
 
     /// Returns the allocated memory in bytes.

@@ -46,11 +46,16 @@ impl LiveSystem {
         slacks
     }
 
-    /// Returns whether the componentwise backward error is near the unit roundoff. `x` must be a
-    /// copy of the current solution, and the residual must be fresh. O(nnz + n).
-    pub(crate) fn is_backward_stable(&self, x: &[f64]) -> bool {
-        let slacks = self.measurement_slacks(x);
-        self.nodes.iter().zip(slacks).all(|(node, slack)| node.r.abs() <= STABILITY_FACTOR * slack)
+    /// Returns whether the componentwise backward error is near the unit roundoff. The residual must
+    /// be fresh. O(nnz + n) at most.
+    pub(crate) fn is_backward_stable(&self) -> bool {
+        // The terms `bᵢ` and `aᵢᵢ xᵢ` alone usually settle it, without a look at the row.
+        let min_slack = STABILITY_FACTOR * 4.0 * f64::EPSILON;
+        self.nodes.iter().zip(self.rhs()).enumerate().all(|(row, (node, b))| {
+            let (r, inverse) = (node.r.abs(), node.inverse_diagonal().abs());
+            inverse > 0.0 && r * inverse < min_slack * (b.abs() * inverse + node.x.abs())
+                || r <= STABILITY_FACTOR * self.measurement_slack(row)
+        })
     }
 
     /// Computes `b − A x` in twice the working precision. O(nnz + n).

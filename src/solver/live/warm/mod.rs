@@ -214,6 +214,11 @@ impl WarmMethod {
         self.method.mark_stale();
     }
 
+    /// Records that most values of `A` have changed, so that a factor is rebuilt before its next use.
+    pub fn expire_factor(&mut self) {
+        self.staleness.expire_factor();
+    }
+
     pub fn is_running(&self) -> bool {
         self.run.is_some()
     }

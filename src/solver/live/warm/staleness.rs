@@ -76,6 +76,13 @@ impl Staleness {
         self.changed_since_snapshot += count;
     }
 
+    /// Makes a factor due for a rebuild, without first trying the stale one.
+    pub fn expire_factor(&mut self) {
+        if self.is_factor {
+            self.wasted = u64::MAX / 2;
+        }
+    }
+
     /// Adds `work` to the cost of the preconditioner or factor that is being built in stages.
     pub fn record_setup(&mut self, work: Work) {
         self.partial_setup += work;

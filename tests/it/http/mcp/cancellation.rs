@@ -113,6 +113,17 @@ fn a_thousand_calls_are_answered_or_cancelled_and_leave_no_solve_running() {
 }
 
 #[test]
+fn request_that_cannot_be_represented_is_answered() {
+    let mut wire = Wire::start();
+    for (id, value) in (1..).zip(["1e999", r#""\ud800""#, &("[".repeat(200) + &"]".repeat(200))]) {
+        wire.unanswered.insert(id);
+        let request = call(id, SOLVE, json!({ "vector": "VALUE" })).to_string();
+        wire.lines.send(request.replace(r#""VALUE""#, value));
+        assert_eq!(wire.receive_until(|message| message["id"] == id)["error"]["code"], -32700);
+    }
+}
+
+#[test]
 fn closing_the_input_ends_the_process_during_a_solve() {
     let mut wire = Wire::start();
     wire.send(endless_call(1));

@@ -51,7 +51,7 @@ fn tools_have_a_stable_order_and_self_contained_schemas() {
         assert!(schema["type"] == "object" && schema["anyOf"].is_null(), "{schema}");
     }
     let size = json!(tools).to_string().chars().count();
-    assert!(size <= MAX_RESULT_CHARS, "{size}");
+    assert!(size + 200 <= MAX_RESULT_CHARS, "{size}");
 }
 
 #[test]
@@ -95,6 +95,16 @@ fn session_is_solved_updated_analyzed_listed_and_deleted() {
 }
 
 #[test]
+fn repeated_solve_warns_that_its_session_has_been_updated() {
+    let (mut client, system) = (Client::stdio(ROOT), small_system(json!({ "session_id": "s" })));
+    client.ok(SOLVE, system.clone());
+    assert_eq!(client.ok(SOLVE, system.clone())["warnings"], json!([]));
+    let change = json!({ "indices": [0], "values": [1] });
+    client.ok("update_session", json!({ "session_id": "s", "delta_costs": change }));
+    assert!(client.ok(SOLVE, system)["warnings"][0].as_str().unwrap().contains("has been updated"));
+}
+
+#[test]
 fn numbers_round_trip_to_the_last_bit() {
     let numbers =
         [0.1 + 0.2, 1.0 / 3.0, -2.225073858507201e-20, 1.7976931348623157e20, 9007199254740993.0];
@@ -120,7 +130,10 @@ fn bad_arguments_and_unsolvable_systems_are_results_that_explain() {
         (json!({ "matrix": [[1]] }), &["/vector"]),
         (json!({ "matrix": [[1, 2]], "vector": [1] }), &["square"]),
         (json!({ "matrix": [["a"]], "vector": [1] }), &["/matrix/0/0"]),
-        (json!({ "matrix": [[1, -1], [-1, 1]], "vector": [1, 0] }), &["singular", "x[", "Hint"]),
+        (
+            json!({ "matrix": [[1, -1], [-1, 1]], "vector": [1, 0] }),
+            &["singular", "x[", "solve again"],
+        ),
         (small_system(json!({ "metod": "cg" })), &["`metod`", "`method`"]),
         (small_system(json!({ "method": "sor" })), &["sor", "gauss_seidel"]),
         (small_system(json!({ "entries": [2] })), &["less than 2"]),
@@ -166,6 +179,7 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
         ("../secret.txt", "8\n9"),
         ("sub/a.mtx", IDENTITY),
         ("sub/a_b.mtx", "3\n4"),
+        ("own_b.mtx", "7\n8"),
         ("leak.mtx", IDENTITY),
         ("-", IDENTITY),
         ("net.csv", "from,to,ohm\na,b,2\nb,c,3\n"),
@@ -177,6 +191,7 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
         ("..", "up"),
         ("../secret.txt", "leak_b.mtx"),
         ("sub/a.mtx", "inside.mtx"),
+        ("sub/a.mtx", "own.mtx"),
     ] {
         symlink(target, root.join(link)).unwrap();
     }
@@ -191,6 +206,9 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
             .unwrap()
             .contains("all ones")
     );
+    assert_solution(&client.ok(SOLVE, json!({ "matrix_file": "own.mtx" })), &[7.0, 8.0]);
+    client.ok("analyze_matrix", json!({ "matrix_file": "leak.mtx" }));
+    client.fails("analyze_matrix", json!({ "matrix_file": "net.csv" }), &["solve it first"]);
     let network = json!({ "matrix_file": "net.csv", "ground": ["c"], "inject": ["a=1"] });
     assert_solution(&client.ok(SOLVE, network), &[5.0, 3.0]);
     for file in ["it/cases/numpy/coo.npz", "fuzz/corpus/matrix_market/harwell_boeing.rsa"] {

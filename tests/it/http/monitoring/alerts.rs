@@ -89,7 +89,8 @@ fn check_panics_are_one_alert(count: usize) {
     let flags = format!("{} --log-level off", alertmanager.flag());
     let server = start(&flags, &[PANIC_ON_UPDATE, SHORT_INTERVAL]);
     (0..count).for_each(|number| cause_panic(&server, &format!("grid-{number}")));
-    let has_all = |alert: &Value| alert["annotations"]["occurrences"] == count.to_string();
+    let occurrences = count.to_string();
+    let has_all = |alert: &Value| alert["annotations"]["occurrences"] == occurrences;
     assert_eq!(alertmanager.await_alerts("worker_panic", |it| it.iter().any(has_all)).len(), 1);
     alertmanager.await_resolution("worker_panic");
 }

@@ -27,7 +27,7 @@ pub struct Arguments {
     /// Instead of `matrix`: the path of a Matrix Market, Harwell-Boeing, .npz or .npy file, or of a
     /// .csv table of resistors (from,to,ohm), below the server's directory.
     matrix_file: Option<String>,
-    /// The path of `b`. By default it is NAME_b.mtx next to NAME.mtx.
+    /// The path of `b`. By default it is NAME_b.mtx next to NAME.mtx; without that, `b` is all ones.
     vector_file: Option<String>,
     /// For a .csv table: the nodes at potential 0. The others are the unknowns, in order of first
     /// appearance.
@@ -108,6 +108,10 @@ impl Arguments {
             self.vector_file.is_some() || self.ground.is_some() || self.inject.is_some();
         match (self.matrix.take(), self.vector.take(), self.matrix_file.take()) {
             (None, None, None) if !has_file_options => Ok(None),
+            (None, Some(_), None) if self.session_id.is_some() => {
+                Err(invalid_arguments("`vector` was given without `matrix`")
+                    .with_hint("to change `b` of an existing session, call `update_session`"))
+            }
             (matrix, vector, None) if !has_file_options => Ok(Some(Box::new(|options| {
                 let body = request_body([("matrix", matrix), ("vector", vector)]);
                 SolveRequest::from_json_with_options(options, &body)?.assemble()

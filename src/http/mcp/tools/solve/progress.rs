@@ -85,7 +85,9 @@ impl History {
                 let (iteration, residual) = (update.iteration, update.relative_residual);
                 return Some(format!("iteration {iteration}, relative residual {residual:.1e}"));
             }
-            FrameBody::MethodChanged(change) => self.reason.clone_from(&change.reason),
+            FrameBody::MethodChanged(change) => {
+                self.reason = format!("switched from {}: {}", change.from, change.reason);
+            }
             FrameBody::Error { problem } => self.error = Some(problem.clone()),
             FrameBody::End(end) => self.end = Some(end.clone()),
             _ => {}

@@ -1,0 +1,182 @@
+//! `Solver::replace`, compared with dense elimination.
+
+use super::oracle::{Dense, TestRng, dense_solution, residual_norm, system_from_dense, to_dense};
+use crate::advanced::{SolverExt, StepReport, Strategy};
+use crate::phase::Phase;
+use crate::types::timer::StepTimer;
+use crate::{BoundKind, ErrorKind, Matrix, MethodName, Options, Solver, Update, gallery};
+
+fn matrix(dense: &Dense) -> Matrix {
+    system_from_dense(dense, vec![0.0; dense.len()]).into_parts().0.into()
+}
+
+/// Changes `a` in one of several ways. It stays diagonally dominant by rows, or by columns.
+fn change_matrix(a: &mut Dense, rng: &mut TestRng, is_symmetric: bool) {
+    let (kind, by_rows) = (rng.below(6), rng.below(2) == 0);
+    if kind == 0 {
+        let n = a.len() + 1;
+        a.resize(n, vec![]);
+        a.iter_mut().for_each(|row| row.resize(n, 0.0));
+    }
+    let n = a.len();
+    for _ in 0..[3, 1, n, 0, 0, 0][kind] {
+        a[rng.below(n)][rng.below(n)] = rng.number();
+    }
+    for value in a.iter_mut().flatten().filter(|value| kind >= 3 && **value != 0.0) {
+        *value = if kind == 3 && rng.below(5) == 0 { 0.0 } else { rng.number() };
+    }
+    for row in (0..n).filter(|_| is_symmetric) {
+        (0..row).for_each(|col| a[row][col] = a[col][row]);
+    }
+    for i in 0..n {
+        let others = (0..n).filter(|j| *j != i).map(|j| if by_rows { a[i][j] } else { a[j][i] });
+        a[i][i] = 0.01 + others.map(f64::abs).sum::<f64>();
+    }
+}
+
+#[test]
+fn random_replacements_are_solved_within_their_bounds() {
+    for seed in 0..12 {
+        let mut rng = TestRng::seeded(seed);
+        let system = gallery::heat_step([4, 15][seed as usize % 2], 1.0, seed).unwrap();
+        let (mut a, mut b) = (to_dense(&system), system.rhs().to_vec());
+        let method = [MethodName::Hybrid, MethodName::Direct, MethodName::Gmres][seed as usize % 3];
+        let options = Options { method, ..Options::default() };
+        let mut solver = Solver::new(matrix(&a), b.clone(), options).unwrap();
+        for version in 1..=25 {
+            let has_matrix = rng.below(3) > 0;
+            if has_matrix {
+                change_matrix(&mut a, &mut rng, seed >= 6 && version < 15);
+            }
+            let (n, scale) = (a.len(), [1e-3, 1.0, 1e3][rng.below(3)]);
+            b.resize(n, 1.0);
+            (0..[0, 1, 3 * n][rng.below(3)]).for_each(|_| b[rng.below(n)] = scale * rng.number());
+            assert_eq!(solver.replace(has_matrix.then(|| matrix(&a)), Some(&b)), Ok(version));
+            if rng.below(4) == 0 {
+                solver.step(1).unwrap();
+                continue;
+            }
+            solver.settle().unwrap();
+            let (exact, bound) = (dense_solution(&a, &b).unwrap(), solver.error_bound());
+            let size = exact.iter().fold(0.0, |max: f64, x| max.max(x.abs()));
+            let allowed =
+                if bound.kind == BoundKind::Proven { bound.absolute } else { 1e-5 * size };
+            for (x, exact) in solver.x().iter().zip(&exact) {
+                assert!((x - exact).abs() <= allowed + 1e-13 * size, "seed {seed}, {version}");
+            }
+            assert!(bound.absolute < 1e-3 * size, "seed {seed}, version {version}: {bound}");
+            let probe = solver.probe();
+            assert!(
+                (0..n).all(|row| probe(row).is_intact && probe(row).is_tracked),
+                "seed {seed}, version {version}"
+            );
+        }
+    }
+}
+
+#[test]
+fn rejected_replacement_changes_nothing() {
+    let system = gallery::heat_step(15, 1.0, 1).unwrap();
+    let (dense, n) = (to_dense(&system), system.order());
+    let scaled = |factor: f64| {
+        let scale = |row: &Vec<f64>| row.iter().map(|value| value * factor).collect();
+        Some(matrix(&dense.iter().map(scale).collect()))
+    };
+    let mut solver = Solver::new(matrix(&dense), system.rhs(), Options::default()).unwrap();
+    for (a, b) in [
+        (scaled(2.0), Some(vec![f64::NAN; n])),
+        (scaled(2.0), Some(vec![1e31; n])),
+        (scaled(1e31), Some(vec![1.0; n])),
+        (None, Some(vec![1.0; n + 1])),
+        (Some(matrix(&vec![vec![1.0]])), None),
+        (Some(matrix(&vec![vec![1e31]])), Some(vec![1.0])),
+    ] {
+        let kind = solver.replace(a, b.as_deref()).unwrap_err().kind();
+        assert!(matches!(kind, ErrorKind::InvalidSystem | ErrorKind::InvalidUpdate));
+        assert_eq!((solver.version(), solver.rhs()), (0, system.rhs()));
+        assert_eq!(&solver.matrix(), system.matrix());
+    }
+}
+
+#[test]
+fn bulk_change_that_ungrounds_a_network_is_diagnosed() {
+    let system = gallery::heat_step(20, 1.0, 1).unwrap();
+    let mut a = to_dense(&system);
+    let mut solver = Solver::new(matrix(&a), vec![1.0; a.len()], Options::default()).unwrap();
+    solver.settle().unwrap();
+    for (row, entries) in a.iter_mut().enumerate() {
+        entries[row] -= entries.iter().sum::<f64>();
+    }
+    solver.replace(Some(matrix(&a)), None).unwrap();
+    assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::Inconsistent);
+}
+
+/// Runs until `x` is settled. Returns the number of setups, and the strategy and its work.
+fn settle(solver: &mut Solver) -> (usize, Option<Strategy>, u64) {
+    let (mut timer, mut setups) = (StepTimer::start(None), 0);
+    solver.replan();
+    while !solver.is_settled() {
+        let mut report = solver.advance(&mut timer);
+        if let StepReport::Detached(job) = report {
+            report = solver.install_setup(Ok(job.run()), Default::default(), &mut timer);
+        }
+        setups += usize::from(matches!(report, StepReport::Prepared { .. }));
+    }
+    let stats = solver.take_work_stats();
+    (setups, stats.strategy, stats.touched_entries)
+}
+
+#[test]
+fn newton_step_refactorizes_once_with_the_same_symbolic_analysis() {
+    for as_edits in [false, true] {
+        let (a, b) = gallery::convection_diffusion(30, 0.5, 1).unwrap().into_parts();
+        let options = Options { method: MethodName::Direct, ..Options::default() };
+        let mut solver = Solver::new(a, b, options).unwrap();
+        solver.settle().unwrap();
+        for step in 1..6 {
+            let system = gallery::convection_diffusion(30, 0.5 + step as f64, step).unwrap();
+            let mut update = Update::new().set_rhs_range(0, system.rhs());
+            for (value, (row, col)) in system.matrix() {
+                update = update.set_entry(row as usize, col as usize, *value);
+            }
+            match as_edits {
+                true => solver.apply(&update).unwrap(),
+                false => solver.replace(Some(system.matrix().into()), Some(system.rhs())).unwrap(),
+            };
+            let (setups, strategy, _) = settle(&mut solver);
+            let expected = if step == 1 { 2 } else { 1 };
+            assert_eq!((setups, strategy), (expected, Some(Strategy::FactorUpdate)), "step {step}");
+            assert!(residual_norm(&system, &solver.x()) < 1e-11);
+        }
+    }
+}
+
+#[test]
+fn time_steps_of_a_dominant_system_end_up_on_a_factorization() {
+    let (a, b) = gallery::heat_step(50, 8.0, 1).unwrap().into_parts();
+    let mut solver = Solver::new(a, b, Options::default()).unwrap();
+    solver.settle().unwrap();
+    let time_step = |_| {
+        let x = solver.x();
+        solver.replace(None, Some(&x)).unwrap();
+        settle(&mut solver).1
+    };
+    assert_eq!(Vec::from_iter((0..12).map(time_step)).pop(), Some(Some(Strategy::FactorUpdate)));
+}
+
+#[test]
+fn local_changes_and_reads_of_a_large_system_make_no_pass_over_it() {
+    let (a, b) = gallery::heat_step(300, 0.05, 1).unwrap().into_parts();
+    let mut solver = Solver::new(a, b, Options::default()).unwrap();
+    let mut passes = vec![];
+    for step in 0..200 {
+        let row = step * 7_919 % solver.order();
+        solver.apply(&Update::new().add_rhs(row, 0.5)).unwrap();
+        let (.., touched) = settle(&mut solver);
+        assert!(step < 2 || touched < 5_000, "step {step}: {touched}");
+        assert_eq!(solver.entry(row).unwrap().1.kind, BoundKind::Proven);
+        let Phase::Live(live) = solver.phases.get() else { panic!("the solver is live") };
+        passes.push(live.state().system().measurements());
+    }
+    assert!(passes[199] - passes[2] <= 1, "{passes:?}");
+}
