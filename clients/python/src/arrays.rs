@@ -1,0 +1,65 @@
+//! Conversion of NumPy arrays and SciPy matrices to the solver's input types.
+
+use std::fmt::Display;
+
+use numpy::{Element, PyArray1, PyArrayMethods, PyReadonlyArray1};
+use pyo3::exceptions::PyTypeError;
+use pyo3::intern;
+use pyo3::prelude::*;
+use weir_solver::Matrix;
+
+/// Copies a square SciPy matrix in CSR or CSC format with `float64` values. The solver validates
+/// its indices and values.
+pub fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
+    let py = a.py();
+    let (n, _): (usize, usize) = a.getattr(intern!(py, "shape"))?.extract()?;
+    let format = a.getattr(intern!(py, "format"))?;
+    let layout = match format.extract()? {
+        "csr" => Layout::Rows,
+        "csc" => Layout::Columns,
+        other => return Err(PyTypeError::new_err(format!("expected CSR or CSC, found {other}"))),
+    };
+    let pointers = a.getattr(intern!(py, "indptr"))?;
+    let indices = a.getattr(intern!(py, "indices"))?;
+    let values = vector(&a.getattr(intern!(py, "data"))?.extract()?);
+    match (pointers.cast::<PyArray1<i32>>(), indices.cast::<PyArray1<i32>>()) {
+        (Ok(pointers), Ok(indices)) => {
+            Ok(compressed(layout, n, &pointers.try_readonly()?, &indices.try_readonly()?, values))
+        }
+        _ => Ok(compressed(layout, n, &as_int64(&pointers)?, &as_int64(&indices)?, values)),
+    }
+}
+
+/// Copies a one-dimensional array with any stride.
+pub fn vector(array: &PyReadonlyArray1<'_, f64>) -> Vec<f64> {
+    array.as_array().to_vec()
+}
+
+#[derive(Clone, Copy)]
+enum Layout {
+    Rows,
+    Columns,
+}
+
+fn compressed<I: Element + TryInto<u32> + Copy + Display>(
+    layout: Layout,
+    n: usize,
+    pointers: &PyReadonlyArray1<'_, I>,
+    indices: &PyReadonlyArray1<'_, I>,
+    values: Vec<f64>,
+) -> Matrix {
+    let (pointers, indices) = (pointers.as_array().to_vec(), indices.as_array());
+    let indices = indices.as_standard_layout();
+    let indices = indices.as_slice().expect("the standard layout is contiguous").iter().copied();
+    match layout {
+        Layout::Rows => Matrix::from_csr(n, pointers, indices, values),
+        Layout::Columns => Matrix::from_csc(n, pointers, indices, values),
+    }
+}
+
+fn as_int64<'py>(array: &Bound<'py, PyAny>) -> PyResult<PyReadonlyArray1<'py, i64>> {
+    match array.extract() {
+        Ok(array) => Ok(array),
+        Err(_) => Ok(array.call_method1("astype", ("int64",))?.extract()?),
+    }
+}

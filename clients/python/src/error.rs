@@ -1,0 +1,47 @@
+//! Conversion of solver errors and panics to the exceptions of `weir._errors`.
+
+use std::any::Any;
+
+use pyo3::prelude::*;
+use weir_solver::{Error, ErrorKind};
+
+/// Returns the exception for a solver error, with its code as `reason` and its `hint`.
+pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
+    let (class, reason) = match error.kind() {
+        // The reasons of invalid input are those that the server reports.
+        ErrorKind::InvalidSystem => ("InvalidSystem", "invalid_system"),
+        ErrorKind::InvalidUpdate => ("InvalidSystem", "invalid_costs"),
+        ErrorKind::InvalidOptions => ("InvalidOption", "invalid_request"),
+        kind @ (ErrorKind::UnsuitableMethod
+        | ErrorKind::UnsuitablePreconditioner
+        | ErrorKind::Inconsistent
+        | ErrorKind::Singular
+        | ErrorKind::IterationLimit
+        | ErrorKind::Breakdown
+        | ErrorKind::Indefinite
+        | ErrorKind::Diverged
+        | ErrorKind::Stagnated
+        | ErrorKind::PrecisionLimit
+        | ErrorKind::MemoryBudget) => ("SolveError", kind.code()),
+        kind @ (ErrorKind::Corrupted | ErrorKind::Cancelled | ErrorKind::Internal) => {
+            ("WeirError", kind.code())
+        }
+    };
+    new(py, class, &error.to_string(), reason, error.hint())
+}
+
+/// Returns the `WeirError` for the payload of a panic.
+pub fn from_panic(py: Python<'_>, payload: &(dyn Any + Send)) -> PyErr {
+    let cause = (payload.downcast_ref::<String>().map(String::as_str))
+        .or_else(|| payload.downcast_ref::<&str>().copied())
+        .unwrap_or("unknown cause");
+    let hint = "this is a bug in weir; please report it with the system that causes it";
+    new(py, "WeirError", &format!("the solver panicked: {cause}"), "internal", Some(hint))
+}
+
+/// Creates an exception of `class`, a subclass of `WeirError` in `weir._errors`.
+pub fn new(py: Python<'_>, class: &str, message: &str, reason: &str, hint: Option<&str>) -> PyErr {
+    py.import("weir._errors")
+        .and_then(|errors| errors.call_method1(class, (message, reason, hint)))
+        .map_or_else(|error| error, PyErr::from_value)
+}

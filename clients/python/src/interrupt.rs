@@ -1,0 +1,81 @@
+//! Cancellation of a solver call by Ctrl-C.
+//!
+//! Python runs signal handlers between bytecodes, so it cannot interrupt a factorization. For the
+//! duration of a call on the main thread, SIGINT therefore goes to a handler that cancels the
+//! call's token and then passes the signal on to Python. This costs two system calls, and no
+//! thread. If the program has its own SIGINT handler, which may not want the call to end, nothing
+//! is installed, and that handler runs when the call returns.
+
+use std::sync::OnceLock;
+use std::{mem, ptr};
+
+use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
+use weir_solver::CancelToken;
+
+use crate::threads;
+
+/// The token of the main thread's current call.
+static MAIN_TOKEN: OnceLock<CancelToken> = OnceLock::new();
+
+/// The cancel token of one call. Dropping it restores Python's signal handler.
+pub struct Interrupt {
+    token: CancelToken,
+    replaced: Option<libc::sigaction>,
+}
+
+impl Interrupt {
+    /// Starts to watch for Ctrl-C, if it would raise `KeyboardInterrupt` in this thread.
+    pub fn watch(py: Python<'_>) -> PyResult<Self> {
+        if !threads::is_main_thread() || !has_default_handler(py)? {
+            return Ok(Self { token: CancelToken::new(), replaced: None });
+        }
+        let token = MAIN_TOKEN.get_or_init(CancelToken::new).clone();
+        token.reset();
+        let interrupt = Self { token, replaced: Some(install_handler()) };
+        // A signal that arrived before the handler was installed has not cancelled the token.
+        py.check_signals()?;
+        Ok(interrupt)
+    }
+
+    pub fn token(&self) -> &CancelToken {
+        &self.token
+    }
+}
+
+impl Drop for Interrupt {
+    fn drop(&mut self) {
+        if let Some(replaced) = &self.replaced {
+            // SAFETY: `replaced` was returned by `sigaction` for the same signal.
+            unsafe { libc::sigaction(libc::SIGINT, replaced, ptr::null_mut()) };
+        }
+    }
+}
+
+fn has_default_handler(py: Python<'_>) -> PyResult<bool> {
+    // `signal.getsignal` wraps this function in an enum conversion that takes microseconds.
+    static GET_HANDLER: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    static DEFAULT_HANDLER: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let handler = GET_HANDLER.import(py, "_signal", "getsignal")?.call1((libc::SIGINT,))?;
+    Ok(handler.is(DEFAULT_HANDLER.import(py, "signal", "default_int_handler")?))
+}
+
+/// Installs [`handle_interrupt`], and returns the action that it replaces.
+fn install_handler() -> libc::sigaction {
+    // SAFETY: all zeros is a valid `sigaction`, and the handler is async-signal-safe.
+    unsafe {
+        let (mut action, mut replaced): (libc::sigaction, libc::sigaction) = mem::zeroed();
+        action.sa_sigaction = handle_interrupt as extern "C" fn(libc::c_int) as usize;
+        action.sa_flags = libc::SA_ONSTACK;
+        libc::sigaction(libc::SIGINT, &action, &mut replaced);
+        replaced
+    }
+}
+
+extern "C" fn handle_interrupt(_signal: libc::c_int) {
+    // SAFETY: Python documents this function as async-signal-safe, and it needs no GIL.
+    unsafe { pyo3::ffi::PyErr_SetInterrupt() };
+    if let Some(token) = MAIN_TOKEN.get() {
+        token.cancel();
+    }
+}

@@ -1,0 +1,23 @@
+//! The extension module `weir._native`. The package `weir` validates and converts its arguments,
+//! and `python/weir/_native.pyi` declares its types.
+
+mod arrays;
+mod call;
+mod error;
+mod interrupt;
+mod threads;
+
+use pyo3::prelude::*;
+
+/// Panics inside a solver call, so that the tests can check how a panic is reported.
+#[pyfunction]
+fn panic(py: Python<'_>, message: &str) -> PyResult<()> {
+    call::run(py, |_| panic!("{message}"))
+}
+
+#[pymodule]
+fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    threads::initialize(module.py())?;
+    module.add_function(wrap_pyfunction!(panic, module)?)?;
+    Ok(())
+}
