@@ -1,186 +1,337 @@
-"""Benchmarks the update loop of a Python program: modify A or b, then read the new x as a NumPy array.
+"""Benchmarks the loop of a Python program: change A or b, then read the solution into NumPy.
 
-Compares weir's Python package with SuperLU and PARDISO, which reuse their factorization until A
-changes, and with Krylov methods that start from the previous x. The solvers run interleaved on the
-same A and b.
+    apt-get install libsuitesparse-dev
+    pip install ./clients/python pypardiso pandapower
+    python benches/loop.py [--list] [PATTERN ...]
 
-    pip install ./clients/python pypardiso
-    python benches/update_loop.py [--update-tolerance FRACTION] [SYSTEM ...]
+Each row compares weir with the fastest alternative, which reuses whatever it can: a factorization,
+a symbolic analysis or the previous x. "From scratch" is the fastest solver that reuses nothing,
+weir's included. All solvers run interleaved on the same A and b, and every answer is checked.
 
-Prints the median CPU time per update, including that of the weir server, and weir's speedup over
-the fastest alternative. Requires Linux.
+Times are mean CPU times per step, so they include work that is amortized over many steps. The first
+quarter of each solver's steps is a warm-up.
 """
 
 from __future__ import annotations
 
+import os
+
+# Idle BLAS threads spin, which counts as CPU time.
+os.environ.update(MKL_NUM_THREADS="1", OMP_NUM_THREADS="1", OPENBLAS_NUM_THREADS="1")
+
 import argparse
-import subprocess
-import tempfile
+import itertools
+import math
+import sys
 import time
-from collections.abc import Callable
-from pathlib import Path
-from statistics import median
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from fnmatch import fnmatch
+from functools import partial
+from statistics import geometric_mean, mean
 
 import numpy as np
-import scipy.io
-import scipy.sparse
-import scipy.sparse.linalg as linalg
+from peers import systems
+from peers.in_process import TOLERANCE, Cholmod, Klu, Krylov, Pardiso, SuperLU
+from scipy import sparse
+from scipy.sparse import linalg
 
 import weir
-from weir import _server
-from weir._binary import find_binary
 
-SYSTEMS_DIR = Path(__file__).parent.parent / "scenarios/systems"
-POWER_GRID = "power-grid"
-# Arguments of `weir generate`. The power grid is read from a file instead.
-SYSTEMS = {
-    "dominant-10k": ["dominant", "--order", "10000", "--entries", "50000"],
-    "poisson2d-1m": ["poisson-2d", "--side", "1000"],
-    POWER_GRID: [],
-    "pagerank-65k": ["page-rank", "--scale", "16"],
-    "convection-250k": ["convection-diffusion", "--side", "500"],
-    "resistors-50k": ["resistor-graph", "--nodes", "50000"],
+MAX_STEPS = 1_000
+MIN_STEPS = {"weir": 8}
+"""Steps to take even after the time limit. Other solvers take two."""
+ENTRY_ACCURACY = 1e-6
+LIVE_OPTIONS = {"tolerance": TOLERANCE}
+
+
+@dataclass
+class Step:
+    """The system after a change. If the change is sparse, `amounts` were added in `rows`."""
+
+    A: sparse.csr_array
+    b: np.ndarray
+    changes_matrix: bool = False
+    rows: np.ndarray | None = None
+    amounts: np.ndarray | None = None
+
+
+Solver = Callable[[Step], np.ndarray]
+
+
+def has_small_residual(step: Step, x: np.ndarray) -> bool:
+    norms = partial(np.linalg.norm, axis=0)
+    return bool(np.all(norms(step.b - step.A @ x) <= 10 * TOLERANCE * norms(step.b)))
+
+
+@dataclass
+class Task:
+    steps: Iterator[Step]
+    weir: Solver
+    alternatives: dict[str, Solver]
+    from_scratch: dict[str, Solver] = field(default_factory=dict)
+    is_correct: Callable[[Step, np.ndarray], bool] = has_small_residual
+
+
+# Solvers
+
+
+def live(A: sparse.csr_array, b: np.ndarray, read: Callable = lambda system, step: system.x) -> Solver:
+    system = weir.live(A, b, **LIVE_OPTIONS)
+    system.x
+
+    def solve(step: Step) -> np.ndarray:
+        if step.rows is None:
+            system.update(step.A if step.changes_matrix else None, step.b)
+        else:
+            system.add((step.rows, step.rows) if step.changes_matrix else step.rows, step.amounts)
+        return read(system, step)
+
+    return solve
+
+
+def reusing(peer: type, A: sparse.csr_array, b: np.ndarray) -> Solver:
+    solver = peer(A)
+    x = solver.solve(A, b, None) if peer is Krylov else None
+
+    def iterate(step: Step) -> np.ndarray:
+        nonlocal x
+        x = solver.solve(step.A, step.b, x)
+        return x
+
+    def substitute(step: Step) -> np.ndarray:
+        if step.changes_matrix and peer is Cholmod:
+            solver.increase_diagonal(step.rows, step.amounts)
+        elif step.changes_matrix:
+            solver.refactorize(step.A)
+        return solver.solve(step.b)
+
+    return iterate if peer is Krylov else substitute
+
+
+PEER_NAMES = {SuperLU: "splu", Klu: "KLU", Pardiso: "PARDISO", Cholmod: "CHOLMOD", Krylov: "Krylov"}
+DIRECT = (SuperLU, Klu, Pardiso)
+
+
+def alternatives(peers: tuple[type, ...], A: sparse.csr_array, b: np.ndarray) -> dict[str, Solver]:
+    return {PEER_NAMES[peer]: reusing(peer, A, b) for peer in peers}
+
+
+def from_scratch(peers: tuple[type, ...], A: sparse.csr_array) -> dict[str, Solver]:
+    solvers: dict[str, Solver] = {"weir.solve": lambda step: weir.solve(step.A, step.b).x}
+    if SuperLU in peers:
+        solvers["spsolve"] = lambda step: linalg.spsolve(step.A, step.b)
+    if Krylov in peers:
+        krylov = Krylov(A)
+        solvers["cold Krylov"] = lambda step: krylov.solve(step.A, step.b, None)
+    return solvers
+
+
+# Tasks
+
+
+def sparse_changes(A: sparse.csr_array, b: np.ndarray, target: str, count: int) -> Iterator[Step]:
+    """Changes entries of b by about 1% of the largest, or raises diagonal entries by up to 1%."""
+    rng, scale = np.random.default_rng(count), 0.01 * abs(b).max()
+    diagonal = np.flatnonzero(A.tocoo().row == A.indices)
+    while True:
+        rows = rng.choice(len(b), count, replace=False)
+        if target == "b":
+            amounts = scale * rng.standard_normal(count)
+            b[rows] += amounts
+        else:
+            amounts = 0.01 * abs(A.data[diagonal[rows]]) * rng.random(count)
+            A.data[diagonal[rows]] += amounts
+        yield Step(A, b, target == "A", rows, amounts)
+
+
+def live_task(A: sparse.csr_array, b: np.ndarray, steps: Iterator[Step], peers: tuple[type, ...]) -> Task:
+    return Task(steps, live(A, b), alternatives(peers, A, b), from_scratch(peers, A))
+
+
+def edits(system: Callable[[], systems.System], peers: tuple[type, ...], target: str, count: int) -> Task:
+    A, b = system()
+    return live_task(A, b, sparse_changes(A, b, target, count), peers)
+
+
+def new_loads() -> Task:
+    A, b = systems.power_grid()
+    rng = np.random.default_rng(1)
+    steps = (Step(A, b * rng.uniform(0.9, 1.1, len(b))) for _ in itertools.count())
+    return live_task(A, b, steps, (*DIRECT, Cholmod))
+
+
+def right_hand_sides(count: int) -> Task:
+    A, b = systems.power_grid()
+    rng, peers, factor = np.random.default_rng(1), (*DIRECT, Cholmod), weir.splu(A)
+    steps = (Step(A, (b * rng.uniform(0.9, 1.1, (count, len(b)))).T.squeeze()) for _ in itertools.count())
+    cold: dict[str, Solver] = {"spsolve": lambda step: linalg.spsolve(step.A, step.b)}
+    return Task(steps, lambda step: factor.solve(step.b), alternatives(peers, A, b), cold)
+
+
+def newton_steps() -> Task:
+    iterates = systems.newton_systems()
+    steps = itertools.cycle([Step(A, b, changes_matrix=True) for A, b in iterates])
+    return live_task(*iterates[-1], steps, DIRECT)
+
+
+def cold_solves(system: Callable[[], systems.System]) -> Task:
+    solvers: dict[str, Solver] = {"spsolve": lambda step: linalg.spsolve(step.A, step.b)}
+    return Task(itertools.repeat(Step(*system())), lambda step: weir.spsolve(step.A, step.b), solvers)
+
+
+def heat_equation(side: int) -> Task:
+    A, b = systems.heat_step(side, 10)
+
+    def steps(temperatures: np.ndarray) -> Iterator[Step]:
+        solver = Pardiso(A)
+        while True:
+            temperatures = solver.solve(temperatures)
+            yield Step(A, temperatures)
+
+    return live_task(A, b, steps(b), (*DIRECT, Cholmod, Krylov))
+
+
+def local_changes(side: int) -> Task:
+    """Changes one entry of b in a short heat step, and reads the same entry of x."""
+    A, b = systems.heat_step(side, 0.1)
+    peers = (Krylov,) if side > 300 else (*DIRECT, Cholmod, Krylov)
+
+    def is_correct(step: Step, x: np.ndarray) -> bool:
+        if len(x) > 1:
+            return has_small_residual(step, x)
+        # The influence of a cell falls by a factor of 10 per cell, so a window determines the entry.
+        row, offsets = step.rows[0], np.arange(-9, 10)
+        window = (row + side * offsets[:, None] + offsets).ravel()
+        window = window[(window >= 0) & (window < len(b))]
+        cells = A[window].tocoo()
+        local = np.searchsorted(window, cells.col).clip(max=len(window) - 1)
+        values = cells.data * (window[local] == cells.col)
+        block = sparse.csr_array((values, (cells.row, local)), (len(window),) * 2)
+        expected = linalg.spsolve(block, b[window])[window == row]
+        return bool(abs(x - expected) <= 2 * ENTRY_ACCURACY * abs(expected))
+
+    solver = live(A, b, lambda system, step: system.entries(step.rows, accuracy=ENTRY_ACCURACY).values)
+    steps = sparse_changes(A, b, "b", 1)
+    return Task(steps, solver, alternatives(peers, A, b), from_scratch(peers, A), is_correct)
+
+
+# The peers that are left out of a system take minutes or exhaust the memory.
+EDITED_SYSTEMS = {
+    "grid": (systems.power_grid, (*DIRECT, Cholmod), (1, 100)),
+    "dominant-10k": (partial(systems.dominant, 10_000), (Krylov,), (1, 100)),
+    "pagerank-65k": (partial(systems.page_rank, 16), (Krylov,), (1, 100)),
+    "resistors-50k": (partial(systems.resistors, 50_000), (Krylov,), (1,)),
+    "poisson2d-90k": (partial(systems.poisson, 300), (*DIRECT, Cholmod), (1, 100)),
+    "convection-250k": (partial(systems.convection, 500), (Pardiso,), (1,)),
+    "poisson2d-1m": (partial(systems.poisson, 1_000), (Pardiso, Cholmod), (1,)),
 }
-# Factorizing these systems exhausts memory.
-SKIP_DIRECT_SOLVERS = {"dominant-10k", "pagerank-65k", "resistors-50k"}
-TOLERANCE = 1e-8
-# Larger systems run fewer steps, and skip SciPy's incomplete LU, which would take minutes.
-MAX_SMALL_ORDER = 20_000
-WARM_UP_STEPS = 2
-# A solver is dropped once its best time exceeds the overall best by this factor.
-MAX_SLOWDOWN = 10
+TASKS: dict[str, Callable[[], Task]] = {
+    **{
+        f"{name}/{count}-of-{target}": partial(edits, system, peers, target, count)
+        for name, (system, peers, counts) in EDITED_SYSTEMS.items()
+        for target in "bA"
+        for count in counts
+    },
+    "grid/new-b": new_loads,
+    "grid/splu-1": partial(right_hand_sides, 1),
+    "grid/splu-128": partial(right_hand_sides, 128),
+    "jacobian/newton": newton_steps,
+    "jacobian/cold": partial(cold_solves, lambda: systems.newton_systems()[0]),
+    "heat-10k/step": partial(heat_equation, 100),
+    "heat-90k/step": partial(heat_equation, 300),
+    "heat-10k/local": partial(local_changes, 100),
+    "heat-1m/local": partial(local_changes, 1_000),
+    "tiny/spsolve": partial(cold_solves, partial(systems.dominant, 30)),
+}
+AIMS = [
+    # weir's time in a row, another time, and the largest acceptable ratio of the two.
+    ("grid/1-of-b", ("grid/1-of-b", "splu"), 1 / 4),
+    ("grid/1-of-A", ("grid/1-of-b", "splu"), 1 / 4),
+    ("grid/splu-128", ("grid/splu-128", "splu"), 1 / 2),
+    ("jacobian/newton", ("jacobian/newton", "spsolve"), 1 / 5),
+    ("jacobian/newton", ("jacobian/newton", "KLU"), 2),
+    ("heat-1m/local", ("heat-10k/local", "weir"), 2),
+    ("tiny/spsolve", ("tiny/spsolve", "spsolve"), 2),
+]
 
 
-class Krylov:
-    """CG or BiCGStab with a Jacobi or incomplete LU preconditioner, starting from the previous x."""
-
-    def __init__(self, matrix: scipy.sparse.csr_array, x: np.ndarray, with_ilu: bool) -> None:
-        self.x, self.with_ilu, self.preconditioner = x, with_ilu, None
-        self.method = linalg.cg if abs(matrix - matrix.T).max() < 1e-12 else linalg.bicgstab
-
-    def __call__(self, matrix: scipy.sparse.csr_array, b: np.ndarray, matrix_changed: bool) -> np.ndarray:
-        if self.preconditioner is None:
-            if self.with_ilu:
-                apply = linalg.spilu(matrix.tocsc(), drop_tol=1e-3, fill_factor=3).solve
-            else:
-                inverse = 1 / matrix.diagonal()
-                apply = lambda residual: inverse * residual  # noqa: E731
-            self.preconditioner = linalg.LinearOperator(matrix.shape, apply)
-        self.x, _ = self.method(matrix, b, x0=self.x, rtol=TOLERANCE, M=self.preconditioner, maxiter=2_000)
-        return self.x
+# Measurement
 
 
-class SuperLU:
-    """SuperLU, reusing the factorization until `A` changes."""
-
-    factor: linalg.SuperLU | None = None
-
-    def __call__(self, matrix: scipy.sparse.csr_array, b: np.ndarray, matrix_changed: bool) -> np.ndarray:
-        if self.factor is None or matrix_changed:
-            self.factor = linalg.splu(matrix.tocsc())
-        return self.factor.solve(b)
-
-
-class Pardiso:
-    """MKL PARDISO, reusing the factorization until `A` changes."""
-
-    def __init__(self) -> None:
-        from pypardiso import PyPardisoSolver
-
-        self.solver, self.is_factorized = PyPardisoSolver(), False
-
-    def __call__(self, matrix: scipy.sparse.csr_array, b: np.ndarray, matrix_changed: bool) -> np.ndarray:
-        matrix = scipy.sparse.csr_matrix(matrix)
-        if not self.is_factorized or matrix_changed:
-            self.solver.factorize(matrix)
-            self.is_factorized = True
-        return self.solver.solve(matrix, b)
+def measure(task: Task, seconds: float) -> dict[str, float]:
+    """Returns each solver's time per step in milliseconds, or infinity if a peer's answer is wrong."""
+    active = {"weir": task.weir, **task.alternatives, **task.from_scratch}
+    samples: dict[str, list[float]] = {name: [] for name in active}
+    for step in itertools.islice(task.steps, MAX_STEPS):
+        for name, solve in list(active.items()):
+            started = time.process_time()
+            x = solve(step)
+            samples[name].append(time.process_time() - started)
+            if not task.is_correct(step, x):
+                if name.startswith("weir"):
+                    raise SystemExit(f"{name} returned a wrong answer in step {len(samples[name])}")
+                print(f"{name} returned a wrong answer and is excluded", file=sys.stderr)
+                samples[name] = [math.inf] * 2
+            if sum(samples[name]) > seconds and len(samples[name]) >= MIN_STEPS.get(name, 2):
+                del active[name]
+        if not active:
+            break
+    return {name: 1e3 * mean(times[math.ceil(len(times) / 4) :]) for name, times in samples.items()}
 
 
-def load_system(name: str) -> tuple[scipy.sparse.csr_array, np.ndarray]:
-    if name == POWER_GRID:
-        path = SYSTEMS_DIR / "case9241pegase.mtx"
+def digits(value: float) -> str:
+    return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
+
+
+def fastest(times: dict[str, float], solvers: dict[str, Solver]) -> str:
+    name = min(solvers, key=times.__getitem__, default=None)
+    return f"{name} {digits(times[name])}" if name else ""
+
+
+def report(names: list[str], seconds: float, verbose: bool) -> None:
+    print("| task | weir (ms) | fastest alternative (ms) | speedup | from scratch (ms) |\n|---|---|---|---|---|")
+    results, speedups = {}, {}
+    for name in names:
+        task = TASKS[name]()
+        times = results[name] = measure(task, seconds)
+        speedups[name] = min(times[peer] for peer in task.alternatives) / times["weir"]
+        cells = digits(times["weir"]), fastest(times, task.alternatives), digits(speedups[name])
+        print(f"| `{name}` | {' | '.join(cells)} | {fastest(times, task.from_scratch)} |", flush=True)
+        if verbose:
+            print(", ".join(f"{solver} {digits(ms)}" for solver, ms in times.items()), file=sys.stderr)
+        del task
+    if large := [speedup for name, speedup in speedups.items() if name != "tiny/spsolve"]:
+        print(f"\nGeometric mean of the speedups from 1,000 unknowns up: {geometric_mean(large):.3g} (aim: 3)")
+    print("\n| weir in | compared with | ratio of times | aim |\n|---|---|---|---|")
+    for name, (other, solver), limit in AIMS:
+        if name in results and other in results:
+            ratio = results[name]["weir"] / results[other][solver]
+            verdict = "met" if ratio <= limit else "missed"
+            print(f"| `{name}` | {solver} in `{other}` | {digits(ratio)} | at most {limit}: {verdict} |")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("patterns", nargs="*", metavar="PATTERN", help="tasks to run, such as grid or '*/1-of-A'")
+    parser.add_argument("--list", action="store_true", help="list the selected tasks instead of running them")
+    parser.add_argument("--seconds", type=float, default=0.4, help="CPU time per solver and task (default: 0.4)")
+    parser.add_argument("--update-tolerance", type=float, help="weir's update tolerance; 0 disables it")
+    parser.add_argument("--verbose", action="store_true", help="print the time of every solver")
+    arguments = parser.parse_args()
+    if arguments.update_tolerance is not None:
+        LIVE_OPTIONS["update_tolerance"] = arguments.update_tolerance
+    names = []
+    for pattern in arguments.patterns or ["*"]:
+        matches = [name for name in TASKS if fnmatch(name, pattern) or name.startswith(f"{pattern}/")]
+        if not matches:
+            parser.error(f"no task matches {pattern}; see --list")
+        names += [name for name in matches if name not in names]
+    if arguments.list:
+        print("\n".join(names))
     else:
-        path = Path(tempfile.gettempdir()) / f"weir-loop-{name}.mtx"
-        if not path.exists():
-            subprocess.run([find_binary(), "generate", "-o", path, *SYSTEMS[name]], check=True, stdout=subprocess.DEVNULL)
-    matrix = scipy.sparse.csr_array(scipy.io.mmread(path))
-    matrix.sort_indices()
-    return matrix, np.asarray(scipy.io.mmread(path.with_name(f"{path.stem}_b.mtx"))).ravel().copy()
-
-
-def perturb(matrix: scipy.sparse.csr_array, b: np.ndarray, target: str, count: int, rng: np.random.Generator) -> None:
-    """Perturbs `count` entries in place: of b by about 1% of its largest entry, or of the diagonal of A by up to 1%."""
-    if target == "b":
-        b[rng.choice(len(b), count, replace=False)] += 0.01 * abs(b).max() * rng.standard_normal(count)
-        return
-    rows = np.repeat(np.arange(len(b)), np.diff(matrix.indptr))
-    diagonal = np.flatnonzero(rows == matrix.indices)
-    matrix.data[rng.choice(diagonal, count, replace=False)] *= 1 + 0.01 * rng.random(count)
-
-
-def cpu_time() -> float:
-    """Returns the CPU time of this process and of the server that the package started, in seconds."""
-    # The clock ID that clock_getcpuclockid(3) returns for a process.
-    server_clock = ~_server.current().process_id() << 3 | 2
-    return time.process_time() + time.clock_gettime(server_clock)
-
-
-def benchmark(name: str, options: dict[str, float]) -> None:
-    matrix, b = load_system(name)
-    with weir.live(matrix, b, tolerance=TOLERANCE, **options) as system:
-        x = system.x
-
-        def solve_with_weir(matrix: scipy.sparse.csr_array, b: np.ndarray, matrix_changed: bool) -> np.ndarray:
-            system.update(matrix if matrix_changed else None, b)
-            return system.x
-
-        for target in ("b", "A"):
-            contenders: dict[str, Callable[..., np.ndarray]] = {
-                "weir": solve_with_weir,
-                "Krylov, Jacobi": Krylov(matrix, x, with_ilu=False),
-            }
-            if len(b) <= MAX_SMALL_ORDER:
-                contenders["Krylov, ILU"] = Krylov(matrix, x, with_ilu=True)
-            if name not in SKIP_DIRECT_SOLVERS:
-                contenders["PARDISO"] = Pardiso()
-            if name == POWER_GRID:
-                # On larger systems SuperLU is several times slower than PARDISO.
-                contenders["SuperLU"] = SuperLU()
-            for count in (1, 100, len(b) // 100):
-                compare(name, target, count, contenders, matrix, b)
-
-
-def compare(name: str, target: str, count: int, contenders: dict, matrix: scipy.sparse.csr_array, b: np.ndarray) -> None:
-    rng = np.random.default_rng(count)
-    samples: dict[str, list[float]] = {contender: [] for contender in contenders}
-    for step in range(WARM_UP_STEPS + (9 if len(b) <= MAX_SMALL_ORDER else 4)):
-        perturb(matrix, b, target, count, rng)
-        for contender, solve in contenders.items():
-            if step > 1 and min(samples[contender]) > MAX_SLOWDOWN * min(map(min, samples.values())):
-                continue
-            started = cpu_time()
-            try:
-                x = solve(matrix, b, target == "A")
-                samples[contender].append(cpu_time() - started)
-                is_solved = np.linalg.norm(b - matrix @ x) <= 10 * TOLERANCE * np.linalg.norm(b)
-            except RuntimeError:
-                # An incomplete factorization can be singular even if the matrix is not.
-                samples[contender].append(0)
-                is_solved = False
-            if not is_solved:
-                samples[contender][-1] = np.inf
-    medians = {contender: 1e3 * median(times[WARM_UP_STEPS:] or times) for contender, times in samples.items()}
-    weir_time = medians.pop("weir")
-    best = min(medians, key=medians.__getitem__)
-    print(f"| {name} | {count:,} of {target} | {weir_time:.3g} | {best} {medians[best]:.3g} | {medians[best] / weir_time:.2g} |", flush=True)
+        report(names, arguments.seconds, arguments.verbose)
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("names", nargs="*", metavar="SYSTEM", help=f"any of {', '.join(SYSTEMS)} (default: all)")
-    parser.add_argument("--update-tolerance", type=float, default=argparse.SUPPRESS, help="weir's update tolerance; 0 disables it")
-    options = vars(parser.parse_args())
-    print("| system | edits | weir (ms) | fastest alternative (ms) | speedup |\n|---|---|---|---|---|")
-    for name in options.pop("names") or SYSTEMS:
-        benchmark(name, options)
+    main()
