@@ -4,6 +4,7 @@
 mod arrays;
 mod call;
 mod error;
+mod factorization;
 mod interrupt;
 mod threads;
 
@@ -19,5 +20,6 @@ fn panic(py: Python<'_>, message: &str) -> PyResult<()> {
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     threads::initialize(module.py())?;
     module.add_function(wrap_pyfunction!(panic, module)?)?;
+    module.add_class::<factorization::Factorization>()?;
     Ok(())
 }

@@ -1,50 +1,65 @@
-"""Drop-in replacements for ``spsolve`` and ``factorized`` from ``scipy.sparse.linalg``."""
+"""Drop-in replacements for ``spsolve``, ``factorized`` and ``splu`` from ``scipy.sparse.linalg``.
+
+Error messages contain the phrases of SciPy's, because existing programs match them.
+"""
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
-from functools import partial
-from typing import Any
+from typing import Any, Literal
 
 import numpy as np
 from scipy import sparse
-from weir import _server
-from weir._arrays import Array, Vector, as_compressed, as_floats
-from weir._directory import create_private
-from weir._errors import InvalidSystem, SolveError, warn
-from weir._solve import solve_once
+from scipy.sparse.linalg import MatrixRankWarning
+from weir import _native
+from weir._arrays import Array, Vector, as_compressed, as_floats, is_complex
+from weir._complex import RealForm, join, split
+from weir._errors import InvalidOption, InvalidSystem, SolveError, warn
+from weir._in_process import INACCURATE, solve_in_process
 
-DIRECT = {"method": "direct", "tolerance": 1e-14, "max_memory_bytes": 1 << 50}
-"""The only memory limit is the server's. At a tolerance this close to the rounding floor, a live system solves every
-`b` from scratch with its stored factorization. A result therefore does not depend on earlier calls."""
+DIRECT = {"method": "direct", "tolerance": 1e-14}
+"""The options with which a nearly singular matrix is diagnosed and solved."""
 
-ITERATIVE = DIRECT | {"method": "hybrid"}
-"""The options for a matrix whose factorization does not fit in memory."""
+SPARSE_COLUMNS_PER_SOLVE = 64
+"""A sparse `b` is solved in blocks, so that it is never dense as a whole."""
 
 
-def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = True) -> Any:
+class SingularMatrix(SolveError, RuntimeError, MatrixRankWarning):  # type: ignore[misc]
+    """The matrix of :func:`spsolve`, :func:`factorized` or :func:`splu` is singular.
+
+    It can be caught like SciPy's ``RuntimeError``, like ``MatrixRankWarning`` when that is raised as an error, and like
+    ``numpy.linalg.LinAlgError``.
+    """
+
+
+def spsolve(
+    A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = True, *, max_memory: int | None = None
+) -> Any:
     """Solve the sparse linear system ``A x = b``, as a drop-in replacement for :func:`scipy.sparse.linalg.spsolve`.
 
     Parameters
     ----------
     A : sparse array or array_like, shape (n, n)
-        Real square matrix.
+        Real or complex square matrix.
     b : sparse array or array_like, shape (n,), (n, 1) or (n, k)
         One or more right-hand sides.
     permc_spec, use_umfpack : optional
         Accepted for compatibility with SciPy, and ignored. weir selects its own elimination order.
+    max_memory : int, optional
+        See :func:`splu`.
 
     Returns
     -------
     x : ndarray or sparse array
         The solution. If `b` is a vector or a single column, `x` is dense with shape (n,). Otherwise it has the shape of
-        `b`, and is sparse if `b` is. It has single precision if both `A` and `b` do.
+        `b`, and is sparse if `b` is. It is complex if `A` or `b` is, and has single precision if both do.
 
     Raises
     ------
-    SolveError
-        If `A` is singular to working precision and no solution was found. SciPy returns NaN or huge entries instead.
+    SingularMatrix
+        If `A` is singular and no solution was found. SciPy returns NaN or huge entries instead.
+    InvalidSystem
+        If a shape is wrong, or an entry is not a finite number.
 
     Warns
     -----
@@ -53,46 +68,77 @@ def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = T
 
     See Also
     --------
+    splu : Factorize once, and solve many times.
     solve : Select the fastest method, and report the accuracy of the solution.
-
-    Notes
-    -----
-    This function uses a sparse direct factorization with iterative refinement, and falls back to an iterative method if
-    the factorization does not fit in memory. It is thread-safe.
     """
-    matrix = as_compressed(A)
     is_sparse = sparse.issparse(b)
-    columns = as_floats(b.toarray() if is_sparse else b, "b")
-    if columns.ndim not in (1, 2) or len(columns) != matrix.shape[0]:
-        detail = f"expected b as a vector or matrix with {matrix.shape[0]:,} rows like A, found shape {columns.shape}"
-        raise InvalidSystem(detail, "invalid_system")
-    dtype = np.float32 if _is_single(A) and _is_single(b) else np.float64
-    if columns.ndim == 1 or columns.shape[1] == 1:
-        x = _direct_if_it_fits(lambda options: solve_once(_server.current(), matrix, columns.ravel(), options).x)
-        return x.astype(dtype, copy=False)
-    x = factorized(matrix)(columns).astype(dtype, copy=False)
+    if is_sparse and (b.ndim == 1 or b.shape[1] <= 1):
+        b, is_sparse = b.toarray(), b.ndim == 2 and b.shape[1] == 0
+    factorization = Factorization(A, max_memory)
     if not is_sparse:
-        return x
-    return A.__class__(x) if sparse.issparse(A) and A.format in ("csr", "csc") else sparse.csc_array(x)
+        x = factorization.solve(b)
+        return x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x
+    columns = sparse.csc_array(b)
+    starts = range(0, max(columns.shape[1], 1), SPARSE_COLUMNS_PER_SOLVE)
+    solved = (factorization.solve(columns[:, start : start + SPARSE_COLUMNS_PER_SOLVE]) for start in starts)
+    result_class = type(A) if sparse.issparse(A) and A.format in ("csr", "csc") else sparse.csc_array
+    return result_class(sparse.hstack([sparse.csc_array(x) for x in solved], "csc"))
 
 
-def factorized(A: Any) -> Callable[[Any], Array]:
-    """Return a function that solves ``A x = b``, as a drop-in replacement for :func:`scipy.sparse.linalg.factorized`.
+def splu(
+    A: Any,
+    permc_spec: str | None = None,
+    diag_pivot_thresh: float | None = None,
+    relax: int | None = None,
+    panel_size: int | None = None,
+    options: dict[str, Any] | None = None,
+    *,
+    max_memory: int | None = None,
+) -> Factorization:
+    """Factorize a sparse matrix, as a drop-in replacement for :func:`scipy.sparse.linalg.splu`.
 
     Parameters
     ----------
     A : sparse array or array_like, shape (n, n)
-        Real square matrix. It is copied.
+        Real or complex square matrix. It is copied.
+    permc_spec, diag_pivot_thresh, relax, panel_size, options : optional
+        Accepted for compatibility with SciPy, and ignored. weir selects its own elimination order and pivots.
+    max_memory : int, optional
+        Memory limit of the factorization, in bytes. Default is 4 GiB.
 
     Returns
     -------
-    solve : callable
-        Thread-safe function that takes ``b`` of shape (n,) or (n, k) and returns ``x`` of the same shape.
+    Factorization
+        An object with a ``solve`` method.
 
-    Notes
+    Raises
+    ------
+    SingularMatrix
+        If `A` is singular.
+    InvalidSystem
+        If `A` is not square, or an entry is not a finite number.
+
+    Warns
     -----
-    The factorization is the same as in :func:`spsolve`, and is computed once. Each right-hand side costs a round trip
-    to the local server, about a millisecond, so small systems are slower than in SciPy.
+    WeirWarning
+        If the factorization does not fit in memory. Each right-hand side is then solved by an iterative method.
+
+    Examples
+    --------
+    >>> import weir
+    >>> lu = weir.splu([[2, 1], [0, 4]])
+    >>> lu.solve([3, 4]), lu.solve([2, 5], trans="T")
+    (array([1., 1.]), array([1., 1.]))
+    """
+    factorization = Factorization(A, max_memory)
+    factorization._check_rank()
+    return factorization
+
+
+def factorized(A: Any, *, max_memory: int | None = None) -> Callable[..., Array]:
+    """Return a function that solves ``A x = b``, as a drop-in replacement for :func:`scipy.sparse.linalg.factorized`.
+
+    It is the ``solve`` method of :func:`splu`, which describes the arguments.
 
     Examples
     --------
@@ -101,50 +147,133 @@ def factorized(A: Any) -> Callable[[Any], Array]:
     >>> solve([1, 2]).round(3)
     array([0.091, 0.636])
     """
-    matrix = as_compressed(A).copy()
-    rows = matrix.shape[0]
-    lock, current = threading.Lock(), DIRECT
-    system = create_private(_server.current(), matrix, np.zeros(rows), current)
+    return splu(A, max_memory=max_memory).solve
 
-    def solve_with(b: Vector, options: dict[str, Any]) -> Vector:
-        nonlocal system, current
-        if options is ITERATIVE and current is DIRECT:
-            system.close()
-            system, current = create_private(_server.current(), matrix, b, options), options
-        system.update(b=b)
-        return system.x
 
-    def solve_column(b: Vector) -> Vector:
-        with lock:
-            return _direct_if_it_fits(partial(solve_with, b))
+class Factorization:
+    """A factorization of a sparse matrix, as returned by :func:`splu`. Threads can use it concurrently.
 
-    def solve(b: Any) -> Array:
-        columns = as_floats(b, "b")
-        if columns.ndim not in (1, 2) or len(columns) != rows:
-            detail = f"expected b as a vector or matrix with {rows:,} rows like A, found shape {columns.shape}"
+    Unlike SciPy's ``SuperLU``, it does not expose its factors or permutations.
+
+    Attributes
+    ----------
+    shape : tuple of int
+        Shape of the matrix.
+    """
+
+    def __init__(self, A: Any, max_memory: int | None = None) -> None:
+        if max_memory is not None and not (isinstance(max_memory, int | float | np.number) and 0 < max_memory < 2**64):
+            detail = f"max_memory: expected a positive number of bytes, found {max_memory!r}"
+            raise InvalidOption(detail, "invalid_request")
+        if sparse.issparse(A) and A.shape != (A.shape[0],) * 2:
+            raise InvalidSystem(f"can only factor square matrices, but A has shape {A.shape}", "invalid_system")
+        self._options = {} if max_memory is None else {"max_memory_bytes": int(max_memory)}
+        self._is_single = _is_single(A)
+        self._real_form = RealForm() if is_complex(A) else None
+        matrix = as_compressed(A, np.complex128 if self._real_form else np.float64)
+        self.shape: tuple[int, int] = matrix.shape
+        if self._real_form:
+            matrix = self._real_form.matrix(matrix)
+        self._factor: _native.Factorization | None = None
+        """None if the matrix is singular or nearly so."""
+        try:
+            self._factor = _native.Factorization(matrix, self._options)
+        except SolveError as error:
+            if error.reason != "singular":
+                raise
+            self._singular_matrix = matrix.copy()
+        if self._factor and self._factor.is_iterative:
+            warn("the factorization does not fit in memory, so an iterative method is used; see max_memory")
+
+    def __repr__(self) -> str:
+        return f"<weir.Factorization of {self.shape[0]:,} unknowns>"
+
+    def solve(self, rhs: Any, trans: Literal["N", "T", "H"] = "N") -> Array:
+        """Solve for one or more right-hand sides, with iterative refinement.
+
+        Parameters
+        ----------
+        rhs : sparse array or array_like, shape (n,) or (n, k)
+            Right-hand sides. Solving many at once is several times faster than one at a time.
+        trans : {"N", "T", "H"}, optional
+            The system to solve: ``A @ x == rhs`` (default), ``A.T @ x == rhs`` or ``A.T.conj() @ x == rhs``.
+
+        Returns
+        -------
+        x : ndarray
+            The solution, with the shape of `rhs`. It is complex if `A` or `rhs` is, and has single precision if both do.
+
+        Warns
+        -----
+        WeirWarning
+            If `x` may have fewer than three correct digits.
+        """
+        if trans not in ("N", "T", "H"):
+            raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
+        if not isinstance(rhs, np.ndarray) and sparse.issparse(rhs):
+            rhs = rhs.toarray()
+        b = as_floats(rhs, "b", dtype=np.complex128 if is_complex(rhs) else np.float64)
+        if b.ndim not in (1, 2) or len(b) != self.shape[0]:
+            problem = "object too deep for desired array" if b.ndim > 2 else "b is of incompatible size"
+            detail = f"{problem}: expected b as a vector or matrix with {self.shape[0]:,} rows, found shape {b.shape}"
             raise InvalidSystem(detail, "invalid_system")
-        if columns.ndim == 1:
-            return solve_column(columns).copy()
-        return np.stack([solve_column(b) for b in columns.T], axis=1) if columns.size else columns.copy()
+        x: Array
+        if self._real_form:
+            x = self._real_form.solve(self._solve_real, b, trans)
+        elif b.dtype.kind == "c":
+            # The real and imaginary parts are separate right-hand sides.
+            x = join(self._solve_real(split(np.atleast_2d(b.T)).T, trans != "N").T).T.reshape(b.shape)
+        else:
+            x = self._solve_real(b, trans != "N")
+        if self._is_single and _is_single(rhs):
+            return x.astype(np.complex64 if x.dtype.kind == "c" else np.float32)
+        return x
 
-    return solve
+    def _solve_real(self, b: Vector, transposed: bool) -> Vector:
+        if self._factor is None:
+            matrix = self._singular_matrix.T if transposed else self._singular_matrix
+            solutions = [self._solve_singular(matrix, column) for column in np.atleast_2d(b.T)]
+            return np.array(solutions).T.reshape(b.shape)
+        x, error = self._factor.solve(b.ravel("F"), transposed)
+        if error >= INACCURATE:
+            warn("the matrix is nearly singular: x may have fewer than three correct digits")
+        return x if b.ndim == 1 else x.reshape(b.shape, order="F")
+
+    def _solve_singular(self, matrix: Any, b: Vector) -> Vector:
+        """Solve from scratch, which finds the null space of a singular matrix or refines in extended precision."""
+        try:
+            return solve_in_process(matrix, b, None, DIRECT | self._options).x
+        except SolveError as error:
+            if error.reason == "singular":
+                singular = SingularMatrix(f"Matrix is exactly singular: {error.args[0]}", error.reason, error.hint)
+                singular.x = error.x
+                raise singular from None
+            # SciPy's functions have no tolerance: they return x however ill-conditioned A is.
+            if error.reason != "precision_limit" or error.x is None:
+                raise
+            warn(str(error.args[0]))
+            return error.x
+
+    def _check_rank(self) -> None:
+        """Raise if the matrix has a null space. A matrix that is only nearly singular passes, as in SciPy."""
+        if self._factor is not None:
+            return
+        matrix = self._singular_matrix
+        b = matrix @ np.random.default_rng(0).uniform(1, 2, matrix.shape[0])
+        try:
+            *_, undetermined, _ = _native.Solver(matrix, b, None, DIRECT | self._options, is_live=False).read()
+        except SolveError as error:
+            if error.reason == "precision_limit":
+                return
+            if error.reason != "singular":
+                raise
+        else:
+            if not undetermined:
+                return
+        hint = "weir.solve(A, b) reports which unknowns are undetermined, and finds a solution if there is one"
+        raise SingularMatrix("Factor is exactly singular, or singular to working precision", "singular", hint)
 
 
 def _is_single(values: Any) -> bool:
     dtype = getattr(values, "dtype", None)
-    return dtype is not None and dtype.kind == "f" and dtype.itemsize <= 4
-
-
-def _direct_if_it_fits(solve: Callable[[dict[str, Any]], Vector], options: dict[str, Any] = DIRECT) -> Vector:
-    """Call `solve` with the options of a direct solve, and fall back to an iterative one if memory is insufficient."""
-    try:
-        return solve(options)
-    except SolveError as error:
-        if error.reason == "memory_budget" and options is DIRECT:
-            warn(f"the factorization does not fit in memory, so an iterative method is used: {error.args[0]}")
-            return _direct_if_it_fits(solve, ITERATIVE)
-        # SciPy's functions have no tolerance: they return x however ill-conditioned A is.
-        if error.reason != "precision_limit" or error.x is None:
-            raise
-        warn(str(error.args[0]))
-        return error.x
+    return isinstance(dtype, np.dtype) and dtype.char in "efF"

@@ -1,0 +1,233 @@
+"""Complex systems, which are solved in an equivalent real form.
+
+Each entry ``p + qi`` of ``A`` becomes the block ``[[p, -q], [q, p]]``, and each entry of ``b`` and ``x`` becomes two
+consecutive entries. All four numbers of a block are stored, so that new values do not change the sparsity pattern.
+
+Each equation is first multiplied by the power of ``i`` that brings its diagonal entry closest to the positive real
+axis. The diagonal of the real form then holds good pivots. Unlike any other rotation, this one is exact, so residual
+norms, error bounds and exact singularity carry over.
+
+Source: Day and Heroux, *Solving complex-valued linear systems via equivalent real formulations*, 2001 (the K form).
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Generator, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+from scipy import sparse
+from weir._arrays import Array, Vector, as_compressed, as_vector, is_complex
+from weir._errors import SolveError
+from weir._live import Backend, Entries, LiveT, Snapshot, Subscription, Verification
+from weir._solve import Solution, as_initial_guess
+from weir._states import State
+from weir._updates import Coords
+
+MODULUS_FACTOR = 1.4143
+"""Slightly more than √2, so that a bound on both parts of a number times this factor bounds its modulus."""
+
+BOUND_KINDS = ("proven", "probabilistic", "estimated", "none")
+"""From the strongest to the weakest."""
+
+INDEX_HINT = "indices 2k and 2k + 1 are the real and imaginary parts of the complex entry k"
+
+
+def split(values: Array) -> Vector:
+    """Return real and imaginary parts in alternate rows: shape (n,) or (n, k) becomes (2n,) or (2n, k)."""
+    return np.ascontiguousarray(values.T, np.complex128).view(np.float64).T
+
+
+def join(parts: Vector) -> Array:
+    """Invert :func:`split`."""
+    return np.ascontiguousarray(parts.T).view(np.complex128).T
+
+
+def _both_parts(indices: Array) -> Array:
+    return (2 * indices[:, None] + [0, 1]).ravel()
+
+
+def _blocks(values: Array) -> Vector:
+    """Return the real blocks of k complex entries, with shape (k, 2, 2)."""
+    return np.stack([values.real, -values.imag, values.imag, values.real], axis=1).reshape(-1, 2, 2)
+
+
+class RealForm:
+    """The translation of one complex system. The rotation of an equation never changes once it is chosen."""
+
+    def __init__(self) -> None:
+        self._rotations: Array = np.empty(0, np.complex128)
+
+    def matrix(self, A: Any) -> Any:
+        """Return the real form of a validated complex matrix in CSR format, and choose the rotations of new rows."""
+        A, n = A.tocsr(), A.shape[0]
+        if n > len(self._rotations):
+            quarter_turns = np.rint(np.angle(A.diagonal()[len(self._rotations) :]) / (np.pi / 2)).astype(np.int64)
+            self._rotations = np.r_[self._rotations, np.array([1, -1j, -1, 1j])[quarter_turns % 4]]
+        values = A.data[: A.nnz] * np.repeat(self._rotations[:n], np.diff(A.indptr))
+        return sparse.bsr_array((_blocks(values), A.indices[: A.nnz], A.indptr), shape=(2 * n, 2 * n)).tocsr()
+
+    def rhs(self, b: Array) -> Vector:
+        """Return the real form of `b`, of shape (n,) or (n, k)."""
+        return split((b.T * self._rotations[: len(b)]).T)
+
+    def entries(self, coords: Coords, values: Array) -> tuple[Coords, Vector]:
+        """Return the real form of some entries of ``b`` or ``A``."""
+        rotated, rows = values * self._rotations[coords[0]], _both_parts(coords[0])
+        if len(coords) == 1:
+            return (rows,), split(rotated)
+        return (np.repeat(rows, 2), _both_parts(np.repeat(coords[1], 2))), _blocks(rotated).ravel()
+
+    def restore(self, A: Any, b: Vector) -> tuple[Any, Array]:
+        """Return the complex system for its real form."""
+        inverse = self._rotations[: len(b) // 2].conj()
+        return sparse.csr_array((A[::2, ::2] + 1j * A[1::2, ::2]).multiply(inverse[:, None])), join(b) * inverse
+
+    def solve(self, solve_real: Callable[[Vector, bool], Vector], b: Array, trans: str) -> Array:
+        """Solve with ``A``, ``A.T`` or ``A.T.conj()``, for a `trans` of ``"N"``, ``"T"`` or ``"H"``."""
+        with _complex_errors():
+            if trans == "N":
+                return join(solve_real(self.rhs(b), False))
+            # The transpose of the real form represents the conjugate transpose, in which the columns are rotated.
+            y = join(solve_real(split(b.conj() if trans == "T" else b), True))
+        x: Array = (y.T * self._rotations[: len(b)].conj()).T
+        return x.conj() if trans == "T" else x
+
+
+@contextmanager
+def _complex_errors() -> Iterator[None]:
+    """Translate a :class:`SolveError` about the real form."""
+    try:
+        yield
+    except SolveError as error:
+        error.x = None if error.x is None else join(error.x)
+        error.hint = f"{error.hint} ({INDEX_HINT})" if error.hint else INDEX_HINT
+        raise
+
+
+def _real_system(A: Any, b: Any, x0: Any) -> tuple[RealForm | None, Any, Vector, Vector | None]:
+    """Validate a system, and return it in real form. The first item is None if it was real already."""
+    dtype = np.complex128 if is_complex(A) or is_complex(b) else np.float64
+    matrix = as_compressed(A, dtype)
+    vector, guess = as_vector(b, matrix.shape[0], dtype), as_initial_guess(x0, matrix.shape[0], dtype)
+    if dtype is np.float64:
+        return None, matrix, vector, guess
+    form = RealForm()
+    return form, form.matrix(matrix), form.rhs(vector), None if guess is None else split(guess)
+
+
+def solve_system(solve_real: Callable[[Any, Vector, Vector | None], Solution], A: Any, b: Any, x0: Any) -> Solution:
+    """Validate a real or complex system, and solve it with a function for real ones."""
+    form, matrix, vector, guess = _real_system(A, b, x0)
+    if form is None:
+        return solve_real(matrix, vector, guess)
+    with _complex_errors():
+        solution = solve_real(matrix, vector, guess)
+    return replace(solution, x=join(solution.x), error_bound=MODULUS_FACTOR * solution.error_bound)
+
+
+def open_system(open_real: Callable[[Any, Vector, Vector | None], LiveT], A: Any, b: Any, x0: Any) -> LiveT:
+    """Validate a real or complex system, and open it with a function for real ones."""
+    form, matrix, vector, guess = _real_system(A, b, x0)
+    system = open_real(matrix, vector, guess)
+    if form is not None:
+        system._backend, system._dtype = ComplexBackend(system._backend, form), np.complex128
+    return system
+
+
+class ComplexBackend:
+    """The :class:`Backend` of a complex system, on top of the backend of its real form."""
+
+    def __init__(self, real: Backend, form: RealForm) -> None:
+        self._real, self._form = real, form
+
+    @property
+    def lock(self) -> AbstractContextManager[Any]:
+        return self._real.lock
+
+    @property
+    def size(self) -> int:
+        return self._real.size // 2
+
+    def current_size(self) -> int:
+        return self._real.current_size() // 2
+
+    def size_for(self, *indices: Any) -> int:
+        return self.size
+
+    def add(self, coords: Coords, values: Array) -> None:
+        self._real.add(*self._form.entries(coords, values))
+
+    def set(self, coords: Coords, values: Array) -> None:
+        self._real.set(*self._form.entries(coords, values))
+
+    def update(self, A: Any, b: Array | None) -> int:
+        return self._real.update(None if A is None else self._form.matrix(A), None if b is None else self._form.rhs(b))
+
+    def replace(self, A: Any, b: Array) -> None:
+        with self.lock:
+            self._real.replace(self._form.matrix(A), self._form.rhs(b))
+
+    def read_system(self) -> tuple[Any, Array]:
+        return self._form.restore(*self._real.read_system())
+
+    def read(self) -> Snapshot:
+        with _complex_errors():
+            snapshot = self._real.read()
+        return snapshot._replace(x=join(snapshot.x), error_bound=MODULUS_FACTOR * snapshot.error_bound)
+
+    def error_bound(self) -> tuple[float, str]:
+        with _complex_errors():
+            bound, kind = self._real.error_bound()
+        return MODULUS_FACTOR * bound, kind
+
+    def residual_norm(self) -> float:
+        with _complex_errors():
+            return self._real.residual_norm()
+
+    def solve(self, B: Array, transposed: bool) -> Array:
+        return self._form.solve(self._real.solve, B, "T" if transposed else "N")
+
+    def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:
+        # The bounds on both parts must hold together.
+        confidence = confidence and min((1 + confidence) / 2, math.nextafter(1, 0))
+        with _complex_errors():
+            parts = self._real.entries(_both_parts(indices), accuracy / MODULUS_FACTOR, is_absolute, confidence)
+        bounds, kinds = parts.error_bounds, parts.error_bound_kinds
+        return Entries(
+            indices=indices,
+            values=join(parts.values),
+            error_bounds=MODULUS_FACTOR * np.maximum(bounds[::2], bounds[1::2]),
+            error_bound_kinds=tuple(max(pair, key=BOUND_KINDS.index) for pair in zip(kinds[::2], kinds[1::2])),
+            methods=parts.methods[::2],
+        )
+
+    def verify(self, rows: Array | None, probes: int | None) -> Verification:
+        return self._real.verify(None if rows is None else _both_parts(rows), probes)
+
+    def follow(self, indices: Array | None) -> Subscription:
+        return _ComplexSubscription(self._real.follow(None if indices is None else _both_parts(indices)))
+
+    def close(self) -> None:
+        self._real.close()
+
+    def describe(self) -> str:
+        return f"for a complex system, with a real form {self._real.describe()}"
+
+    def render_status(self) -> str:
+        return self._real.render_status()
+
+
+class _ComplexSubscription:
+    def __init__(self, real: Subscription) -> None:
+        self._real = real
+
+    def states(self) -> Generator[State]:
+        for state in self._real.states():
+            yield replace(state, x=join(state.x), error_bound=MODULUS_FACTOR * state.error_bound)
+
+    def stop(self) -> None:
+        self._real.stop()

@@ -1,0 +1,42 @@
+//! The factorization behind `spsolve`, `factorized` and `splu`.
+
+use numpy::{PyArray1, PyReadonlyArray1};
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+use weir_solver::Orientation;
+
+use crate::{arrays, call, options};
+
+/// A factorization of a real matrix. It is immutable, so threads share it without a lock.
+#[pyclass(frozen, module = "weir._native")]
+pub struct Factorization(weir_solver::Factorization);
+
+#[pymethods]
+impl Factorization {
+    #[new]
+    fn new(a: &Bound<'_, PyAny>, options: &Bound<'_, PyDict>) -> PyResult<Self> {
+        let (matrix, options) = (arrays::matrix(a)?, options::from_dict(options)?);
+        call::run(a.py(), |cancel| weir_solver::Factorization::new(matrix, &options, cancel))
+            .map(Self)
+    }
+
+    #[getter]
+    fn is_iterative(&self) -> bool {
+        self.0.is_iterative()
+    }
+
+    /// Solves for the columns that the contiguous `b` holds one after another. Returns the
+    /// solutions in the same layout, and the largest of their relative error bounds.
+    fn solve<'py>(
+        &self,
+        b: PyReadonlyArray1<'py, f64>,
+        transposed: bool,
+    ) -> PyResult<(Bound<'py, PyArray1<f64>>, f64)> {
+        let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
+        let columns = b.as_slice()?;
+        let solution = call::run(b.py(), |cancel| self.0.solve(columns, orientation, cancel))?;
+        let inexact = solution.error_bounds.iter().filter(|bound| bound.absolute > 0.0);
+        let error = inexact.map(|it| it.relative.unwrap_or(f64::INFINITY)).fold(0.0, f64::max);
+        Ok((PyArray1::from_vec(b.py(), solution.x), error))
+    }
+}

@@ -1,0 +1,108 @@
+"""Complex systems in `solve` and `live`, in this process and on a server. The oracle is NumPy's dense solver."""
+
+from typing import Any
+
+import numpy as np
+import pytest
+import weir
+from scipy import sparse
+
+N = 30
+
+
+def random_system(n: int = N, seed: int = 0) -> tuple[np.ndarray, np.ndarray]:
+    """Return a well-conditioned system whose diagonal entries lie in all four quadrants."""
+    rng = np.random.default_rng(seed)
+    entries = (rng.standard_normal((n, n, 2)) @ [1, 1j]) * (rng.random((n, n)) < 3 / n)
+    return entries + np.diag(12 * np.exp(2j * np.pi * rng.random(n))), rng.standard_normal((n, 2)) @ [1, 1j]
+
+
+@pytest.mark.parametrize("method", ["hybrid", "gmres", "bicgstab"])
+@pytest.mark.parametrize("real_part", ["", "A", "b"])
+def test_solve_reports_the_complex_solution_and_its_accuracy(backend: Any, method: str, real_part: str) -> None:
+    A, b = random_system()
+    A, b = A.real + 30 * np.eye(N) if real_part == "A" else A, b.real if real_part == "b" else b
+    solution = backend.solve(sparse.csc_array(A), b, method=method, tolerance=1e-6)
+    assert np.abs(solution.x - np.linalg.solve(A, b)).max() <= solution.error_bound < 1e-4
+    assert solution.residual_norm == pytest.approx(np.linalg.norm(b - A @ solution.x), abs=1e-14)
+
+
+def test_a_hermitian_positive_definite_matrix_suits_cg_and_takes_an_initial_guess(backend: Any) -> None:
+    A, b = random_system()
+    A = A @ A.T.conj()
+    A = A + A.T.conj()
+    cold = backend.solve(A, b, method="cg")
+    np.testing.assert_allclose(cold.x, np.linalg.solve(A, b), atol=1e-9)
+    assert backend.solve(A, b, method="cg", x0=np.linalg.solve(A, b)).iterations < cold.iterations / 2
+
+
+def test_a_live_system_follows_every_kind_of_update(backend: Any) -> None:
+    A, b = random_system()
+    with backend.live(A, b, tolerance=1e-12) as system:
+
+        def check() -> None:
+            assert len(system) == len(b)
+            np.testing.assert_allclose(system.x, np.linalg.solve(A, b), atol=1e-10)
+            found_A, found_b = system.read_system()
+            np.testing.assert_allclose(found_A.toarray(), A, rtol=1e-15)
+            np.testing.assert_allclose(found_b, b, rtol=1e-15)
+
+        check()
+        for row in range(8):
+            system.add(row, 1.0)
+            system.add([row, row], [2j, 1 - 1j])
+            b[row] += 2 + 1j
+            system.set(-1 - row, 3j)
+            b[-1 - row] = 3j
+            system.add(([row, row], [row, row + 9]), [0.5 - 1j, 2j])
+            A[row, [row, row + 9]] += [0.5 - 1j, 2j]
+            system.set((row + 3, row), 1 + 2j)
+            A[row + 3, row] = 1 + 2j
+            check()
+        b = b.real
+        system.update(b=b)
+        check()
+        for n in (N, N + 5):
+            A, b = random_system(n, seed=n)
+            system.update(sparse.csc_array(A), b)
+            check()
+        A, b = random_system(4)
+        system.replace(A, b)
+        check()
+
+
+def test_every_read_of_a_live_system_is_complex(backend: Any) -> None:
+    A, b = random_system()
+    expected, B = np.linalg.solve(A, b), random_system(seed=1)[0][:, :3]
+    with backend.live(A, b, method="gmres", tolerance=1e-6) as system:
+        assert np.abs(system.x - expected).max() <= system.error_bound < 1e-4
+        assert not system.x.flags.writeable and system.verify([0, N - 1])
+        entries = system.entries([7, 2], absolute_accuracy=1e-4)
+        assert (np.abs(entries.values - expected[[7, 2]]) <= entries.error_bounds).all()
+        assert entries.error_bounds.max() <= 1e-4 and len(entries.error_bound_kinds) == len(entries.methods) == 2
+        state = next(state for state in system.states([5, 1]) if state.converged)
+        np.testing.assert_allclose(state.x, expected[[5, 1]], atol=1e-5)
+        np.testing.assert_allclose(system.solve(B), np.linalg.solve(A, B), atol=1e-14)
+        np.testing.assert_allclose(system.solve(B, transposed=True), np.linalg.solve(A.T, B), atol=1e-14)
+
+
+def test_an_unsolvable_system_reports_a_complex_approximation(backend: Any) -> None:
+    with pytest.raises(weir.SolveError, match="real and imaginary parts") as raised:
+        backend.solve([[2j, 0], [0, 0]], [4, 1])
+    assert raised.value.x.shape == (2,) and raised.value.x[0] == pytest.approx(-2j)
+
+
+def test_a_rejected_update_changes_nothing(backend: Any) -> None:
+    with backend.live([[2j]], [4]) as system:
+        with pytest.raises(weir.InvalidSystem):
+            system.add(0, complex(1, np.nan))
+        assert system.x == pytest.approx([-2j])
+    with backend.live([[2]], [4]) as system:
+        with pytest.raises(weir.InvalidSystem, match="open it with a complex"):
+            system.add(0, 1j)
+        assert system.x == pytest.approx([2])
+
+
+def test_a_complex_system_cannot_have_a_name(server: weir.Server) -> None:
+    with pytest.raises(weir.InvalidOption, match="complex"):
+        server.live([[1j]], [1], name="circuit")

@@ -1,0 +1,206 @@
+"""`spsolve`, `factorized` and `splu` accept what SciPy's functions accept, and return the same."""
+
+import inspect
+import pickle
+import threading
+import warnings
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import numpy as np
+import pytest
+import textbook
+import weir
+from scipy import sparse
+from scipy.sparse import linalg
+from scipy.sparse.linalg._dsolve.tests import test_linsolve
+
+A, b = sparse.csc_array([[4.0, 1], [2, 3]]), np.array([1.0, 2])
+EMPTY = sparse.csc_array((0, 0))
+CALLS = {
+    "complex A": lambda m: m.spsolve(A * (1 + 1j), b),
+    "complex b": lambda m: m.spsolve(A, b * 1j),
+    "transposed": lambda m: m.factorized(A)(b, "T"),
+    "splu": lambda m: m.splu(A).solve(b),
+    "no unknowns": lambda m: m.spsolve(EMPTY, np.zeros(0)),
+    "no complex unknowns": lambda m: m.spsolve(EMPTY * 1j, np.zeros((0, 2))),
+    "no right-hand sides": lambda m: m.splu(A).solve(np.zeros((2, 0))),
+    "a penalty of 1e30": lambda m: m.factorized(sparse.csc_array([[1e30, -1], [-1, 2]]))(np.array([3e30, 0])),
+    "entries of 1e200": lambda m: m.spsolve(A * 1e200, b * 1e200),
+    "entries of 1e-200": lambda m: m.spsolve(A * 1e-200, b * 1e-200),
+    "zero b": lambda m: m.spsolve(A, 0 * b),
+    "zero diagonal": lambda m: m.splu(sparse.csc_array([[0, 2j], [3, 0]])).solve(b + 0j, "H"),
+    "one column": lambda m: m.spsolve(A, b[:, None]),
+    "one sparse column": lambda m: m.spsolve(A, sparse.csc_array(b[:, None])),
+    "one column of splu": lambda m: m.splu(A).solve(b[:, None]),
+    "integers": lambda m: m.spsolve(A.astype(int), [1, 2]),
+    "spsolve's keywords": lambda m: m.spsolve(A=A, b=b, permc_spec="NATURAL", use_umfpack=False),
+    "splu's keywords": lambda m: m.splu(
+        A=A, permc_spec="COLAMD", diag_pivot_thresh=0.1, relax=1, panel_size=1, options={"Equil": False}
+    ).solve(rhs=b, trans="T"),
+}
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
+def test_calls_return_what_scipy_returns(call: Any) -> None:
+    np.testing.assert_allclose(call(weir), call(linalg), rtol=1e-14, strict=True)
+
+
+def random_array(rng: np.random.Generator, shape: tuple[int, ...], dtype: str) -> np.ndarray:
+    values = rng.standard_normal(shape)
+    return (values + 1j * rng.standard_normal(shape) if dtype in "FD" else values).astype(dtype)
+
+
+def random_matrix(rng: np.random.Generator, n: int, dtype: str) -> Any:
+    """Return a well-conditioned nonsymmetric matrix whose diagonal has every sign or phase."""
+    diagonal = random_array(rng, (n,), dtype)
+    entries = random_array(rng, (n, n), dtype) * (rng.random((n, n)) < 4 / n)
+    return sparse.csc_array(entries + np.diag(9 * diagonal / abs(diagonal)))
+
+
+@pytest.mark.parametrize("rhs_type", "fdFD")
+@pytest.mark.parametrize("matrix_type", "fdFD")
+def test_every_type_shape_and_orientation_matches_a_dense_solve(matrix_type: str, rhs_type: str) -> None:
+    rng = np.random.default_rng(0)
+    matrix = random_matrix(rng, 40, matrix_type)
+    dense, lu = matrix.toarray().astype(complex), weir.splu(matrix)
+    dtype = np.promote_types(matrix_type, rhs_type)
+    assert lu.shape == (40, 40)
+    for trans, oriented in {"N": dense, "T": dense.T, "H": dense.T.conj()}.items():
+        block = random_array(rng, (40, 11), rhs_type)
+        for rhs in (block, np.asfortranarray(block), block[::-1, ::4], block[:, :1], block[:, 3]):
+            x = lu.solve(rhs, trans)
+            assert (x.dtype, x.shape) == (dtype, rhs.shape)
+            np.testing.assert_allclose(x, np.linalg.solve(oriented, rhs), atol=20 * np.finfo(dtype).eps)
+
+
+@pytest.mark.parametrize("dtype", "dF")
+@pytest.mark.parametrize("container", [sparse.csc_array, sparse.csr_array, sparse.csc_matrix])
+def test_a_sparse_b_gives_a_sparse_x_of_the_class_of_the_matrix(container: Any, dtype: str) -> None:
+    matrix = container(random_matrix(np.random.default_rng(0), 150, dtype))
+    identity = sparse.eye_array(150, dtype=dtype, format="csc")
+    x, expected = weir.spsolve(matrix, identity), linalg.spsolve(matrix, identity)
+    assert (type(x), x.dtype) == (type(expected), expected.dtype)
+    np.testing.assert_allclose(x.toarray(), expected.toarray(), atol=20 * np.finfo(dtype).eps)
+
+
+@pytest.mark.parametrize("scale", [1, 1 + 2j])
+@pytest.mark.parametrize("entries", [[[1, 2], [2, 4]], [[1, 0], [0, 0]], [[0, 0], [0, 0]]])
+def test_a_singular_matrix_is_caught_like_scipys(entries: Any, scale: complex) -> None:
+    singular = sparse.csc_array(np.array(entries, float) * scale)
+    for module in (linalg, weir):
+        for factorize in (module.splu, module.factorized):
+            with pytest.raises(RuntimeError, match="Factor is exactly singular"):
+                factorize(singular)
+        with warnings.catch_warnings(), pytest.raises(linalg.MatrixRankWarning) as raised:
+            warnings.simplefilter("error", linalg.MatrixRankWarning)
+            module.spsolve(singular, np.ones(2))
+    copy = pickle.loads(pickle.dumps(raised.value))
+    assert isinstance(copy, weir.SingularMatrix) and isinstance(copy, weir.SolveError) and copy.reason == "singular"
+
+
+def test_a_nearly_singular_matrix_is_factorized_and_its_solves_warn() -> None:
+    gap = 2.0**-46
+    lu = weir.splu([[1, 2], [1, 2 + gap]])
+    with pytest.warns(weir.WeirWarning, match="nearly singular"):
+        x = lu.solve([[1, 0], [2, gap]], "T")
+    np.testing.assert_allclose(x, [[1, -1], [0, 1]], atol=1e-12)
+
+
+INVALID_CALLS = {
+    r"A\[0, 1\] is nan": lambda: weir.splu(sparse.csc_array([[1, np.nan], [0, 1]])),
+    r"A\[1, 0\] is inf": lambda: weir.splu(sparse.csc_array([[1, 0], [complex(0, np.inf), 1]])),
+    r"b\[1\] is inf": lambda: weir.spsolve(A, [1, np.inf]),
+    r"b\[1, 0\] is nan": lambda: weir.spsolve(A, [[1, 1], [complex(1, np.nan), 1]]),
+    r"shape \(2, 3\)": lambda: weir.spsolve(np.ones((2, 3), complex), b),
+    r"shape \(4,\)": lambda: weir.spsolve(A * 1j, np.ones(4)),
+    r"shape \(3, 2\)": lambda: weir.spsolve(A, sparse.eye_array(3, 2)),
+    r"shape \(\)": lambda: weir.spsolve(A, 1.0),
+    "cannot convert A": lambda: weir.splu([[1j, 2], [3]]),
+    "cannot convert b": lambda: weir.spsolve(A, ["one", "two"]),
+}
+
+
+@pytest.mark.parametrize(("message", "call"), INVALID_CALLS.items(), ids=INVALID_CALLS)
+def test_an_invalid_system_names_what_is_wrong(message: str, call: Any) -> None:
+    with pytest.raises(weir.InvalidSystem, match=message):
+        call()
+
+
+def test_invalid_options_are_rejected() -> None:
+    with pytest.raises(weir.InvalidOption, match="trans"):
+        weir.splu(A).solve(b, "t")
+    with pytest.raises(weir.InvalidOption, match="max_memory"):
+        weir.splu(A, max_memory=-1)
+
+
+def test_a_factorization_that_does_not_fit_warns_and_iterates() -> None:
+    rng = np.random.default_rng(0)
+    matrix = sparse.random_array((8_000, 8_000), density=5e-4, rng=rng) + 9 * sparse.eye_array(8_000)
+    expected = rng.random((8_000, 2))
+    with pytest.warns(weir.WeirWarning, match="does not fit in memory"):
+        x = weir.spsolve(matrix, matrix @ expected, max_memory=20 << 20)
+    np.testing.assert_allclose(x, expected, atol=1e-10)
+    with pytest.warns(weir.WeirWarning, match="does not fit in memory"):
+        lu = weir.splu(matrix, max_memory=20 << 20)
+    np.testing.assert_allclose(lu.solve(matrix.T @ expected, "T"), expected, atol=1e-10)
+
+
+def test_eight_threads_share_one_factorization() -> None:
+    matrix = (textbook.heat_step(2, 1.0, 2_500) + sparse.eye_array(2_500, k=1) / 4).tocsc()
+    blocks = np.random.default_rng(0).random((8, 20, 2_500, 3))
+    lu, oracle, barrier = weir.splu(matrix), linalg.splu(matrix), threading.Barrier(8)
+
+    def solve_all(own_blocks: np.ndarray) -> list[np.ndarray]:
+        barrier.wait()
+        return [lu.solve(block, "TN"[k % 2]) for k, block in enumerate(own_blocks)]
+
+    with ThreadPoolExecutor(8) as pool:
+        results = list(pool.map(solve_all, blocks))
+    for own_blocks, solutions in zip(blocks, results, strict=True):
+        for k, (block, x) in enumerate(zip(own_blocks, solutions, strict=True)):
+            np.testing.assert_allclose(x, oracle.solve(block, "TN"[k % 2]), rtol=1e-12)
+
+
+@pytest.mark.parametrize("sigma", [0.0, 1.234])
+def test_eigsh_finds_the_same_eigenvalues_in_shift_invert_mode(sigma: float) -> None:
+    matrix = textbook.laplacian(2, "dirichlet", 400) + sparse.diags_array(np.linspace(0, 0.1, 400))
+    inverse = linalg.LinearOperator(matrix.shape, weir.factorized(matrix - sigma * sparse.eye_array(400)), dtype=float)
+    found = linalg.eigsh(matrix, 6, sigma=sigma, OPinv=inverse, return_eigenvectors=False)
+    expected = linalg.eigsh(matrix.tocsc(), 6, sigma=sigma, return_eigenvectors=False)
+    np.testing.assert_allclose(np.sort(found), np.sort(expected), rtol=1e-11)
+
+
+KNOWN_DIFFERENCES = {
+    "TestLinsolve.test_singular": weir.SingularMatrix,
+    "TestFactorized.test_call_with_cast_to_complex_without_umfpack": weir.InvalidSystem,
+}
+"""SciPy's tests that fail, with their exceptions. The manual lists them under "Differences from SciPy"."""
+
+
+def scipy_tests() -> Iterator[Any]:
+    for suite in (test_linsolve.TestLinsolve, test_linsolve.TestFactorized):
+        for name, test in inspect.getmembers(suite, inspect.isfunction):
+            if name.startswith("test_"):
+                marks = [mark for mark in getattr(test, "pytestmark", ()) if mark.name in ("skipif", "parametrize")]
+                cases = [{}]
+                for mark in marks:
+                    values = [] if mark.name == "skipif" else mark.args[1]
+                    cases = [case | {mark.args[0]: value} for case in cases for value in values]
+                # This leaves out the tests with `skipif`, which need UMFPACK.
+                yield from (pytest.param(suite, test, case, id=test.__qualname__) for case in cases)
+
+
+@pytest.mark.parametrize(("suite", "test", "arguments"), list(scipy_tests()))
+def test_scipys_own_tests_pass(suite: Any, test: Any, arguments: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("spsolve", "factorized", "splu"):
+        monkeypatch.setattr(test_linsolve, name, getattr(weir, name))
+    instance = suite()
+    instance.setup_method()
+    if test.__qualname__ in KNOWN_DIFFERENCES:
+        with pytest.raises(KNOWN_DIFFERENCES[test.__qualname__]):
+            test(instance, **arguments)
+    else:
+        test(instance, **arguments)
