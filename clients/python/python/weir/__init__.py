@@ -9,12 +9,8 @@
 ``weir.aio``     ``solve``, ``live`` and ``connect`` for ``asyncio``.
 ===============  ==================================================================================
 
-The computation runs in the ``weir`` server, which is installed with this package. By default, a private server starts
-on first use and exits with the Python process. These environment variables change that:
-
-- ``WEIR_URL`` selects a running server, and ``WEIR_KEY`` is its API key or token.
-- ``WEIR_BINARY`` is the path of the executable to start. The private server inherits the environment, so settings such
-  as ``WEIR_MAX_MEMORY`` apply to it.
+The computation runs in this process, without holding the GIL, and Ctrl-C interrupts it. ``connect`` returns a
+``Server``, whose methods ``solve`` and ``live`` run it on a server instead.
 """
 
 from weir._api import live, solve
@@ -36,6 +32,7 @@ from weir._errors import (
     WeirWarning,
 )
 from weir._live import Entries, Live, Verification
+from weir._remote import RemoteLive
 from weir._scipy import factorized, spsolve
 from weir._server import Server, connect
 from weir._solve import Solution, Undetermined
@@ -50,6 +47,7 @@ __all__ = [
     "Live",
     "PermissionDenied",
     "QuotaExceeded",
+    "RemoteLive",
     "Server",
     "ServerError",
     "SessionEnded",

@@ -1,19 +1,28 @@
-"""The entry points ``solve`` and ``live``, which use the current server."""
+"""The entry points ``solve`` and ``live``, which run in this process."""
 
 from __future__ import annotations
 
 from typing import Any, NoReturn
 
-from weir import _server
 from weir._arrays import as_compressed, as_vector
+from weir._in_process import InProcessBackend, solve_in_process
 from weir._live import Live
-from weir._solve import Method, Preconditioner, Solution, build_options, reject_unknown_options, solve_once
+from weir._solve import (
+    Method,
+    Preconditioner,
+    Solution,
+    as_finite_float,
+    as_initial_guess,
+    build_options,
+    reject_unknown_options,
+)
 
 
 def solve(
     A: Any,
     b: Any,
     *,
+    x0: Any = None,
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
     tolerance: float = 1e-8,
@@ -32,6 +41,8 @@ def solve(
         Real square matrix of any dtype. Entries may be unsorted, and duplicates are summed.
     b : array_like, shape (n,) or (n, 1)
         Right-hand side.
+    x0 : array_like, shape (n,) or (n, 1), optional
+        Initial guess. It is ignored if it is worse than the default, the zero vector.
     method : {"hybrid", "direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"}, optional
         Solution method. The default, ``"hybrid"``, analyzes `A`, selects one of the other methods, and switches if
         progress stalls. ``"cg"`` requires a symmetric positive definite matrix.
@@ -65,8 +76,6 @@ def solve(
         If `A` and `b` do not form a square system of finite real numbers.
     InvalidOption
         If an option has an invalid value.
-    ServerError
-        If the server is unreachable.
 
     See Also
     --------
@@ -87,14 +96,15 @@ def solve(
     options = build_options(
         method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, max_memory
     )
-    return solve_once(_server.current(), matrix, as_vector(b, matrix.shape[0]), options)
+    rows = matrix.shape[0]
+    return solve_in_process(matrix, as_vector(b, rows), as_initial_guess(x0, rows), options)
 
 
 def live(
     A: Any,
     b: Any,
     *,
-    name: str | None = None,
+    x0: Any = None,
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
     tolerance: float = 1e-8,
@@ -113,13 +123,7 @@ def live(
         Initial matrix.
     b : array_like, shape (n,) or (n, 1)
         Initial right-hand side.
-    name : str, optional
-        Makes the system persistent: it stays on the server until :meth:`Live.delete` is called, and other clients can
-        :meth:`~Server.open` it. If the name exists and was created with the same arguments, that system is returned,
-        with all of its updates. A name has up to 64 letters, digits, ``_``, ``.`` and ``-``, and begins with a letter
-        or digit. It requires a server with a store; see :func:`connect`. By default the system is deleted when it is
-        closed.
-    method, preconditioner, tolerance, max_iterations, restart, damping, max_memory : optional
+    x0, method, preconditioner, tolerance, max_iterations, restart, damping, max_memory : optional
         See :func:`weir.solve`.
     update_tolerance : float, optional
         Tolerance relative to the size of an update, in [0, 1). After an update, the residual of each row is at most
@@ -130,13 +134,11 @@ def live(
     Returns
     -------
     Live
-        The live system. Use it as a context manager, or call its ``close`` method.
+        The live system. To free its memory early, use it as a context manager or call its ``close`` method.
 
     Raises
     ------
-    SessionExists
-        If `name` was created with a different system or different options.
-    InvalidSystem, InvalidOption, ServerError
+    InvalidSystem, InvalidOption
         See :func:`weir.solve`.
 
     Notes
@@ -150,23 +152,15 @@ def live(
     >>> with weir.live([[4, 1], [1, 3]], [1, 2]) as system:
     ...     before = system.x
     ...     system.add(0, +0.5)                  # b[0] += 0.5
-    ...     after = system.x                     # waits for the updated solution
-    ...     system.update(b=[1, 2])              # sends only the changed entries
+    ...     after = system.x                     # solves the update
+    ...     system.update(b=[1, 2])              # returns the number of changed entries
     1
     >>> (after - before).round(3)
     array([ 0.136, -0.045])
     """
-    return _server.current().live(
-        A,
-        b,
-        name=name,
-        method=method,
-        preconditioner=preconditioner,
-        tolerance=tolerance,
-        update_tolerance=update_tolerance,
-        max_iterations=max_iterations,
-        restart=restart,
-        damping=damping,
-        max_memory=max_memory,
-        **unknown_options,
-    )
+    reject_unknown_options(live, unknown_options)
+    matrix = as_compressed(A)
+    options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
+    options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
+    rows = matrix.shape[0]
+    return Live(InProcessBackend(matrix, as_vector(b, rows), as_initial_guess(x0, rows), options))

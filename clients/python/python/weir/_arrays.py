@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Any
 
 import numpy as np
@@ -10,6 +11,10 @@ from weir._errors import InvalidSystem
 
 Array = np.ndarray[Any, Any]
 Vector = np.ndarray[Any, np.dtype[np.float64]]
+
+_INTEGERS = (int, np.integer)
+_SHORT = 16
+"""Up to this length, a list is checked faster than an array, because each NumPy reduction takes microseconds."""
 
 COMPLEX_HINT = (
     "solve the equivalent real system for the real and imaginary parts of x: "
@@ -83,6 +88,8 @@ def as_floats(values: Any, name: str, dimensions: int | None = None) -> Vector:
         raise InvalidSystem(detail, "invalid_system", hint) from error
     if dimensions is not None and floats.ndim != dimensions:
         raise InvalidSystem(f"expected {name} to have {dimensions} dimensions, found {floats.ndim}", "invalid_system")
+    if floats.ndim == 1 and len(floats) <= _SHORT and math.isfinite(sum(floats.tolist())):
+        return floats
     if not np.isfinite(floats).all():
         position = np.argwhere(~np.isfinite(floats))[0]
         where = f"{name}[{', '.join(map(str, position))}]" if floats.ndim else name
@@ -91,7 +98,7 @@ def as_floats(values: Any, name: str, dimensions: int | None = None) -> Vector:
 
 
 def as_indices(indices: Any, size: int, name: str) -> Array:
-    """Convert a NumPy-style index (integers, possibly negative, a slice or a mask) to an array of non-negative indices.
+    """Convert a NumPy-style index (integers, possibly negative, a slice or a mask) to non-negative int64 indices.
 
     `name` identifies the index in error messages.
 
@@ -102,11 +109,16 @@ def as_indices(indices: Any, size: int, name: str) -> Array:
     TypeError
         If `indices` is not a valid index type.
     """
-    if isinstance(indices, int) and -size <= indices < size:
-        return np.array([indices % size])
+    if isinstance(indices, _INTEGERS) and -size <= (index := int(indices)) < size:
+        return np.array([index % size])
     if isinstance(indices, slice):
         return np.arange(size)[indices]
-    array = np.atleast_1d(np.asarray(indices))
+    array = np.asarray(indices)
+    if array.ndim == 1 and 0 < len(array) <= _SHORT and array.dtype.kind == "i":
+        items = array.tolist()
+        if min(items) >= 0 and max(items) < size:
+            return array.astype(np.int64, copy=False)
+    array = np.atleast_1d(array)
     if array.dtype.kind == "b":
         if array.shape != (size,):
             raise IndexError(f"{name}: expected a boolean mask of shape ({size},), found {array.shape}")

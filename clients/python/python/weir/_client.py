@@ -47,7 +47,6 @@ class Client:
 
     _is_disconnected = False
     _warned_of_rate_limit = False
-    _unreachable_hint = "check that the server is reachable, or pass a larger retry_timeout to weir.connect"
 
     def __init__(
         self,
@@ -83,10 +82,6 @@ class Client:
     def address(self) -> Address:
         """Return the address and credentials of the server."""
         return self._address
-
-    def is_running(self) -> bool:
-        """Return whether the server may hold sessions of this process."""
-        return True
 
     def connect(self) -> Connection:
         """Open a dedicated connection for a long-running request."""
@@ -171,7 +166,7 @@ class Client:
             # Following a redirect could send the key to another host, or without TLS.
             target = response.headers.get("location", "another URL").partition("?")[0].partition("/api/v1/")[0]
             detail = f"{self.url} returned a redirect ({response.status}) to {target}, which is not followed"
-            hint = "pass the server's final URL to weir.connect, or set WEIR_URL to it"
+            hint = "pass the server's final URL to weir.connect"
             raise ServerError(detail, "redirect", hint)
         error = error_from_response(response.status, body)
         if isinstance(error, AuthenticationError) and self._refresh_key(response.address):
@@ -262,7 +257,7 @@ class Client:
                     if isinstance(error, WeirError):
                         raise
                     detail = f"{error} (retried for {self._retry_timeout:g} s)"
-                    hint = self._unreachable_hint
+                    hint = "check that the server is reachable, or pass a larger retry_timeout to weir.connect"
                     if isinstance(error, KeyRefreshed):
                         hint = "repeat the call, which will use the new token from the key function"
                     raise ServerError(detail, "unreachable", getattr(error, "hint", None) or hint) from error
@@ -306,8 +301,7 @@ class Client:
 
     def _delete_session(self, session: str | None) -> None:
         try:
-            if self.is_running():
-                self.request("DELETE", f"sessions/{session}").read()
+            self.request("DELETE", f"sessions/{session}").read()
         except (ConnectionLost, WeirError):
             pass  # The session has already ended, or will expire when it is idle.
 

@@ -14,8 +14,8 @@ from urllib.parse import quote
 from weir._arrays import as_compressed, as_vector
 from weir._client import Client
 from weir._errors import PermissionDenied, SessionGone, SessionNotFound, ended_error, warn
-from weir._live import Live
 from weir._local_copy import LocalCopy
+from weir._remote import RemoteLive
 from weir._session import INTERRUPTIONS, UNKNOWN_SIZE, Session, raise_if_ended
 from weir._solve import encode_system
 from weir._states import parse_time
@@ -52,12 +52,12 @@ class SessionInfo:
     unknowns: int | None
 
 
-def create_private(server: Client, A: Any, b: Any, options: dict[str, Any]) -> Live:
+def create_private(server: Client, A: Any, b: Any, options: dict[str, Any]) -> RemoteLive:
     """Create an unnamed session, which is deleted with the returned object."""
     session = Session.private(server, LocalCopy(A, b), options)
     try:
         session.execute(lambda *_: None)
-        system = Live(session)
+        system = RemoteLive(session)
         weakref.finalize(system, session.abandon)
     except BaseException:
         session.close()
@@ -65,7 +65,7 @@ def create_private(server: Client, A: Any, b: Any, options: dict[str, Any]) -> L
     return system
 
 
-def create_named(server: Client, name: str, A: Any, b: Any, options: dict[str, Any]) -> Live:
+def create_named(server: Client, name: str, A: Any, b: Any, options: dict[str, Any]) -> RemoteLive:
     """Create a persistent session, or return the one that an equal request has created."""
     matrix = as_compressed(A)
     options = options | {"session_id": name, "persistent": True}
@@ -74,7 +74,7 @@ def create_named(server: Client, name: str, A: Any, b: Any, options: dict[str, A
     return _from_status(server, status)
 
 
-def open_existing(server: Client, name: str) -> Live:
+def open_existing(server: Client, name: str) -> RemoteLive:
     """Implement :meth:`Server.open`."""
     target = f"sessions/{quote(name, safe='')}"
 
@@ -87,7 +87,7 @@ def open_existing(server: Client, name: str) -> Live:
             server.request("POST", f"{target}/costs", [b""], "application/x-ndjson").read()
             return {"session_id": name, "internal_id": name, "unknowns": UNKNOWN_SIZE, "live": True}
 
-    def attempt() -> Live:
+    def attempt() -> RemoteLive:
         try:
             status = fetch_status()
         except SessionGone as error:
@@ -112,8 +112,8 @@ def delete_session(server: Client, name: str) -> None:
         server.retry(lambda: server.request("DELETE", f"sessions/{quote(name, safe='')}").read())
 
 
-def _from_status(server: Client, status: dict[str, Any]) -> Live:
-    return Live(Session(server, status["session_id"], status["internal_id"], status["unknowns"]))
+def _from_status(server: Client, status: dict[str, Any]) -> RemoteLive:
+    return RemoteLive(Session(server, status["session_id"], status["internal_id"], status["unknowns"]))
 
 
 def list_sessions(server: Client) -> list[SessionInfo]:

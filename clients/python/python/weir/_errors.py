@@ -54,7 +54,7 @@ class SolveError(WeirError, np.linalg.LinAlgError):
 
 
 class ServerError(WeirError, ConnectionError):
-    """The server is unreachable, failed to start, or rejected the request."""
+    """The server is unreachable, or rejected the request."""
 
 
 class Closed(WeirError, ValueError):

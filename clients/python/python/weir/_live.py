@@ -3,26 +3,24 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Generator
+from collections.abc import Generator
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from functools import partial
 from html import escape
 from types import TracebackType
-from typing import Any, Protocol, cast
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 import numpy as np
-from weir import _notebook
-from weir._arrays import Array, Vector, as_compressed, as_floats, as_indices, as_vector, is_explicit
-from weir._errors import Closed, InvalidSystem, SessionEnded, SolveError, error_from_problem, warn
-from weir._session import Session, raise_if_ended
-from weir._solve import Undetermined, parse_undetermined, solution_warnings
-from weir._states import State, Subscription, latest_problem
+from scipy import sparse
+from weir._arrays import Array, Vector, as_compressed, as_floats, as_indices, as_vector
+from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded
+from weir._solve import Undetermined, as_finite_float
+from weir._states import State
+from weir._updates import Coords
 
-WAIT_MS = 25_000
-"""Duration of one long poll. Proxies close connections that have been idle for a minute."""
-MAX_ENTRIES_PER_REQUEST = 1_000
-STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", "weir-iteration", "weir-residual-norm")
-"""Two responses that agree in these headers have the same `x`."""
+MAX_PROBES = 100
+
+LiveT = TypeVar("LiveT", bound="Live")
 
 
 @dataclass(frozen=True, eq=False)
@@ -86,52 +84,95 @@ class Verification:
         return self.verified
 
 
-@dataclass(frozen=True)
-class _Snapshot:
-    """A cached solution, with the session's `update_count` and the `STATE_HEADERS` when it was fetched."""
+class Snapshot(NamedTuple):
+    """A read-only solution and its accuracy."""
 
-    update_count: int
-    headers: list[str | None]
     x: Vector
-    residual_norm: float
     error_bound: float
     error_bound_kind: str
     rounding_limited: bool
     undetermined: tuple[Undetermined, ...]
 
 
-class ServerInterface(Protocol):
-    """The public interface of :class:`weir.Server`, which is defined in a module that imports this one."""
+class Subscription(Protocol):
+    """A source of states that another thread can stop."""
+
+    def states(self) -> Generator[State]: ...
+
+    def stop(self) -> None: ...
+
+
+class Backend(Protocol):
+    """Where a :class:`Live` is solved: in this process or on a server.
+
+    Arguments are validated: indices are non-negative and in range, values are finite, and a matrix is CSR or CSC.
+    Arrays may belong to the caller, so a backend copies those that it retains.
+    """
 
     @property
-    def url(self) -> str: ...
+    def lock(self) -> AbstractContextManager[Any]:
+        """A reentrant lock, which is held from the validation of an update until it is applied."""
 
-    def open(self, name: str) -> Live: ...
+    @property
+    def size(self) -> int:
+        """The number of unknowns when it was last known."""
+
+    def current_size(self) -> int:
+        """Return the number of unknowns, which another client may have changed."""
+
+    def size_for(self, *indices: Any) -> int:
+        """Return the size against which to resolve `indices`."""
+
+    def add(self, coords: Coords, values: Vector) -> None:
+        """Add to entries, which may repeat."""
+
+    def set(self, coords: Coords, values: Vector) -> None:
+        """Set entries. The last value of a repeated entry is used."""
+
+    def update(self, A: Any, b: Vector | None) -> int: ...
+
+    def replace(self, A: Any, b: Vector) -> None: ...
+
+    def read_system(self) -> tuple[Any, Vector]: ...
+
+    def read(self) -> Snapshot:
+        """Return the solution of the current version, and warn once if it is inaccurate or not unique."""
+
+    def residual_norm(self) -> float: ...
+
+    def solve(self, B: Vector, transposed: bool) -> Vector:
+        """Solve for the columns of `B`, of shape (n, k) with k > 0."""
+
+    def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries: ...
+
+    def verify(self, rows: Array | None, probes: int | None) -> Verification: ...
+
+    def follow(self, indices: Array | None) -> Subscription: ...
+
+    def close(self) -> None: ...
+
+    def describe(self) -> str:
+        """Return a short description for ``repr``, without solving or querying anything."""
+
+    def render_status(self) -> str:
+        """Return the HTML view for a notebook."""
 
 
 class Live:
-    """A linear system whose solution is updated incrementally, as returned by :func:`live` and :meth:`Server.open`.
+    """A linear system whose solution is updated incrementally, as returned by :func:`live`.
+
+    Updates return at once. A read solves all earlier updates together, and its result is cached until the next update.
 
     Notes
     -----
-    A system is *shared* if it has a name or comes from :meth:`Server.open`. Every read then queries the server, and
-    includes the updates of all clients. Consecutive reads can therefore describe different versions; :meth:`states` and
-    :meth:`entries` return values together with their bounds. If the session has ended, every read and update raises
-    :class:`SessionEnded`.
-
-    An unnamed system is *private*: its solution is cached until its next update, and if its session is lost or times
-    out, it continues in a new one. It becomes shared when its :attr:`session_id` is read, or when it notices an update
-    by another client.
-
-    Instances are thread-safe. A forked process becomes another client of a shared system, and gets an independent copy
-    of a private one.
+    Instances are thread-safe. A forked process gets an independent copy. A system on a server is a
+    :class:`RemoteLive`, which has the same methods.
     """
 
-    def __init__(self, session: Session) -> None:
-        self._session = session
-        self._latest: _Snapshot | None = None
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
 
-    def __enter__(self) -> Live:
+    def __enter__(self: LiveT) -> LiveT:
         return self
 
     def __exit__(
@@ -140,28 +181,13 @@ class Live:
         self.close()
 
     def __len__(self) -> int:
-        if self._needs_server() and not self._session.is_closed:
-            self._session.synchronize()
-        return self._session.size
+        return self._backend.current_size()
 
     def __bool__(self) -> bool:
-        return True  # The default would call `__len__`, which can query the server.
+        return True  # The default would call `__len__`, which can query a server.
 
     def __repr__(self) -> str:
-        session = self._session
-        subject = f"of {session.size:,} unknowns, {session.update_count():,} updates"
-        state = ", closed" if session.is_closed else ", ended" if session.end else ""
-        return f"<weir.Live {repr(session.name) if session.is_shared else subject}{state}>"
-
-    @property
-    def server(self) -> ServerInterface:
-        """The server that hosts this system."""
-        return cast(ServerInterface, self._session.server)
-
-    @property
-    def session_id(self) -> str:
-        """The name of the session, or its ID if it has none. Other clients can pass it to :meth:`Server.open`."""
-        return self._session.share()
+        return f"<weir.{type(self).__name__} {self._backend.describe()}>"
 
     def add(self, index: Any, value: Any) -> None:
         """Add values to entries of ``b`` or ``A``.
@@ -177,20 +203,19 @@ class Live:
         Raises
         ------
         IndexError
-            If an index is out of range. Nothing is sent.
+            If an index is out of range. Nothing is applied.
         InvalidSystem
             If `value` is not finite and real or has the wrong shape, or if another client has removed a selected entry
             by replacing the system. Nothing is applied.
 
         Notes
         -----
-        The server performs the addition, so concurrent additions by several clients all take effect.
-
-        In a private system, an entry of ``A`` that cancels to within its rounding error becomes exactly 0. In a shared
-        system a residue can remain, so remove an entry by setting it to 0.
+        An entry of ``A`` that cancels to within its rounding error becomes exactly 0, except in a shared system on a
+        server. There, concurrent additions by several clients all take effect, and an entry is removed by setting it
+        to 0.
         """
-        with self._session.lock:
-            self._session.add(*self._resolve_entries(index, value, _sum_per_group))
+        with self._backend.lock:
+            self._backend.add(*self._resolve_entries(index, value))
 
     def set(self, index: Any, value: Any) -> None:
         """Set entries of ``b`` or ``A``.
@@ -208,48 +233,61 @@ class Live:
         IndexError, InvalidSystem
             See :meth:`add`.
         """
-        with self._session.lock:
-            self._session.set(*self._resolve_entries(index, value, _last_per_group))
+        with self._backend.lock:
+            self._backend.set(*self._resolve_entries(index, value))
 
     def update(self, A: Any = None, b: Any = None) -> int:
-        """Assign new values to ``A``, ``b`` or both, sending only the entries that differ from the server's.
+        """Assign new values to ``A``, ``b`` or both. The work of solving depends on how many entries differ.
 
         Parameters
         ----------
         A : sparse array or array_like, shape (n, n), optional
-            New matrix, which may have a different sparsity pattern. By default the matrix is unchanged.
+            New matrix, which may have a different sparsity pattern. By default the matrix is unchanged. If it has
+            more unknowns than the system, `b` is required, and the call is equivalent to :meth:`replace`.
         b : array_like, shape (n,) or (n, 1), optional
             New right-hand side. By default it is unchanged.
 
         Returns
         -------
         int
-            Number of changed entries in `A` and `b`.
+            Number of changed entries in `A` and `b`. If the system has grown, all entries count.
 
         Raises
         ------
         InvalidSystem
-            If an array has the wrong shape or is not finite. Nothing is sent.
+            If an array has the wrong shape or is not finite. Nothing is applied.
 
         See Also
         --------
-        replace : Send a whole system of any size.
+        replace : Start over with a system of any size.
 
         Notes
         -----
-        Up to 1,048,576 changed entries are applied atomically. A larger update is split, and the server solves the
-        intermediate systems.
-
-        If another client has updated the system, it is downloaded first. An update that another client makes during
-        this call is overwritten only in the entries that this call sends.
+        The update is atomic. On a server, only the changed entries are sent, and more than 1,048,576 of them are split
+        into several updates. If another client has updated the system, it is downloaded first. An update that another
+        client makes during this call is overwritten only in the entries that this call sends.
         """
-        return self._session.update(A, b)
+        matrix = None if A is None else as_compressed(A)
+        with self._backend.lock:
+            size = self._backend.size
+            if (matrix is not None and matrix.shape[0] != size) or (b is not None and not _has_length(b, size)):
+                size = self._backend.current_size()
+            if matrix is None or matrix.shape[0] == size:
+                return self._backend.update(matrix, None if b is None else as_vector(b, size))
+            if matrix.shape[0] < size or b is None:
+                raise InvalidSystem(
+                    f"expected A of shape {(size, size)}, or a larger A together with b, found shape {matrix.shape}",
+                    "invalid_system",
+                    "to remove unknowns, call replace(A, b)",
+                )
+            self.replace(matrix, b)
+            return int(matrix.nnz + matrix.shape[0])
 
     def replace(self, A: Any, b: Any) -> None:
         """Atomically replace the whole system with one of any size and sparsity pattern.
 
-        The session keeps its name, options and subscribers. The solver starts from the old ``x``, truncated or padded
-        with zeros, and builds its factorization or preconditioner again.
+        The system keeps its options and subscribers. The solver starts from the old ``x``, truncated or padded with
+        zeros, and builds its factorization or preconditioner again.
 
         Parameters
         ----------
@@ -261,8 +299,8 @@ class Live:
         Raises
         ------
         InvalidSystem, SolveError, ServerError
-            If the system is invalid, does not suit the session's method, or does not fit in the server's memory. The
-            session is unchanged.
+            If the system is invalid, does not suit the requested method, or does not fit in a server's memory. Nothing
+            is changed.
 
         Examples
         --------
@@ -273,95 +311,120 @@ class Live:
         array([1., 2.])
         """
         matrix = as_compressed(A)
-        self._session.replace(matrix, as_vector(b, matrix.shape[0]))
+        self._backend.replace(matrix, as_vector(b, matrix.shape[0]))
 
     def read_system(self) -> tuple[Any, Vector]:
-        """Download ``A`` and ``b`` of the current version, which includes the updates of all clients.
+        """Return copies of the current ``A`` and ``b``. On a server, they include the updates of all clients.
 
         Returns
         -------
         A : scipy.sparse.csr_array, shape (n, n)
         b : ndarray, shape (n,)
         """
-        self._session.synchronize()
-        return self._session.execute(self._session.download)[:2]
+        return self._backend.read_system()
 
-    def _needs_server(self) -> bool:
-        """Return whether the system may have changed without an update through this object."""
-        return self._session.is_shared or self._session.end is not None
-
-    def _size_for(self, *indices: Any) -> int:
-        """Return the size against which to resolve `indices`, without a request if the last known one suffices."""
-        size = self._session.size
-        return len(self) if self._needs_server() and not all(is_explicit(index, size) for index in indices) else size
-
-    def _resolve_entries(
-        self, index: Any, value: Any, merge: Callable[[Array, Vector, int], Vector]
-    ) -> tuple[tuple[Array, ...], Vector]:
-        """Convert a NumPy-style index to distinct coordinates and values, combining duplicates with `merge`."""
-        size = self._size_for(*index) if isinstance(index, tuple) else self._size_for(index)
+    def _resolve_entries(self, index: Any, value: Any) -> tuple[Coords, Vector]:
+        """Convert a NumPy-style index and its values to one-dimensional arrays of equal length."""
+        coords: Coords
         if isinstance(index, tuple):
-            if len(index) != 2:
-                raise IndexError(
-                    f"expected a pair (row, column) as the index of A, found a tuple of length {len(index)}; "
-                    "to select entries of b, pass a list"
-                )
-            parts = [as_indices(index[0], size, "row of A"), as_indices(index[1], size, "column of A")]
-            if any(isinstance(part, slice) for part in index):
-                parts = list(np.ix_(*parts))
-            coords = tuple(np.broadcast_arrays(*parts))
+            coords = _resolve_pair(index, self._backend.size_for(*index))
         else:
-            coords = (as_indices(index, size, "entry of b"),)
-        values, shape = as_floats(value, "value"), coords[0].shape
+            coords = (as_indices(index, self._backend.size_for(index), "entry of b"),)
+        shape = coords[0].shape
+        if shape == (1,) and isinstance(value, float) and math.isfinite(value):
+            return coords, np.array([value])
+        values = as_floats(value, "value")
         if values.size != coords[0].size:
             try:
                 values = np.broadcast_to(values, shape)
             except ValueError:
                 detail = f"value: expected one number, or shape {shape} to match the index, found shape {values.shape}"
                 raise InvalidSystem(detail, "invalid_system") from None
-        # `flatten` copies, so the caller cannot modify values that may have to be resent.
-        return _merge_duplicates(tuple(part.ravel() for part in coords), values.flatten(), size, merge)
+        return coords if len(shape) == 1 else tuple(part.ravel() for part in coords), values.ravel()
 
     @property
     def x(self) -> Vector:
         """The current solution, as a read-only array.
 
-        An access waits until all earlier updates are solved. In a shared system, each access queries the server, so
-        store the array in a variable instead of reading ``system.x[i]`` in a loop.
+        The first access after an update solves it and copies all of ``x``. To read a few entries of a large system,
+        :meth:`entries` is faster. In a shared system on a server, each access is a request.
 
         Raises
         ------
         SolveError
             If the current system cannot be solved. The system stays open, and a later update can make it solvable.
         SessionEnded
-            If the session has ended.
+            If its session on a server has ended.
         """
-        return self._read().x
+        return self._backend.read().x
 
     @property
     def residual_norm(self) -> float:
         """The measured residual norm ``norm(b - A @ x)``."""
-        return self._read().residual_norm
+        return self._backend.residual_norm()
 
     @property
     def error_bound(self) -> float:
         """Upper bound on the absolute error of each entry of :attr:`x`, or ``inf`` if no bound is known."""
-        return self._read().error_bound
+        return self._backend.read().error_bound
 
     @property
     def error_bound_kind(self) -> str:
         """The kind of :attr:`error_bound`: ``"proven"`` (including rounding errors), ``"estimated"`` or ``"none"``."""
-        return self._read().error_bound_kind
+        return self._backend.read().error_bound_kind
 
     @property
     def rounding_limited(self) -> bool:
         """Whether rounding errors keep the residual above the tolerance, so `x` has the best attainable accuracy."""
-        return self._read().rounding_limited
+        return self._backend.read().rounding_limited
 
     @property
     def undetermined(self) -> tuple[Undetermined, ...]:
         """Groups of unknowns that a singular matrix leaves undetermined. If there are any, :attr:`x` is not unique."""
-        return self._read().undetermined
+        return self._backend.read().undetermined
+
+    def solve(self, B: Any, transposed: bool = False) -> Vector:
+        """Solve for other right-hand sides with the current ``A``, without changing ``b`` or ``x``.
+
+        Parameters
+        ----------
+        B : sparse array or array_like, shape (n,) or (n, k)
+            One or more right-hand sides.
+        transposed : bool, optional
+            Whether to solve ``A.T @ X = B`` instead of ``A @ X = B``. Default is False.
+
+        Returns
+        -------
+        X : ndarray
+            The solutions, in the shape of `B`.
+
+        Raises
+        ------
+        InvalidSystem
+            If `B` has the wrong shape or is not finite.
+        SolveError
+            If ``A`` is singular.
+
+        Notes
+        -----
+        The first call factorizes ``A``, and the factorization is reused until ``A`` changes.
+
+        Examples
+        --------
+        >>> import weir
+        >>> weir.live([[2, 1], [0, 4]], [3, 4]).solve([[2, 0], [5, 4]], transposed=True)
+        array([[1., 0.],
+               [1., 1.]])
+        """
+        block, size = as_floats(B.toarray() if sparse.issparse(B) else B, "B"), self._backend.size
+        if not _has_length(block, size):
+            size = self._backend.current_size()
+        if block.ndim not in (1, 2) or len(block) != size:
+            detail = f"A has {size:,} rows, so B must have shape ({size},) or ({size}, k); found {block.shape}"
+            raise InvalidSystem(detail, "invalid_system")
+        if not block.size:
+            return block.copy()
+        return self._backend.solve(block.reshape(size, -1), bool(transposed)).reshape(block.shape)
 
     def states(self, indices: Any = None) -> Generator[State]:
         """Iterate over the solution and the solver's progress until the system is closed.
@@ -369,8 +432,7 @@ class Live:
         Parameters
         ----------
         indices : int, array_like of int, slice or boolean mask, optional
-            Entries of ``x`` to follow, or ``[]`` for only the progress. By default all of ``x`` is followed. For more
-            than about 1,000 entries, the server sends all changes of ``x`` and the client selects.
+            Entries of ``x`` to follow, or ``[]`` for only the progress. By default all of ``x`` is followed.
 
         Yields
         ------
@@ -380,12 +442,13 @@ class Live:
         Raises
         ------
         SessionEnded
-            If the session ends, other than by closing or deleting this object.
+            If its session on a server ends, other than by closing or deleting this object.
 
         Notes
         -----
         The ``x`` of every converged state is exact, also after a reconnect, a failover or a replacement. States are
-        skipped if the consumer falls behind. The final state of the initial solve can be yielded twice.
+        skipped if the consumer falls behind. In this process, the iteration solves each version, and yields its final
+        state. A server also yields intermediate states, and can yield the final state of the initial solve twice.
         """
         yield from self.follow(indices).states()
 
@@ -402,10 +465,10 @@ class Live:
         Subscription
             Its ``states()`` method behaves like :meth:`states`, and its ``stop()`` method ends the iteration.
         """
-        return Subscription(self._session, None if indices is None else self._select(indices, "entry of x"))
+        return self._backend.follow(None if indices is None else self._select(indices, "entry of x").copy())
 
     def _select(self, indices: Any, name: str) -> Array:
-        return as_indices(indices, self._size_for(indices), name).ravel()
+        return as_indices(indices, self._backend.size_for(indices), name).ravel()
 
     def entries(
         self,
@@ -415,7 +478,7 @@ class Live:
         absolute_accuracy: float | None = None,
         confidence: float | None = None,
     ) -> Entries:
-        """Compute selected entries of the solution, if possible without waiting for the full solution.
+        """Compute selected entries of the solution with their error bounds, without copying all of ``x``.
 
         Parameters
         ----------
@@ -433,170 +496,83 @@ class Live:
         -------
         Entries
             The values and their error bounds.
+
+        Raises
+        ------
+        InvalidOption
+            If an accuracy or the confidence is out of range.
+        SolveError
+            If the system is in this process and cannot be solved. A server does not wait for the full solution, and
+            reports the bounds that it has.
         """
-        selected = self._select(indices, "entry of x")
-        query: dict[str, Any] = {"accuracy": accuracy if absolute_accuracy is None else {"absolute": absolute_accuracy}}
-        if confidence is not None:
-            query["confidence"] = confidence
-        results: list[dict[str, Any]] = []
-        for start in range(0, len(selected), MAX_ENTRIES_PER_REQUEST):
-            query["entries"] = selected[start : start + MAX_ENTRIES_PER_REQUEST].tolist()
-            results += self._query("entries", query)["entries"]
-        bounds = [entry["error_bound"] for entry in results]
-        return Entries(
-            indices=selected,
-            values=np.array([_or_default(entry["value"], math.nan) for entry in results]),
-            error_bounds=np.array([_or_default(bound.get("absolute"), math.inf) for bound in bounds]),
-            error_bound_kinds=tuple(bound["kind"] for bound in bounds),
-            methods=tuple(entry["method"] for entry in results),
-        )
+        if absolute_accuracy is not None:
+            accuracy = _check_range("absolute_accuracy", absolute_accuracy, 0, math.inf)
+        else:
+            accuracy = _check_range("accuracy", accuracy, 0, 1)
+        if confidence is not None and not 0.5 <= (confidence := as_finite_float("confidence", confidence)) < 1:
+            detail = f"confidence: expected at least 0.5 and less than 1, found {confidence}"
+            raise InvalidOption(detail, "invalid_request", "omit it for a proven bound")
+        selected = self._select(indices, "entry of x").copy()
+        return self._backend.entries(selected, accuracy, absolute_accuracy is not None, confidence)
 
     def verify(self, rows: Any = None, *, probes: int | None = None) -> Verification:
-        """Verify the solution by recomputing row residuals on the server from the submitted ``A`` and ``b``.
+        """Verify the solution by recomputing row residuals from the submitted ``A`` and ``b``.
 
         Parameters
         ----------
         rows : int or array_like of int, optional
-            Rows to check, at most 10,000. If neither `rows` nor `probes` is given, all rows are checked.
+            Rows to check; on a server at most 10,000. If neither `rows` nor `probes` is given, all rows are checked.
         probes : int, optional
-            Number of random probes, each of which checks up to 100 rows.
+            Number of random probes, from 1 to 100, each of which checks up to 100 rows.
 
         Returns
         -------
         Verification
             The result, which is truthy if the solution passed.
         """
-        self._read()
-        query: dict[str, Any] = {"exhaustive": True}
-        if rows is not None:
-            query = {"rows": self._select(rows, "rows").tolist()}
-        elif probes is not None:
-            query = {"probe_count": probes}
-        result = self._query("verify", query)
-        faults = result["faults"]
-        return Verification(
-            verified=result["verified"],
-            score=result["verification_score"],
-            rows_checked=result["rows_probed"],
-            faulty_rows=sum(faults[kind] for kind in ("over_tolerance", "untracked", "corrupted")),
-            first_faulty_row=faults["first_row"],
-        )
+        if probes is not None and probes not in range(1, MAX_PROBES + 1):
+            raise InvalidOption(f"probes: expected 1 to {MAX_PROBES}, found {probes!r}", "invalid_request")
+        self._backend.read()
+        return self._backend.verify(None if rows is None else self._select(rows, "rows"), probes and int(probes))
 
     def close(self) -> None:
-        """Stop using the system, and end the iteration of its states.
+        """Free the solver, and end the iteration of the states. A solution that is cached remains readable.
 
-        A named or opened session stays on the server. An unnamed session is deleted if this object created it. The
-        cached solution of a private system remains readable.
+        On a server, a named or opened session stays, and an unnamed one is deleted if this object created it.
         """
-        self._session.close()
-
-    def delete(self) -> None:
-        """Delete the session for all clients, and close this object. Its name can then be used again.
-
-        This also works after :meth:`close`, and does nothing if the session no longer exists.
-        """
-        self._session.delete()
+        self._backend.close()
 
     def _repr_html_(self) -> str:
         """Render the system's status in a Jupyter notebook."""
-        server = self._session.server
         try:
-            status, history = self._session.execute(
-                lambda session, version: (
-                    self._session.fetch_status(session, version),
-                    server.request_json("GET", f"sessions/{session}/residuals"),
-                )
-            )
+            return self._backend.render_status()
         except (Closed, SessionEnded):
             return escape(repr(self))
-        return _notebook.render_status(status, self._session.update_count(), history["residual_norms"])
 
-    def _query(self, target: str, query: dict[str, Any]) -> Any:
-        """Send a query that is evaluated after all updates made through this object."""
-        server = self._session.server
-        return self._session.execute(
-            lambda session, version: server.request_json(
-                "POST", f"{target}?at_least={version}", {"session_id": session, **query}
-            )
+
+def _resolve_pair(index: tuple[Any, ...], size: int) -> Coords:
+    """Convert an index of `A` to rows and columns of equal shape."""
+    if len(index) != 2:
+        raise IndexError(
+            f"expected a pair (row, column) as the index of A, found a tuple of length {len(index)}; "
+            "to select entries of b, pass a list"
         )
-
-    def _read(self) -> _Snapshot:
-        latest, update_count = self._latest, self._session.update_count()
-        if latest is not None and latest.update_count == update_count:
-            if not self._needs_server():
-                return latest
-            _, headers = self._session.execute(partial(self._poll, "&indices=0"))
-            if latest.headers == [headers.get(name) for name in STATE_HEADERS]:
-                return latest
-        latest = self._latest = self._session.execute(partial(self._fetch, update_count))
-        return latest
-
-    def _poll(self, query: str, session: str, version: int) -> tuple[Vector, dict[str, str]]:
-        """Long-poll once for the solution of the current version or a later one. Return `x` and the headers."""
-        target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}{query}"
-        response = self._session.server.request("GET", target, accept="application/octet-stream")
-        x, headers = response.read_floats(), response.headers
-        raise_if_ended(headers.get("weir-end-reason"))
-        self._session.record_version(session, int(headers["weir-system-version"]))
-        return x, headers
-
-    def _fetch(self, update_count: int, session: str, version: int) -> _Snapshot:
-        server = self._session.server
-        x, headers = self._poll("", session, version)
-        while headers["weir-settled"] != "true":
-            self._raise_if_unsolvable(session, version, x)
-            x, headers = self._poll("", session, version)
-        undetermined: tuple[Undetermined, ...] = ()
-        if headers.get("weir-undetermined", "0") != "0" or "weir-accuracy-warning" in headers:
-            state = server.request_json("GET", f"sessions/{session}/solution?indices=0&at_least={version}")
-            undetermined = parse_undetermined(state)
-            for message in solution_warnings(state):
-                warn(message)
-        x.setflags(write=False)
-        return _Snapshot(
-            update_count,
-            [headers.get(name) for name in STATE_HEADERS],
-            x,
-            residual_norm=float(headers["weir-residual-norm"]),
-            error_bound=float(headers.get("weir-error-bound", "inf")),
-            error_bound_kind=headers.get("weir-error-bound-kind", "none"),
-            rounding_limited="weir-rounding-limited" in headers,
-            undetermined=undetermined,
-        )
-
-    def _raise_if_unsolvable(self, session: str, version: int, x: Vector) -> None:
-        """Raise if the system is unsolvable or the session has ended. Return if it is still being solved."""
-        server = self._session.server
-        status = self._session.fetch_status(session, version)
-        if "unsolvable_reason" in status:
-            problem = latest_problem(server, session, status["sequence"])
-            error = error_from_problem({"type": "unsolved", **problem}, status["unsolvable_reason"])
-            if isinstance(error, SolveError):
-                error.x = x if len(x) else None
-            raise error
+    parts: Coords = as_indices(index[0], size, "row of A"), as_indices(index[1], size, "column of A")
+    if isinstance(index[0], slice) or isinstance(index[1], slice):
+        parts = np.ix_(*parts)
+    return parts if parts[0].shape == parts[1].shape else tuple(np.broadcast_arrays(*parts))
 
 
-def _or_default(value: float | None, default: float) -> float:
-    return default if value is None else value
+def _has_length(values: Any, length: int) -> bool:
+    """Return whether `values` is an array or list with this many rows."""
+    if isinstance(values, list):
+        return len(values) == length
+    return getattr(values, "shape", ())[:1] == (length,)
 
 
-def _merge_duplicates(
-    coords: tuple[Array, ...], values: Vector, size: int, merge: Callable[[Array, Vector, int], Vector]
-) -> tuple[tuple[Array, ...], Vector]:
-    """Remove duplicate coordinates, combining their values with `merge`."""
-    if len(values) < 2:
-        return coords, values
-    keys, groups = np.unique(coords[0] if len(coords) == 1 else coords[0] * size + coords[1], return_inverse=True)
-    if len(keys) == len(values):
-        return coords, values
-    return (keys,) if len(coords) == 1 else (keys // size, keys % size), merge(groups, values, len(keys))
-
-
-def _sum_per_group(groups: Array, values: Vector, count: int) -> Vector:
-    return np.bincount(groups, values, count).astype(np.float64, copy=False)
-
-
-def _last_per_group(groups: Array, values: Vector, count: int) -> Vector:
-    last = np.empty(count)
-    last[groups] = values
-    return last
+def _check_range(name: str, value: Any, low: float, high: float) -> float:
+    """Return an option as a float. Raise :class:`InvalidOption` unless it is strictly between `low` and `high`."""
+    number = value if type(value) is float else as_finite_float(name, value)
+    if not low < number < high:
+        raise InvalidOption(f"{name}: expected more than {low} and less than {high}, found {value}", "invalid_request")
+    return number

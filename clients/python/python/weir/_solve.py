@@ -14,9 +14,9 @@ from functools import partial
 from typing import Any, Literal
 
 import numpy as np
-from weir._arrays import Array, Vector
+from weir._arrays import Array, Vector, as_floats
 from weir._client import Client
-from weir._errors import InvalidOption, SessionGone, SolveError, error_from_problem, warn
+from weir._errors import InvalidOption, InvalidSystem, SessionGone, SolveError, error_from_problem, warn
 from weir._http import Buffer, ConnectionLost, Response
 from weir._npy import npy, npz, sparse_arrays
 
@@ -82,7 +82,7 @@ class Solution:
     iterations : int
         Total number of iterations of all methods that were tried.
     elapsed : float
-        Seconds from the start of the session to the solution.
+        Seconds from the start of the solve to the solution.
     undetermined : tuple of Undetermined
         Groups of unknowns that a singular matrix leaves undetermined. If there are any, `x` is not unique.
     warnings : tuple of str
@@ -135,6 +135,17 @@ def describe_method(method: str, preconditioner: str) -> str:
     return method if preconditioner == "none" else f"{method} with {preconditioner}"
 
 
+def as_initial_guess(x0: Any, rows: int) -> Vector | None:
+    """Convert `x0` to a float64 vector, unless it is None."""
+    if x0 is None:
+        return None
+    guess = as_floats(x0, "x0")
+    if guess.shape not in ((rows,), (rows, 1)):
+        detail = f"A has {rows:,} rows, so x0 must have shape ({rows},); found {guess.shape}"
+        raise InvalidSystem(detail, "invalid_system")
+    return guess.reshape(rows)
+
+
 def build_options(
     method: Method,
     preconditioner: Preconditioner | None,
@@ -176,11 +187,15 @@ def as_finite_float(name: str, value: Any) -> float:
 
 def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, object]) -> None:
     """Raise a :class:`TypeError` with a suggestion if `options`, the unknown keywords of `function`, is not empty."""
+    if not options:
+        return
     parameters = inspect.signature(function).parameters.values()
     known = [parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY]
     for name in options:
         if name == "time_budget":
-            raise TypeError(f"weir.{function.__name__} has no time_budget; omit it (only weir.solve takes that option)")
+            raise TypeError(f"{function.__name__} has no time_budget; omit it (only solve takes that option)")
+        if name == "name" and function.__name__ == "live":
+            raise TypeError("only a system on a server has a name; call weir.connect(url).live(A, b, name=...)")
         matches = (
             [SCIPY_OPTION_NAMES[name]]
             if name in SCIPY_OPTION_NAMES
@@ -202,10 +217,10 @@ def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buff
     return [*body, f"--{boundary}--\r\n".encode()], f"multipart/form-data; boundary={boundary}"
 
 
-_RETRY_HINT = "call weir.solve again, or pass a larger retry_timeout to weir.connect"
+_RETRY_HINT = "repeat the call, or pass a larger retry_timeout to weir.connect"
 
 _LOST_SOLVES = {
-    "draining": ("the server is shutting down", "call weir.solve again after it has restarted, or use another server"),
+    "draining": ("the server is shutting down", "repeat the call after it has restarted, or use another server"),
     "expired": ("it reached the server's time limit", "ask the server's operator to increase --max-session-duration"),
     "deleted": ("its session was deleted", _RETRY_HINT),
     "lost": ("its session was lost or became unreachable", _RETRY_HINT),
@@ -284,7 +299,7 @@ class _SolveSummary:
             If the solve did not converge.
         """
         if self.end is None:
-            hint = "check the server's log and the timeouts of any proxy, then call weir.solve again"
+            hint = "check the server's log and the timeouts of any proxy, then repeat the call"
             raise ConnectionLost("the server's response ended before the solve had finished", hint)
         reason, session = self.end["reason"], self.end["session_id"]
         if reason in _LOST_SOLVES:
@@ -332,9 +347,13 @@ def parse_undetermined(state: dict[str, Any]) -> tuple[Undetermined, ...]:
 
 def solution_warnings(state: dict[str, Any]) -> list[str]:
     """Return the warnings about uniqueness and accuracy for the server's solution document."""
-    undetermined = parse_undetermined(state)
+    return accuracy_warnings(parse_undetermined(state), state.get("accuracy_warning"))
+
+
+def accuracy_warnings(undetermined: Sequence[Undetermined], accuracy_warning: str | None) -> list[str]:
+    """Return the warnings about the uniqueness and the accuracy of a solution."""
     messages = [_non_uniqueness_warning(undetermined)] if undetermined else []
-    return messages + ([state["accuracy_warning"]] if "accuracy_warning" in state else [])
+    return messages + ([accuracy_warning] if accuracy_warning else [])
 
 
 def _non_uniqueness_warning(undetermined: Sequence[Undetermined]) -> str:

@@ -13,7 +13,7 @@ MAX_EDITS = 1 << 20
 """Maximum number of entries that one update can change."""
 
 Coords = tuple[Array, ...]
-"""Distinct entries: ``(indices,)`` for `b`, or ``(rows, cols)`` for `A`."""
+"""Positions of entries: ``(indices,)`` for `b`, or ``(rows, cols)`` for `A`."""
 
 
 @dataclass(eq=False)

@@ -1,6 +1,6 @@
-"""``solve``, ``live`` and ``connect`` for ``asyncio``. They run the synchronous client in a thread pool.
+"""``solve``, ``live`` and ``connect`` for ``asyncio``. They run the synchronous functions in a thread pool.
 
-Cancelling a task also cancels its solve on the server.
+Cancelling a task also cancels its solve, in this process or on a server.
 
 Examples
 --------
@@ -22,18 +22,19 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Generator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial, wraps
 from types import TracebackType
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 import weir
-from weir import _server
+from weir import _native
 from weir._arrays import Vector
 from weir._client import Client, reset_after_fork
 from weir._states import State
 
-__all__ = ["Live", "Server", "connect", "live", "solve"]
+__all__ = ["Live", "RemoteLive", "Server", "connect", "live", "solve"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+LiveT = TypeVar("LiveT", bound="Live")
 
 MAX_THREADS = 64
 """Maximum number of concurrent operations. Further operations are queued."""
@@ -50,14 +51,14 @@ class _Threads:
         self._executor = ThreadPoolExecutor(MAX_THREADS, "weir")
 
     async def run(self, server: Client | None, action: Callable[[], T]) -> T:
-        """Run `action` in the pool. If the task is cancelled, interrupt the thread's request to `server`."""
-        lock, active = threading.Lock(), set[int]()
+        """Run `action` in the pool. If the task is cancelled, interrupt its solve or its request to `server`."""
+        lock, active, cancellation = threading.Lock(), set[int](), _native.Cancellation()
 
         def work() -> T:
             thread = threading.get_ident()
             active.add(thread)
             try:
-                return action()
+                return cancellation.run(action)
             finally:
                 with lock:
                     active.clear()
@@ -67,6 +68,7 @@ class _Threads:
         try:
             return await asyncio.get_running_loop().run_in_executor(self._executor, work)
         except asyncio.CancelledError:
+            cancellation.cancel()
             with lock:
                 for thread in active:
                     if server is not None:
@@ -84,7 +86,7 @@ def _async_method(
 
     @wraps(method)
     async def wrapper(self: Live, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await _threads.run(self._system._session.server, partial(method, self._system, *args, **kwargs))
+        return await _threads.run(self._server, partial(method, self._system, *args, **kwargs))
 
     return wrapper
 
@@ -92,54 +94,50 @@ def _async_method(
 class Live:
     """Asynchronous version of :class:`weir.Live`. Its methods are awaited, and its properties become methods."""
 
-    def __init__(self, system: weir.Live) -> None:
-        self._system = system
+    def __init__(self, system: weir.Live, server: Client | None = None) -> None:
+        self._system, self._server = system, server
 
     add = _async_method(weir.Live.add)
     set = _async_method(weir.Live.set)
     update = _async_method(weir.Live.update)
     replace = _async_method(weir.Live.replace)
     read_system = _async_method(weir.Live.read_system)
+    solve = _async_method(weir.Live.solve)
     entries = _async_method(weir.Live.entries)
     verify = _async_method(weir.Live.verify)
     close = _async_method(weir.Live.close)
-    delete = _async_method(weir.Live.delete)
-
-    async def session_id(self) -> str:
-        """See :attr:`weir.Live.session_id`."""
-        return await _threads.run(self._system._session.server, lambda: self._system.session_id)
 
     async def size(self) -> int:
         """Return the number of unknowns, like ``len`` of a :class:`weir.Live`."""
-        return await _threads.run(self._system._session.server, partial(len, self._system))
+        return await _threads.run(self._server, partial(len, self._system))
 
     async def x(self) -> Vector:
         """See :attr:`weir.Live.x`."""
-        return await _threads.run(self._system._session.server, lambda: self._system.x)
+        return await _threads.run(self._server, lambda: self._system.x)
 
     async def residual_norm(self) -> float:
         """See :attr:`weir.Live.residual_norm`."""
-        return await _threads.run(self._system._session.server, lambda: self._system.residual_norm)
+        return await _threads.run(self._server, lambda: self._system.residual_norm)
 
     async def error_bound(self) -> float:
         """See :attr:`weir.Live.error_bound`."""
-        return await _threads.run(self._system._session.server, lambda: self._system.error_bound)
+        return await _threads.run(self._server, lambda: self._system.error_bound)
 
     async def error_bound_kind(self) -> str:
         """See :attr:`weir.Live.error_bound_kind`."""
-        return await _threads.run(self._system._session.server, lambda: self._system.error_bound_kind)
+        return await _threads.run(self._server, lambda: self._system.error_bound_kind)
 
     async def rounding_limited(self) -> bool:
         """See :attr:`weir.Live.rounding_limited`."""
-        return await _threads.run(self._system._session.server, lambda: self._system.rounding_limited)
+        return await _threads.run(self._server, lambda: self._system.rounding_limited)
 
     async def undetermined(self) -> tuple[weir.Undetermined, ...]:
         """See :attr:`weir.Live.undetermined`."""
-        return await _threads.run(self._system._session.server, lambda: self._system.undetermined)
+        return await _threads.run(self._server, lambda: self._system.undetermined)
 
     async def states(self, indices: Any = None) -> AsyncIterator[State]:
         """See :meth:`weir.Live.states`."""
-        subscription = await _threads.run(self._system._session.server, partial(self._system.follow, indices))
+        subscription = await _threads.run(self._server, partial(self._system.follow, indices))
         states = subscription.states()
         # Use a dedicated thread: it can block indefinitely, waiting for updates that need the shared pool.
         thread = ThreadPoolExecutor(1, "weir-states")
@@ -151,7 +149,7 @@ class Live:
             thread.submit(states.close)
             thread.shutdown(wait=False)
 
-    async def __aenter__(self) -> Live:
+    async def __aenter__(self: LiveT) -> LiveT:
         return self
 
     async def __aexit__(
@@ -160,20 +158,37 @@ class Live:
         await self.close()
 
 
-class _LiveOpener:
+class RemoteLive(Live):
+    """Asynchronous version of :class:`weir.RemoteLive`."""
+
+    _system: weir.RemoteLive
+
+    def __init__(self, system: weir.RemoteLive) -> None:
+        super().__init__(system, system._session.server)
+
+    async def session_id(self) -> str:
+        """See :attr:`weir.RemoteLive.session_id`."""
+        return await _threads.run(self._server, lambda: self._system.session_id)
+
+    async def delete(self) -> None:
+        """See :meth:`weir.RemoteLive.delete`."""
+        await _threads.run(self._server, self._system.delete)
+
+
+class _LiveOpener(Generic[LiveT]):
     """The result of ``live`` or ``open``, which can be awaited or used with ``async with``."""
 
-    def __init__(self, open_: Callable[[], weir.Live]) -> None:
+    def __init__(self, open_: Callable[[], LiveT]) -> None:
         self._open = open_
 
-    async def _open_async(self) -> Live:
+    async def _open_async(self) -> LiveT:
         # If the task is cancelled, the system still opens, and is closed when it is garbage collected.
-        return Live(await _threads.run(None, self._open))
+        return await _threads.run(None, self._open)
 
-    def __await__(self) -> Generator[Any, None, Live]:
+    def __await__(self) -> Generator[Any, None, LiveT]:
         return self._open_async().__await__()
 
-    async def __aenter__(self) -> Live:
+    async def __aenter__(self) -> LiveT:
         self._live = await self._open_async()
         return self._live
 
@@ -183,18 +198,18 @@ class _LiveOpener:
         await self._live.close()
 
 
-def _async_opener(open_: Callable[P, weir.Live]) -> Callable[P, _LiveOpener]:
+def _async_opener(open_: Callable[P, T], wrap: Callable[[T], LiveT]) -> Callable[P, _LiveOpener[LiveT]]:
     @wraps(open_)
-    def wrapper(*args: P.args, **kwargs: P.kwargs) -> _LiveOpener:
-        return _LiveOpener(partial(open_, *args, **kwargs))
+    def wrapper(*args: P.args, **kwargs: P.kwargs) -> _LiveOpener[LiveT]:
+        return _LiveOpener(lambda: wrap(open_(*args, **kwargs)))
 
     return wrapper
 
 
-def _async_function(function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
+def _async_function(function: Callable[P, T], server: Client | None) -> Callable[P, Coroutine[Any, Any, T]]:
     @wraps(function)
     async def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
-        return await _threads.run(_server.current(), partial(function, *args, **kwargs))
+        return await _threads.run(server, partial(function, *args, **kwargs))
 
     return wrapper
 
@@ -207,8 +222,9 @@ class Server:
 
     def __init__(self, server: weir.Server) -> None:
         self._server = server
-        self.live = _async_opener(server.live)
-        self.open = _async_opener(server.open)
+        self.solve = _async_function(server.solve, server)
+        self.live = _async_opener(server.live, RemoteLive)
+        self.open = _async_opener(server.open, RemoteLive)
 
     async def sessions(self) -> list[weir.SessionInfo]:
         """See :meth:`weir.Server.sessions`."""
@@ -228,5 +244,5 @@ def _async_connector(connect: Callable[P, weir.Server]) -> Callable[P, Coroutine
 
 
 connect = _async_connector(weir.connect)
-solve = _async_function(weir.solve)
-live = _async_opener(weir.live)
+solve = _async_function(weir.solve, None)
+live = _async_opener(weir.live, Live)

@@ -1,0 +1,273 @@
+"""Single solves and live systems in this process, by the extension module."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Generator
+from datetime import datetime, timezone
+from typing import Any, TypeVar
+
+import numpy as np
+from scipy import sparse
+from weir import _native, _notebook
+from weir._arrays import Array, Vector
+from weir._client import reset_after_fork
+from weir._errors import Closed, SolveError, warn
+from weir._live import Entries, Snapshot, Verification
+from weir._solve import LIMIT_HINTS, Solution, Undetermined, accuracy_warnings
+from weir._states import State
+from weir._updates import Coords
+
+T = TypeVar("T")
+
+PROBE_ROWS = 100
+
+
+def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> Solution:
+    """Solve a validated system once."""
+    start = time.perf_counter()
+    solver = _native.Solver(A, b, x0, options, is_live=False)
+    if "time_budget_ms" in options:
+        budget = options["time_budget_ms"] / 1e3
+        if not _with_best_iterate(solver, solver.run_for, budget):
+            detail = f"the solve did not converge within its time budget of {budget:g} s"
+            error = SolveError(detail, "time_budget", LIMIT_HINTS["time_budget"])
+            error.x = solver.iterate()
+            raise error
+    snapshot, warnings = _read(solver)
+    status = solver.status()
+    for message in warnings:
+        warn(message)
+    return Solution(
+        x=snapshot.x,
+        residual_norm=status.residual_norm,
+        relative_residual=status.relative_residual,
+        error_bound=snapshot.error_bound,
+        error_bound_kind=status.error_bound_kind,
+        rounding_limited=snapshot.rounding_limited,
+        method=status.method,
+        preconditioner=status.preconditioner,
+        reasons=tuple(status.reasons),
+        iterations=status.iterations,
+        elapsed=time.perf_counter() - start,
+        undetermined=snapshot.undetermined,
+        warnings=tuple(warnings),
+    )
+
+
+def _with_best_iterate(solver: _native.Solver, method: Callable[..., T], *arguments: Any) -> T:
+    """Call a method of `solver` that solves the system, and attach the best iterate to a :class:`SolveError`."""
+    try:
+        return method(*arguments)
+    except SolveError as error:
+        error.x = solver.iterate()
+        raise
+
+
+def _read(solver: _native.Solver) -> tuple[Snapshot, list[str]]:
+    """Solve the current system, and return the solution and the warnings about it."""
+    x, bound, kind, rounding_limited, parts, warning = _with_best_iterate(solver, solver.read)
+    if not parts and warning is None:
+        return Snapshot(x, bound, kind, rounding_limited, ()), []
+    undetermined = tuple(Undetermined(freedom, tuple(unknowns), *rest) for freedom, unknowns, *rest in parts)
+    return Snapshot(x, bound, kind, rounding_limited, undetermined), accuracy_warnings(undetermined, warning)
+
+
+class InProcessBackend:
+    """The :class:`Backend` of a solver in this process. Calls take turns, and a read does the solving."""
+
+    def __init__(self, A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> None:
+        self._solver: _native.Solver | None = _native.Solver(A, b, x0, options, is_live=True)
+        self._closed_because = "the live system is closed"
+        self.lock = threading.RLock()
+        self._subscribers: set[threading.Event] = set()
+        self._snapshot: Snapshot | None = None
+        self._residual_norm: float | None = None
+        self.size = len(b)
+        self._updates = 0
+        reset_after_fork(self)
+
+    def reset(self) -> None:
+        """Close the system in a forked process if another thread was using it, because it may be half updated."""
+        if self.lock.acquire(blocking=False):
+            self.lock.release()
+        else:
+            self._solver = None
+            self._closed_because = "another thread was using the live system when this process was forked"
+        self.lock, self._subscribers = threading.RLock(), set()
+
+    def current_size(self) -> int:
+        return self.size
+
+    def size_for(self, *indices: Any) -> int:
+        return self.size
+
+    def add(self, coords: Coords, values: Vector) -> None:
+        self._begin_update().add(values, *coords)
+        self._updates += 1
+
+    def set(self, coords: Coords, values: Vector) -> None:
+        self._begin_update().set(values, *coords)
+        self._updates += 1
+
+    def update(self, A: Any, b: Vector | None) -> int:
+        cache = self._snapshot, self._residual_norm
+        count = self._begin_update().update(A, b)
+        if count:
+            self._updates += 1
+        else:
+            self._snapshot, self._residual_norm = cache
+        return count
+
+    def replace(self, A: Any, b: Vector) -> None:
+        with self.lock:
+            solver = self._begin_update()
+            try:
+                solver.replace(A, b)
+            finally:
+                self.size = solver.order  # Ctrl-C can arrive after the replacement has succeeded.
+            self._updates += 1
+
+    def _begin_update(self) -> _native.Solver:
+        """Return the solver for an update. The cache is dropped first, because Ctrl-C can arrive at any later point."""
+        solver = self._open_solver()
+        self._snapshot = self._residual_norm = None
+        if self._subscribers:
+            self._wake_subscribers()
+        return solver
+
+    def _wake_subscribers(self) -> None:
+        for subscriber in tuple(self._subscribers):
+            subscriber.set()
+
+    def _open_solver(self) -> _native.Solver:
+        if self._solver is None:
+            raise Closed(f"{self._closed_because}; open one with weir.live(A, b)")
+        return self._solver
+
+    def read_system(self) -> tuple[Any, Vector]:
+        with self.lock:
+            data, indices, pointers, b = self._open_solver().system()
+        return sparse.csr_array((data, indices, pointers), shape=(len(b), len(b))), b
+
+    def read(self) -> Snapshot:
+        with self.lock:
+            if self._snapshot is None:
+                snapshot, warnings = _read(self._open_solver())
+                snapshot.x.setflags(write=False)
+                for message in warnings:
+                    warn(message)
+                self._snapshot = snapshot
+            return self._snapshot
+
+    def residual_norm(self) -> float:
+        with self.lock:
+            self.read()
+            if self._residual_norm is None:
+                self._residual_norm = self._open_solver().status().residual_norm
+            return self._residual_norm
+
+    def solve(self, B: Vector, transposed: bool) -> Vector:
+        with self.lock:
+            X, is_iterative = self._open_solver().solve_block(B.ravel(order="F"), transposed)
+        if is_iterative:
+            warn("the factorization does not fit in memory, so an iterative method is used")
+        return X.reshape(B.shape, order="F")
+
+    def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:
+        with self.lock:
+            solver = self._open_solver()
+            found = _with_best_iterate(solver, solver.entries, indices, accuracy, is_absolute, confidence)
+        return Entries(indices, *found)
+
+    def verify(self, rows: Array | None, probes: int | None) -> Verification:
+        with self.lock:
+            solver = self._open_solver()
+            if rows is None and probes is not None:
+                rng, size = np.random.default_rng(), self.size
+                rows = np.concatenate([rng.choice(size, min(PROBE_ROWS, size), replace=False) for _ in range(probes)])
+            rows = np.arange(self.size) if rows is None else np.unique(rows)
+            verified, faulty = _with_best_iterate(solver, solver.verify, rows)
+        score = 1 - len(faulty) / max(len(rows), 1)
+        return Verification(verified, score, len(rows), len(faulty), faulty[0] if faulty else None)
+
+    def follow(self, indices: Array | None) -> InProcessSubscription:
+        return InProcessSubscription(self, indices)
+
+    def states(self, indices: Array | None, wake: threading.Event, is_stopped: Callable[[], bool]) -> Generator[State]:
+        """Yield the final state of each version. Between versions, wait for `wake`, which every update sets."""
+        self._subscribers.add(wake)
+        try:
+            version = None
+            while True:
+                with self.lock:
+                    wake.clear()
+                    if is_stopped() or self._solver is None:
+                        return
+                    state = None if self._solver.version == version else _state(self._solver, indices)
+                if state is not None:
+                    version = state.version
+                    yield state
+                wake.wait()
+        finally:
+            self._subscribers.discard(wake)
+
+    def close(self) -> None:
+        with self.lock:
+            if self._solver is not None and self._snapshot is not None:
+                self.residual_norm()
+            self._solver = None
+            self._wake_subscribers()
+
+    def describe(self) -> str:
+        return f"of {self.size:,} unknowns, {self._updates:,} updates{', closed' if self._solver is None else ''}"
+
+    def render_status(self) -> str:
+        with self.lock:
+            status = self._open_solver().status()
+        fields = {name: getattr(status, name) for name in ("nonzeros", "method", "preconditioner", "residual_norm")}
+        return _notebook.render_status(fields | {"unknowns": self.size, "settled": status.is_settled}, self._updates, [])
+
+
+class InProcessSubscription:
+    """The :class:`Subscription` to a system in this process."""
+
+    def __init__(self, backend: InProcessBackend, indices: Array | None) -> None:
+        self._backend, self._indices = backend, indices
+        self._wake = threading.Event()
+        self._is_stopped = False
+
+    def states(self) -> Generator[State]:
+        """Yield the current state and then each new one, until the system is closed."""
+        return self._backend.states(self._indices, self._wake, lambda: self._is_stopped)
+
+    def stop(self) -> None:
+        """Stop the iteration from another thread."""
+        self._is_stopped = True
+        self._wake.set()
+
+
+def _state(solver: _native.Solver, indices: Array | None) -> State:
+    """Solve the current version, and return its final state."""
+    try:
+        x, unsolvable_reason = solver.read()[0], None
+    except SolveError as error:
+        x, unsolvable_reason = solver.iterate(), str(error.args[0])
+    if indices is not None:
+        x = np.where(indices < len(x), x.take(indices, mode="clip"), np.nan)
+    x.setflags(write=False)
+    status = solver.status()
+    return State(
+        x=x,
+        version=solver.version,
+        time=datetime.now(timezone.utc),
+        iteration=status.iterations,
+        residual_norm=status.residual_norm,
+        relative_residual=status.relative_residual,
+        converged=unsolvable_reason is None,
+        error_bound=status.error_bound,
+        error_bound_kind=status.error_bound_kind,
+        strategy=solver.take_strategy(),
+        unsolvable_reason=unsolvable_reason,
+    )

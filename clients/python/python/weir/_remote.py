@@ -1,0 +1,282 @@
+"""Live systems on a server."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Protocol, cast
+
+import numpy as np
+from weir import _notebook
+from weir._arrays import Array, Vector, is_explicit
+from weir._errors import SolveError, error_from_problem, warn
+from weir._live import Entries, Live, Snapshot, Verification
+from weir._session import Session, raise_if_ended
+from weir._solve import Undetermined, parse_undetermined, solution_warnings
+from weir._states import Subscription, latest_problem
+from weir._updates import Coords
+
+WAIT_MS = 25_000
+"""Duration of one long poll. Proxies close connections that have been idle for a minute."""
+MAX_ENTRIES_PER_REQUEST = 1_000
+STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", "weir-iteration", "weir-residual-norm")
+"""Two responses that agree in these headers have the same `x`."""
+
+
+class ServerInterface(Protocol):
+    """The public interface of :class:`weir.Server`, which is defined in a module that imports this one."""
+
+    @property
+    def url(self) -> str: ...
+
+    def open(self, name: str) -> RemoteLive: ...
+
+
+class RemoteLive(Live):
+    """A :class:`Live` system on a server, as returned by :meth:`Server.live` and :meth:`Server.open`.
+
+    Notes
+    -----
+    A system is *shared* if it has a name or comes from :meth:`Server.open`. Every read then queries the server, and
+    includes the updates of all clients. Consecutive reads can therefore describe different versions; :meth:`states` and
+    :meth:`entries` return values together with their bounds. If the session has ended, every read and update raises
+    :class:`SessionEnded`.
+
+    An unnamed system is *private*: its solution is cached until its next update, and if its session is lost or times
+    out, it continues in a new one. It becomes shared when its :attr:`session_id` is read, or when it notices an update
+    by another client.
+
+    A forked process becomes another client of a shared system, and gets an independent copy of a private one.
+    """
+
+    def __init__(self, session: Session) -> None:
+        super().__init__(RemoteBackend(session))
+        self._session = session
+
+    @property
+    def server(self) -> ServerInterface:
+        """The server that hosts this system."""
+        return cast(ServerInterface, self._session.server)
+
+    @property
+    def session_id(self) -> str:
+        """The name of the session, or its ID if it has none. Other clients can pass it to :meth:`Server.open`."""
+        return self._session.share()
+
+    def delete(self) -> None:
+        """Delete the session for all clients, and close this object. Its name can then be used again.
+
+        This also works after :meth:`close`, and does nothing if the session no longer exists.
+        """
+        self._session.delete()
+
+
+@dataclass(frozen=True)
+class _Response:
+    """A cached solution, with the session's `update_count` and the `STATE_HEADERS` when it was fetched."""
+
+    update_count: int
+    headers: list[str | None]
+    snapshot: Snapshot
+    residual_norm: float
+
+
+class RemoteBackend:
+    """The :class:`Backend` of a session on a server."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._latest: _Response | None = None
+
+    @property
+    def lock(self) -> Any:
+        return self._session.lock
+
+    @property
+    def size(self) -> int:
+        return self._session.size
+
+    def current_size(self) -> int:
+        if self._needs_server() and not self._session.is_closed:
+            self._session.synchronize()
+        return self.size
+
+    def size_for(self, *indices: Any) -> int:
+        size = self.size
+        if self._needs_server() and not all(is_explicit(index, size) for index in indices):
+            return self.current_size()
+        return size
+
+    def add(self, coords: Coords, values: Vector) -> None:
+        self._session.add(*_merge_duplicates(coords, values, self.size, _sum_per_group))
+
+    def set(self, coords: Coords, values: Vector) -> None:
+        self._session.set(*_merge_duplicates(coords, values, self.size, _last_per_group))
+
+    def update(self, A: Any, b: Vector | None) -> int:
+        return self._session.update(A, b)
+
+    def replace(self, A: Any, b: Vector) -> None:
+        self._session.replace(A, b)
+
+    def read_system(self) -> tuple[Any, Vector]:
+        self._session.synchronize()
+        return self._session.execute(self._session.download)[:2]
+
+    def read(self) -> Snapshot:
+        return self._read().snapshot
+
+    def residual_norm(self) -> float:
+        return self._read().residual_norm
+
+    def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:
+        query: dict[str, Any] = {"accuracy": {"absolute": accuracy} if is_absolute else accuracy}
+        if confidence is not None:
+            query["confidence"] = confidence
+        results: list[dict[str, Any]] = []
+        for start in range(0, len(indices), MAX_ENTRIES_PER_REQUEST):
+            query["entries"] = indices[start : start + MAX_ENTRIES_PER_REQUEST].tolist()
+            results += self._query("entries", query)["entries"]
+        bounds = [entry["error_bound"] for entry in results]
+        return Entries(
+            indices=indices,
+            values=np.array([_or_default(entry["value"], math.nan) for entry in results]),
+            error_bounds=np.array([_or_default(bound.get("absolute"), math.inf) for bound in bounds]),
+            error_bound_kinds=tuple(bound["kind"] for bound in bounds),
+            methods=tuple(entry["method"] for entry in results),
+        )
+
+    def verify(self, rows: Array | None, probes: int | None) -> Verification:
+        query: dict[str, Any] = {"exhaustive": True}
+        if rows is not None:
+            query = {"rows": rows.tolist()}
+        elif probes is not None:
+            query = {"probe_count": probes}
+        result = self._query("verify", query)
+        faults = result["faults"]
+        return Verification(
+            verified=result["verified"],
+            score=result["verification_score"],
+            rows_checked=result["rows_probed"],
+            faulty_rows=sum(faults[kind] for kind in ("over_tolerance", "untracked", "corrupted")),
+            first_faulty_row=faults["first_row"],
+        )
+
+    def follow(self, indices: Array | None) -> Subscription:
+        return Subscription(self._session, indices)
+
+    def close(self) -> None:
+        self._session.close()
+
+    def describe(self) -> str:
+        session = self._session
+        subject = f"of {session.size:,} unknowns, {session.update_count():,} updates"
+        state = ", closed" if session.is_closed else ", ended" if session.end else ""
+        return f"{repr(session.name) if session.is_shared else subject}{state}"
+
+    def render_status(self) -> str:
+        server = self._session.server
+        status, history = self._session.execute(
+            lambda session, version: (
+                self._session.fetch_status(session, version),
+                server.request_json("GET", f"sessions/{session}/residuals"),
+            )
+        )
+        return _notebook.render_status(status, self._session.update_count(), history["residual_norms"])
+
+    def _needs_server(self) -> bool:
+        """Return whether the system may have changed without an update through this object."""
+        return self._session.is_shared or self._session.end is not None
+
+    def _query(self, target: str, query: dict[str, Any]) -> Any:
+        """Send a query that is evaluated after all updates made through this object."""
+        server = self._session.server
+        return self._session.execute(
+            lambda session, version: server.request_json(
+                "POST", f"{target}?at_least={version}", {"session_id": session, **query}
+            )
+        )
+
+    def _read(self) -> _Response:
+        latest, update_count = self._latest, self._session.update_count()
+        if latest is not None and latest.update_count == update_count:
+            if not self._needs_server():
+                return latest
+            _, headers = self._session.execute(partial(self._poll, "&indices=0"))
+            if latest.headers == [headers.get(name) for name in STATE_HEADERS]:
+                return latest
+        latest = self._latest = self._session.execute(partial(self._fetch, update_count))
+        return latest
+
+    def _poll(self, query: str, session: str, version: int) -> tuple[Vector, dict[str, str]]:
+        """Long-poll once for the solution of the current version or a later one. Return `x` and the headers."""
+        target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}{query}"
+        response = self._session.server.request("GET", target, accept="application/octet-stream")
+        x, headers = response.read_floats(), response.headers
+        raise_if_ended(headers.get("weir-end-reason"))
+        self._session.record_version(session, int(headers["weir-system-version"]))
+        return x, headers
+
+    def _fetch(self, update_count: int, session: str, version: int) -> _Response:
+        server = self._session.server
+        x, headers = self._poll("", session, version)
+        while headers["weir-settled"] != "true":
+            self._raise_if_unsolvable(session, version, x)
+            x, headers = self._poll("", session, version)
+        undetermined: tuple[Undetermined, ...] = ()
+        if headers.get("weir-undetermined", "0") != "0" or "weir-accuracy-warning" in headers:
+            state = server.request_json("GET", f"sessions/{session}/solution?indices=0&at_least={version}")
+            undetermined = parse_undetermined(state)
+            for message in solution_warnings(state):
+                warn(message)
+        x.setflags(write=False)
+        snapshot = Snapshot(
+            x,
+            error_bound=float(headers.get("weir-error-bound", "inf")),
+            error_bound_kind=headers.get("weir-error-bound-kind", "none"),
+            rounding_limited="weir-rounding-limited" in headers,
+            undetermined=undetermined,
+        )
+        state_headers = [headers.get(name) for name in STATE_HEADERS]
+        return _Response(update_count, state_headers, snapshot, float(headers["weir-residual-norm"]))
+
+    def _raise_if_unsolvable(self, session: str, version: int, x: Vector) -> None:
+        """Raise if the system is unsolvable or the session has ended. Return if it is still being solved."""
+        server = self._session.server
+        status = self._session.fetch_status(session, version)
+        if "unsolvable_reason" in status:
+            problem = latest_problem(server, session, status["sequence"])
+            error = error_from_problem({"type": "unsolved", **problem}, status["unsolvable_reason"])
+            if isinstance(error, SolveError):
+                error.x = x if len(x) else None
+            raise error
+
+
+def _or_default(value: float | None, default: float) -> float:
+    return default if value is None else value
+
+
+def _merge_duplicates(
+    coords: Coords, values: Vector, size: int, merge: Callable[[Array, Vector, int], Vector]
+) -> tuple[Coords, Vector]:
+    """Remove duplicate coordinates, combining their values with `merge`."""
+    # The copies prevent the caller from modifying an update that may have to be resent.
+    coords, values = tuple(part.copy() for part in coords), values.copy()
+    if len(values) < 2:
+        return coords, values
+    keys, groups = np.unique(coords[0] if len(coords) == 1 else coords[0] * size + coords[1], return_inverse=True)
+    if len(keys) == len(values):
+        return coords, values
+    return (keys,) if len(coords) == 1 else (keys // size, keys % size), merge(groups, values, len(keys))
+
+
+def _sum_per_group(groups: Array, values: Vector, count: int) -> Vector:
+    return np.bincount(groups, values, count).astype(np.float64, copy=False)
+
+
+def _last_per_group(groups: Array, values: Vector, count: int) -> Vector:
+    last = np.empty(count)
+    last[groups] = values
+    return last
