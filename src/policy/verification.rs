@@ -10,7 +10,7 @@ mod schedule;
 pub use schedule::{CheckBudget, DEFAULT_INTERVAL, JITTER_RANGE, Schedule, can_afford_full_check};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{RowProbe, row_limit};
+use weir_solver::advanced::{Claim, RowProbe};
 
 /// Maximum number of rows per probe, which is one random sample of rows.
 pub const PROBE_ROWS: usize = 100;
@@ -23,23 +23,6 @@ pub const MAX_PROBES: usize = 100;
 /// Confidence level at which a verification by sampling bounds the number of faulty rows that it
 /// may have missed.
 pub const CONFIDENCE: f64 = 0.99;
-
-/// What the solver asserts about its `x` (whether it solves `A x = b`, and to what tolerance),
-/// against which sampled rows are checked.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Claim {
-    /// Number of unknowns.
-    pub order: usize,
-    /// Threshold for the residual norm: `tolerance · ‖b‖₂`.
-    pub residual_threshold: f64,
-    /// Relative tolerance, which also applies to each row; see [`row_limit`].
-    pub tolerance: f64,
-    /// Largest magnitude in the solution: `‖x‖∞`.
-    pub x_max: f64,
-    /// Whether the state is claimed to solve the system: the residual norm is within
-    /// `residual_threshold`, and each row is within its own limit.
-    pub is_settled: bool,
-}
 
 /// The result of checking `x` against sampled rows of `A x = b`: whether it passed, the residuals
 /// found, and the counts of faulty rows.
@@ -128,7 +111,7 @@ impl Verdict {
         let mut rounding = 0.0;
         for probed in rows {
             count += 1;
-            rounding += rounding_bound(&probed).powi(2);
+            rounding += probed.rounding_bound().powi(2);
             valid += usize::from(faults.check_row(claim, &probed));
             let before = max;
             max = max_abs(max, probed.residual);
@@ -140,9 +123,7 @@ impl Verdict {
             }
         }
         let sampled_norm = squares.sqrt() * max;
-        // False if any residual is NaN.
-        let is_within =
-            sampled_norm <= claim.residual_threshold * (1.0 + ROUNDING_SLACK) + rounding.sqrt();
+        let is_within = claim.allows_norm(sampled_norm, rounding.sqrt());
         let scale = claim.order as f64 / count.max(1) as f64;
         Self {
             verified: claim.is_settled && is_within && valid == count,
@@ -168,9 +149,6 @@ impl Verdict {
     }
 }
 
-/// Generous bound on the relative rounding error of a sum of n squares.
-const ROUNDING_SLACK: f64 = 1e-6;
-
 /// Factor by which the estimated residual norm may exceed the threshold without raising suspicion.
 /// The estimate is accurate to a small factor unless a few rows dominate the residual.
 const SUSPICION_FACTOR: f64 = 4.0;
@@ -179,11 +157,7 @@ impl RowFaults {
     /// Counts the faults of one row and returns whether it is fault-free and within tolerance.
     /// Exceeding the tolerance is a fault only if the state is claimed to be settled.
     fn check_row(&mut self, claim: &Claim, probed: &RowProbe) -> bool {
-        let row_tolerance = row_limit(probed.norm, probed.rhs, claim.x_max, claim.tolerance);
-        let allowed = claim.residual_threshold.min(row_tolerance) * (1.0 + ROUNDING_SLACK)
-            + rounding_bound(probed);
-        // False if the residual is NaN.
-        let is_within = probed.residual.abs() <= allowed;
+        let is_within = claim.allows_row(probed);
         let is_over = claim.is_settled && !is_within;
         self.over_tolerance += usize::from(is_over);
         self.untracked += usize::from(!probed.is_tracked);
@@ -233,11 +207,6 @@ impl Coverage {
         }
         Some(high)
     }
-}
-
-/// Returns a bound on the rounding error in the computed residual of a sampled row.
-fn rounding_bound(probed: &RowProbe) -> f64 {
-    (probed.entries as f64 + 2.0) * f64::EPSILON * probed.magnitude
 }
 
 /// Returns the larger of `max` and `|residual|`, propagating NaN.

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_solver::advanced::Claim;
 
 use crate::ids::{ProbeId, SessionName, SystemVersion};
-use crate::policy::verification::{
-    CONFIDENCE, Claim, DEFAULT_PROBES, MAX_PROBES, RowFaults, Verdict,
-};
+use crate::policy::verification::{CONFIDENCE, DEFAULT_PROBES, MAX_PROBES, RowFaults, Verdict};
 use crate::protocol::certificate::MAX_NONCE_CHARS;
 use crate::protocol::certification::{
     CertificateRequest, Certification, DEFAULT_TIMEOUT, Freshness, MAX_TIMEOUT,

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use weir_solver::advanced::Claim;
 use weir_solver::advanced::entries::EntryResult;
 
 use crate::ids::SystemVersion;
 use crate::layout::picture::Picture;
-use crate::policy::verification::{Claim, Verdict};
+use crate::policy::verification::Verdict;
 use crate::protocol::entries::EntriesOptions;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::measurement::VerificationOutcome;

@@ -20,26 +20,28 @@ pub(crate) enum Replacement {
 }
 
 impl Replacement {
-    /// Compares `system`, whose overlay must be merged, with `a` and `b`. O(nnz + n).
-    pub fn new(system: &LiveSystem, a: Option<&CsrMatrix>, b: Option<&[f64]>) -> Self {
+    /// Compares `system`, whose overlay must be merged, with `a` and `b`. Also returns the number
+    /// of entries that differ. O(nnz + n).
+    pub fn new(system: &LiveSystem, a: Option<&CsrMatrix>, b: Option<&[f64]>) -> (Self, usize) {
         let (matrix, mut update) = (system.matrix(), Update::new());
         let values =
             a.map(|a| onto_pattern(Rows::from_matrix(a), matrix.stored_rows(), &mut update));
         let (values, stored) = (values.unwrap_or_default(), matrix.stored_rows());
         let (new_entries, nonzeros) = (update.len(), matrix.nonzeros());
-        if new_entries as f64 > MAX_NEW_FRACTION * nonzeros as f64
-            || new_entries > matrix.max_entries() - nonzeros
-        {
-            return Self::Restart;
-        }
         let b = b.unwrap_or_default();
         let (entries, rhs) =
             (count_changes(stored.values, &values), count_changes(system.rhs(), b));
+        let count = new_entries + entries + rhs;
+        if new_entries as f64 > MAX_NEW_FRACTION * nonzeros as f64
+            || new_entries > matrix.max_entries() - nonzeros
+        {
+            return (Self::Restart, count);
+        }
         // As edits, values that are out of range get their error.
         let is_valid = |values: &[f64]| values.iter().all(|value| value.abs() <= MAX_VALUE);
         let is_bulk = BULK_DIVISOR * (entries + rhs) > nonzeros + system.order();
         if is_bulk && new_entries == 0 && is_valid(&values) && is_valid(b) {
-            return Self::Bulk((entries > 0).then_some(values));
+            return (Self::Bulk((entries > 0).then_some(values)), count);
         }
         for slot in changes(stored.values, &values).take(entries) {
             let row = stored.pointers.partition_point(|&start| start as usize <= slot) - 1;
@@ -48,7 +50,7 @@ impl Replacement {
         for row in changes(system.rhs(), b).take(rhs) {
             update.edit_rhs(row, Change::Set(b[row]), None);
         }
-        Self::Edits(update)
+        (Self::Edits(update), count)
     }
 }
 

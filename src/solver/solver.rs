@@ -217,6 +217,19 @@ impl Solver {
     /// Fails if `a` or `b` is invalid, their sizes differ, or a value exceeds 1e30. The system is
     /// then unchanged.
     pub fn replace(&mut self, a: Option<Matrix>, b: Option<&[f64]>) -> Result<u64, Error> {
+        self.replace_and_count(a, b).map(|_| self.version())
+    }
+
+    /// Works like [`replace`](Self::replace), but returns how many entries of `A` and `b` differed.
+    /// If n changes, all entries count.
+    ///
+    /// # Errors
+    /// Same as [`replace`](Self::replace).
+    pub fn replace_and_count(
+        &mut self,
+        a: Option<Matrix>,
+        b: Option<&[f64]>,
+    ) -> Result<usize, Error> {
         let a = a.map(Matrix::into_csr).transpose().map_err(Diagnosis::System)?;
         let order = a.as_ref().map_or(self.order(), CsrMatrix::rows);
         if b.is_some() || order != self.order() {
@@ -225,16 +238,19 @@ impl Solver {
                 return Err(Diagnosis::System(errors).into());
             }
         }
+        let mut count = a.as_ref().map_or(0, CsrMatrix::nnz) + order;
         if order == self.order() {
             let live = self.phases.go_live()?;
             if a.is_some() {
                 live.state_mut().merge();
             }
-            match Replacement::new(live.state().system(), a.as_ref(), b) {
-                Replacement::Edits(update) => return self.apply(&update),
+            let replacement;
+            (replacement, count) = Replacement::new(live.state().system(), a.as_ref(), b);
+            match replacement {
+                Replacement::Edits(update) => return self.apply(&update).map(|_| count),
                 Replacement::Bulk(values) => {
                     live.overwrite(values, b);
-                    return Ok(self.version());
+                    return Ok(count);
                 }
                 Replacement::Restart => {}
             }
@@ -245,7 +261,7 @@ impl Solver {
         self.phases = self.succeed(system.map_err(Diagnosis::System)?, options)?.phases;
         self.factorization = None;
         self.set_cancel_token(self.cancel.clone());
-        Ok(self.version())
+        Ok(count)
     }
 
     /// Solves `A X = B` or `Aᵀ X = B` for the current `A`, as [`Factorization::solve`] does. Neither

@@ -35,6 +35,11 @@ pub fn vector(array: &PyReadonlyArray1<'_, f64>) -> Vec<f64> {
     array.as_array().to_vec()
 }
 
+/// Copies indices that are known to be non-negative.
+pub fn indices(array: &PyReadonlyArray1<'_, i64>) -> Vec<usize> {
+    array.as_array().iter().map(|&index| index as usize).collect()
+}
+
 #[derive(Clone, Copy)]
 enum Layout {
     Rows,

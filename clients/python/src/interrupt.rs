@@ -1,4 +1,4 @@
-//! Cancellation of a solver call by Ctrl-C.
+//! Cancellation of a solver call by Ctrl-C, or by another thread.
 //!
 //! Python runs signal handlers between bytecodes, so it cannot interrupt a factorization. For the
 //! duration of a call on the main thread, SIGINT therefore goes to a handler that cancels the
@@ -6,6 +6,7 @@
 //! thread. If the program has its own SIGINT handler, which may not want the call to end, nothing
 //! is installed, and that handler runs when the call returns.
 
+use std::cell::RefCell;
 use std::sync::OnceLock;
 use std::{mem, ptr};
 
@@ -18,6 +19,35 @@ use crate::threads;
 /// The token of the main thread's current call.
 static MAIN_TOKEN: OnceLock<CancelToken> = OnceLock::new();
 
+thread_local! {
+    /// The token of the [`Cancellation`] under which this thread runs.
+    static THREAD_TOKEN: RefCell<Option<CancelToken>> = const { RefCell::new(None) };
+}
+
+/// Lets one thread cancel the solver calls of another, which Ctrl-C does not reach.
+#[pyclass(frozen, module = "weir._native")]
+pub struct Cancellation(CancelToken);
+
+#[pymethods]
+impl Cancellation {
+    #[new]
+    fn new() -> Self {
+        Self(CancelToken::new())
+    }
+
+    /// Calls `action`. Once `cancel` has been called, its solves raise `WeirError`.
+    fn run<'py>(&self, action: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let outer = THREAD_TOKEN.replace(Some(self.0.clone()));
+        let result = action.call0();
+        THREAD_TOKEN.set(outer);
+        result
+    }
+
+    fn cancel(&self) {
+        self.0.cancel();
+    }
+}
+
 /// The cancel token of one call. Dropping it restores Python's signal handler.
 pub struct Interrupt {
     token: CancelToken,
@@ -28,7 +58,8 @@ impl Interrupt {
     /// Starts to watch for Ctrl-C, if it would raise `KeyboardInterrupt` in this thread.
     pub fn watch(py: Python<'_>) -> PyResult<Self> {
         if !threads::is_main_thread() || !has_default_handler(py)? {
-            return Ok(Self { token: CancelToken::new(), replaced: None });
+            let token = THREAD_TOKEN.with_borrow(Clone::clone).unwrap_or_default();
+            return Ok(Self { token, replaced: None });
         }
         let token = MAIN_TOKEN.get_or_init(CancelToken::new).clone();
         token.reset();

@@ -3,8 +3,13 @@
 
 mod arrays;
 mod call;
+mod edits;
+mod entries;
 mod error;
 mod interrupt;
+mod options;
+mod solver;
+mod status;
 mod threads;
 
 use pyo3::prelude::*;
@@ -19,5 +24,8 @@ fn panic(py: Python<'_>, message: &str) -> PyResult<()> {
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     threads::initialize(module.py())?;
     module.add_function(wrap_pyfunction!(panic, module)?)?;
+    module.add_class::<interrupt::Cancellation>()?;
+    module.add_class::<solver::Solver>()?;
+    module.add_class::<status::Status>()?;
     Ok(())
 }

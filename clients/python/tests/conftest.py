@@ -1,4 +1,4 @@
-"""Server fixtures."""
+"""Fixtures for servers and backends."""
 
 import signal
 import socket
@@ -7,16 +7,28 @@ from collections.abc import Iterator
 
 import pytest
 import weir
-from weir import _server
+from helpers import Backend, start_server
 
 
 @pytest.fixture
-def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[weir.Server]:
-    """A private server for one test."""
-    private = _server.PrivateServer()
-    monkeypatch.setattr(_server, "_connected", private)
-    yield private
-    private.disconnect()
+def server_process() -> Iterator[tuple[subprocess.Popen[bytes], str]]:
+    """The process and the URL of a server for one test."""
+    process, url = start_server()
+    yield process, url
+    process.kill()
+    process.wait()
+
+
+@pytest.fixture
+def server(server_process: tuple[subprocess.Popen[bytes], str]) -> weir.Server:
+    """A client of a server for one test."""
+    return weir.connect(server_process[1])
+
+
+@pytest.fixture(params=["in-process", "remote"])
+def backend(request: pytest.FixtureRequest) -> Backend:
+    """Runs a test twice: with the functions of `weir`, and with the methods of a server."""
+    return weir if request.param == "in-process" else request.getfixturevalue("server")
 
 
 @pytest.fixture

@@ -1,14 +1,38 @@
-"""Test helpers: a time-varying system, and access to the HTTP API without the package's client."""
+"""Test helpers: a time-varying system, server processes, and access to the HTTP API without the package's client."""
 
 import http.client
 import json
+import os
+import re
+import subprocess
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import numpy as np
 import weir
 from scipy import sparse
+
+Backend = Any
+"""The module `weir` or a `weir.Server`. Both have `solve` and `live`."""
+
+
+def find_binary() -> Path:
+    """Return the server executable: `TEST_SERVER` if it is set, or else the one that `cargo build` writes."""
+    target = Path(__file__).parents[3] / os.environ.get("CARGO_TARGET_DIR", "target")
+    binary = Path(os.environ.get("TEST_SERVER", target / "debug" / "weir")).absolute()
+    assert binary.is_file(), f"{binary} does not exist; run `cargo build`, or set TEST_SERVER"
+    return binary
+
+
+def start_server() -> tuple[subprocess.Popen[bytes], str]:
+    """Start a server without a store, which exits with this process at the latest. Return it and its URL."""
+    command = [find_binary(), "serve", "--bind", "127.0.0.1:0", "--store", "none", "--parent", str(os.getpid())]
+    limits = {"WEIR_MAX_SESSIONS": "100000", "WEIR_RETENTION": "1m", "WEIR_LOG_LEVEL": "error"}
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, env=os.environ | limits, start_new_session=True)
+    with process.stdout as output:
+        return process, re.search(rb"http://[0-9.:]+", output.readline())[0].decode()
 
 
 class ChangingGrid:

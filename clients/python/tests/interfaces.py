@@ -8,15 +8,15 @@ import urllib.request
 import warnings
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import scipy.io
 import weir
+from helpers import Backend, find_binary, start_server
 from scipy import sparse
-from weir import _server
-from weir._binary import find_binary
 
 MAX_PRODUCTS = 1_000_000
 """The work budget for one version of a live system, in matrix-vector products."""
@@ -78,12 +78,22 @@ def via_cli(A: Any, b: np.ndarray, **options: Any) -> Result:
         return parse_result(report["end_reason"], report["detail"], scipy.io.mmread(output).ravel(), report)
 
 
-def request(target: str, document: Any = None, method: str | None = None) -> bytes:
+@cache
+def _started_server() -> tuple[Any, weir.Server]:
+    process, url = start_server()
+    return process, weir.connect(url)
+
+
+def server() -> weir.Server:
+    """Return the server that all remote interfaces use."""
+    return _started_server()[1]
+
+
+def request(target: str, document: Any = None, url: str | None = None) -> bytes:
     """Call the HTTP API without the package's client."""
-    address = _server.current().address()
-    headers = {"content-type": "application/json"} | ({"authorization": f"Bearer {address.key}"} if address.key else {})
+    headers = {"content-type": "application/json"}
     body = None if document is None else json.dumps(document).encode()
-    http_request = urllib.request.Request(f"{_server.current().url}/api/v1/{target}", body, headers, method=method)
+    http_request = urllib.request.Request(f"{url or server().url}/api/v1/{target}", body, headers)
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(http_request) as response:
         return response.read()
 
@@ -97,21 +107,25 @@ def via_http(A: Any, b: np.ndarray, **options: Any) -> Result:
     return parse_result(frames["end"]["reason"], frames["end"]["detail"], frames["solution"]["x"], frames["solution"])
 
 
-def via_python(A: Any, b: np.ndarray, **options: Any) -> Result:
-    return _capture(lambda: weir.solve(A, b, **options))
+def via_python(A: Any, b: np.ndarray, backend: Backend = weir, **options: Any) -> Result:
+    return _capture(lambda: backend.solve(A, b, **options))
 
 
-def via_live(A: Any, b: np.ndarray, **options: Any) -> Result:
-    with weir.live(A, b, **options) as system:
+def via_live(A: Any, b: np.ndarray, backend: Backend = weir, **options: Any) -> Result:
+    with backend.live(A, b, **options) as system:
         return read(system)
 
 
-def via_update(A: Any, b: np.ndarray, **options: Any) -> Result:
+def via_update(A: Any, b: np.ndarray, backend: Backend = weir, **options: Any) -> Result:
     """Reach the system by updating a live system that has a different right-hand side."""
-    with weir.live(A, A @ np.linspace(1, 2, len(b)), **options) as system:
+    with backend.live(A, A @ np.linspace(1, 2, len(b)), **options) as system:
         read(system)
         system.update(b=b)
         return read(system)
+
+
+def remotely(interface: Callable[..., Result]) -> Callable[..., Result]:
+    return lambda A, b, **options: interface(A, b, server(), **options)
 
 
 def via_spsolve(A: Any, b: np.ndarray) -> Result:
@@ -130,16 +144,18 @@ def via_factorized(A: Any, b: np.ndarray) -> Result:
 
 
 def read(system: weir.Live) -> Result:
-    """Read the solution of a live system. Fail if the session exceeds its work budget before it settles."""
+    """Read the solution of a live system. Fail if a session exceeds its work budget before it settles."""
+    if not isinstance(system, weir.RemoteLive):
+        return _capture(lambda: system)
     session, first = f"sessions/{system._session.name}", None
     while True:
-        status = json.loads(request(session))
+        status = json.loads(request(session, url=system.server.url))
         if status["settled"] or "unsolvable_reason" in status:
             return _capture(lambda: system)
         first = first or status
         assert status["flops"] - first["flops"] <= 2 * MAX_PRODUCTS * status["nonzeros"], f"livelock: {status}"
         assert status["sequence"] - first["sequence"] <= MAX_FRAMES, f"livelock: {status}"
-        request(f"{session}/solution?settled=1&wait_ms=200&indices=0")
+        request(f"{session}/solution?settled=1&wait_ms=200&indices=0", url=system.server.url)
 
 
 def _capture(solve: Callable[[], Any]) -> Result:
@@ -160,5 +176,7 @@ def _capture(solve: Callable[[], Any]) -> Result:
     return result
 
 
-WITH_OPTIONS = {"cli": via_cli, "http": via_http, "python": via_python, "live": via_live, "update": via_update}
+IN_PROCESS = {"python": via_python, "live": via_live, "update": via_update}
+REMOTE = {f"remote {name}": remotely(interface) for name, interface in IN_PROCESS.items()}
+WITH_OPTIONS = {"cli": via_cli, "http": via_http} | IN_PROCESS | REMOTE
 DROP_INS = {"spsolve": via_spsolve, "factorized": via_factorized}

@@ -14,10 +14,8 @@ from typing import Any
 import numpy as np
 import pytest
 import weir
-from helpers import wait_until
+from helpers import find_binary, wait_until
 from test_process import SLOW_SOLVE
-from weir import _server
-from weir._binary import find_binary
 
 
 class AuthServer:
@@ -74,7 +72,6 @@ def limits() -> str:
 def auth_server(tmp_path: Path, limits: str) -> Iterator[AuthServer]:
     server = AuthServer(tmp_path, limits)
     yield server
-    weir.connect(None)
     server.process.kill()
     server.process.wait()
     server.process.stdout.close()
@@ -85,16 +82,17 @@ def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: 
         with pytest.raises(weir.AuthenticationError) as raised:
             weir.connect(auth_server.url, key)
         assert raised.value.reason == reason
-    weir.connect(auth_server.url, auth_server.key("analyst", "solve,change"))
-    assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
-    with weir.live(2 * np.eye(2), [2, 4]) as system:
-        dashboard = weir.connect(auth_server.url, auth_server.key("dashboard", "read")).open(system.session_id)
+    server = weir.connect(auth_server.url, auth_server.key("analyst", "solve,change"))
+    assert server.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
+    with server.live(2 * np.eye(2), [2, 4]) as system:
+        reader = weir.connect(auth_server.url, auth_server.key("dashboard", "read"))
+        dashboard = reader.open(system.session_id)
         assert dashboard.x.tolist() == [1, 2]
         with pytest.raises(weir.PermissionDenied) as raised:
             dashboard.add(0, 1)
         assert raised.value.required_permission == "change"
         with pytest.raises(weir.PermissionDenied) as raised:
-            weir.solve(np.eye(2), [1, 1])
+            reader.solve(np.eye(2), [1, 1])
         assert raised.value.required_permission == "solve"
         meter = weir.connect(auth_server.url, auth_server.key("meter-7", "change")).open(system.session_id)
         meter.set([0, 1], [4, 8])
@@ -136,8 +134,8 @@ class TokenProvider:
 
 def test_live_systems_and_streams_survive_token_rotation(auth_server: AuthServer) -> None:
     tokens = TokenProvider(auth_server)
-    weir.connect(auth_server.url, tokens)
-    with weir.live(2 * np.eye(2), [2, 4]) as system:
+    server = weir.connect(auth_server.url, tokens)
+    with server.live(2 * np.eye(2), [2, 4]) as system:
         assert system.x[1] == 2
         system.add(0, 2)
         assert system.x[1] == 2
@@ -168,7 +166,7 @@ def test_solve_survives_token_rotation(auth_server: AuthServer) -> None:
     rotator = threading.Thread(target=rotate)
     rotator.start()
     with pytest.raises(weir.SolveError) as raised:
-        weir.solve(**SLOW_SOLVE, time_budget=8)
+        server.solve(**SLOW_SOLVE, time_budget=8)
     rotator.join()
     assert raised.value.reason == "time_budget"
     assert server.address().key == tokens.current
@@ -177,8 +175,8 @@ def test_solve_survives_token_rotation(auth_server: AuthServer) -> None:
 
 
 def test_revoked_key_is_rejected_for_updates_and_streams(auth_server: AuthServer) -> None:
-    weir.connect(auth_server.url, auth_server.key("analyst", "solve,change"))
-    with weir.live(2 * np.eye(2), [2, 4]) as system:
+    server = weir.connect(auth_server.url, auth_server.key("analyst", "solve,change"))
+    with server.live(2 * np.eye(2), [2, 4]) as system:
         states = system.states()
         next(states)
         auth_server.revoke("analyst")
@@ -191,21 +189,14 @@ def test_revoked_key_is_rejected_for_updates_and_streams(auth_server: AuthServer
 @pytest.mark.parametrize("limits", ["{user: {requests: 3/3s}}"])
 def test_rate_limited_client_waits_and_warns_once(auth_server: AuthServer) -> None:
     key = auth_server.key("analyst", "solve,change")
-    weir.connect(auth_server.url, key)
+    server = weir.connect(auth_server.url, key)
     with pytest.warns(weir.WeirWarning, match=r"(?s)rate limited.*\buser\b") as warnings:
         for _ in range(4):
-            assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
+            assert server.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
     assert [warning.category for warning in warnings].count(weir.WeirWarning) == 1
     assert len(auth_server.sessions()) == 4, "no system must be solved twice"
-    weir.connect(auth_server.url, key, retry_timeout=0)
+    server = weir.connect(auth_server.url, key, retry_timeout=0)
     with pytest.raises(weir.QuotaExceeded) as raised:
         for _ in range(4):
-            weir.solve(2 * np.eye(2), [2, 4])
+            server.solve(2 * np.eye(2), [2, 4])
     assert 0 < raised.value.retry_after <= 3
-
-
-def test_private_server_needs_no_authentication(server: _server.PrivateServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("WEIR_KEY", "weir_" + 43 * "x")
-    monkeypatch.setenv("WEIR_ACCESS", "/nowhere/access.yaml")
-    assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
-    assert server.process_id() is not None

@@ -73,31 +73,26 @@ def proxied(server: weir.Server, certificate: Path | None = None) -> Iterator[tu
         proxy.server_close()
 
 
-def check_solve_and_live() -> None:
-    assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
-    with weir.live(2 * np.eye(2), [2, 4]) as system:
+def check_solve_and_live(server: weir.Server) -> None:
+    assert server.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
+    with server.live(2 * np.eye(2), [2, 4]) as system:
         system.add(0, 2)
         assert system.x == pytest.approx([2, 2], rel=1e-7)
 
 
-def test_server_is_selected_by_the_environment_or_by_connect(
-    server: weir.Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    weir.connect(None)
+def test_only_the_methods_of_a_server_send_requests_to_it(server: weir.Server) -> None:
     with proxied(server) as (url, seen):
-        monkeypatch.setenv("WEIR_URL", url)
-        monkeypatch.setenv("WEIR_KEY", "valid-key")
-        check_solve_and_live()
+        remote = weir.connect(url, "valid-key")
+        assert remote.url == url.rstrip("/")
+        assert weir.solve(np.eye(2), [1, 2]).x.tolist() == [1, 2] and len(seen) == 1
+        with pytest.raises(TypeError, match="weir.connect"):
+            weir.live(np.eye(2), [1, 2], name="grid")
+        check_solve_and_live(remote)
         # The live session was closed, so only that of the solve remains.
         wait_until(lambda: len(get_json(server.url, "status")["sessions"]) == 1)
         assert set(seen) == {"Bearer valid-key"}
-        monkeypatch.delenv("WEIR_URL")
-        assert weir.connect(url, "valid-key").url == url.rstrip("/")
-        check_solve_and_live()
-        wait_until(lambda: len(get_json(server.url, "status")["sessions"]) == 2)
         with pytest.raises(weir.ServerError, match="rejected by the proxy"):
             weir.connect(url, "invalid-key")
-        weir.connect(None)
 
 
 def test_tls_requires_a_trusted_certificate(
@@ -114,12 +109,9 @@ def test_tls_requires_a_trusted_certificate(
         with pytest.raises(weir.ServerError, match="(?i)certificate"):
             weir.connect(url, "valid-key")
         trusted = str(tmp_path / "certificate.pem")
-        weir.connect(url, "valid-key", context=ssl.create_default_context(cafile=trusted))
-        check_solve_and_live()
+        check_solve_and_live(weir.connect(url, "valid-key", context=ssl.create_default_context(cafile=trusted)))
         monkeypatch.setenv("SSL_CERT_FILE", trusted)
-        weir.connect(url, "valid-key")
-        check_solve_and_live()
-    weir.connect(None)
+        check_solve_and_live(weir.connect(url, "valid-key"))
 
 
 def test_connect_fails_if_the_url_is_not_a_weir_server() -> None:
@@ -133,13 +125,13 @@ def test_connect_fails_if_the_url_is_not_a_weir_server() -> None:
         weir.connect("ftp://127.0.0.1")
 
 
-def test_unreachable_server_raises_after_the_retry_timeout(server: weir.Server) -> None:
-    weir.connect(server.url, retry_timeout=0.2)
-    system = weir.live(np.eye(2), [1, 2])
-    server.disconnect()
+def test_unreachable_server_raises_after_the_retry_timeout(server_process: tuple[Any, str]) -> None:
+    process, url = server_process
+    system = weir.connect(url, retry_timeout=0.2).live(np.eye(2), [1, 2])
+    process.kill()
+    process.wait()
     with pytest.raises(weir.ServerError, match="0.2 s"):
         system.add(0, 1)
-    weir.connect(None)
 
 
 def test_garbage_collected_connections_close_without_a_warning(server: weir.Server) -> None:

@@ -14,6 +14,7 @@ import numpy as np
 import pytest
 import textbook
 import weir
+from helpers import Backend
 from interfaces import Result
 from scipy import sparse
 from scipy.sparse import linalg
@@ -113,13 +114,14 @@ def run(tally: Tally, family: str, size: int, tolerances: Iterable[float], metho
             tally.check(f"{family} {size} {name}", result, exact, singular)
     for tolerance in tolerances:
         case, options = f"{family} {size} {method} {tolerance:g}", {"tolerance": tolerance, "method": method}
-        for name in ("cli", "http", "python"):
+        for name in ("cli", "http", "python", "remote python"):
             tally.check(f"{case} {name}", interfaces.WITH_OPTIONS[name](A, b, **options), exact, singular)
-        with weir.live(A, b, **options) as system:
-            tally.check(f"{case} live", interfaces.read(system), exact, singular)
-            for name, matrix, rhs, solution in changed:
-                system.update(matrix, rhs)
-                tally.check(f"{case} live, {name}", interfaces.read(system), solution, singular)
+        for kind, backend in (("live", weir), ("remote live", interfaces.server())):
+            with backend.live(A, b, **options) as system:
+                tally.check(f"{case} {kind}", interfaces.read(system), exact, singular)
+                for name, matrix, rhs, solution in changed:
+                    system.update(matrix, rhs)
+                    tally.check(f"{case} {kind}, {name}", interfaces.read(system), solution, singular)
 
 
 def test_a_sample_of_every_family_matches_the_oracle() -> None:
@@ -151,13 +153,13 @@ def test_named_methods_match_the_oracle_down_to_the_rounding_floor() -> None:
 
 
 def conservation_errors(
-    A: sparse.csr_array, start: np.ndarray, increment: float, **options: object
+    backend: Backend, A: sparse.csr_array, start: np.ndarray, increment: float, **options: object
 ) -> tuple[float, float]:
     """Run 1,000 implicit steps with a point source. Return the relative error in the heat gained, for weir and splu."""
     steps, source = 1_000, np.zeros(len(start))
     source[len(start) // 2] = increment * start.mean()
     lu, x, reference = linalg.splu(A.tocsc()), start, start
-    with weir.live(A, start + source, **options) as system, warnings.catch_warnings():
+    with backend.live(A, start + source, **options) as system, warnings.catch_warnings():
         warnings.simplefilter("error")
         for _ in range(steps):
             x, reference = system.x, lu.solve(reference + source)
@@ -166,9 +168,11 @@ def conservation_errors(
     return weir_error, splu_error
 
 
-def check_conservation(dimensions: int, size: int, step: float, increment: float, **options: object) -> None:
+def check_conservation(
+    backend: Backend, dimensions: int, size: int, step: float, increment: float, **options: object
+) -> None:
     A = textbook.heat_step(dimensions, step, size)
-    weir_error, splu_error = conservation_errors(A, np.full(A.shape[0], 300.0), increment, **options)
+    weir_error, splu_error = conservation_errors(backend, A, np.full(A.shape[0], 300.0), increment, **options)
     assert weir_error <= max(1e-3, 10 * splu_error)
 
 
@@ -176,27 +180,28 @@ def check_conservation(dimensions: int, size: int, step: float, increment: float
     ("dimensions", "size", "step", "increment"),
     [(1, 50, 0.1, 1e-10), (2, 900, 0.25, 1e-10), pytest.param(2, 900, 1, 1e-6, marks=pytest.mark.system)],
 )
-def test_time_stepping_conserves_small_increments(dimensions: int, size: int, step: float, increment: float) -> None:
-    check_conservation(dimensions, size, step, increment)
+def test_time_stepping_conserves_small_increments(backend: Backend, dimensions: int, size: int, step: float, increment: float) -> None:
+    check_conservation(backend, dimensions, size, step, increment)
 
 
 @pytest.mark.system
 @pytest.mark.parametrize("increment", [1e-3, 1e-5, 1e-7, 1e-10])
 @pytest.mark.parametrize("step", [1e-3, 0.25, 10, 1e4])
 @pytest.mark.parametrize(("dimensions", "size"), [(1, 50), (1, 1_000), (2, 900), (2, 10_000), (3, 2_744)])
-def test_time_stepping_conserves_increments_at_every_size(
+def test_time_stepping_conserves_increments_at_every_size(backend: Backend, 
     dimensions: int, size: int, step: float, increment: float
 ) -> None:
-    check_conservation(dimensions, size, step, increment)
+    check_conservation(backend, dimensions, size, step, increment)
 
 
 @pytest.mark.system
 @pytest.mark.parametrize("increment", [1e-5, 1e-10])
 @pytest.mark.parametrize("method", ["direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"])
-def test_time_stepping_conserves_increments_with_every_method(method: str, increment: float) -> None:
-    check_conservation(2, 900, 0.25, increment, method=method)
+def test_time_stepping_conserves_increments_with_every_method(backend: Backend, method: str, increment: float) -> None:
+    check_conservation(backend, 2, 900, 0.25, increment, method=method)
 
 
-def test_a_factorization_conserves_small_increments_during_a_large_transient() -> None:
-    weir_error, splu_error = conservation_errors(textbook.heat_step(1, 0.25, 50), np.linspace(250, 350, 50), 1e-10)
+def test_a_factorization_conserves_small_increments_during_a_large_transient(backend: Backend) -> None:
+    A = textbook.heat_step(1, 0.25, 50)
+    weir_error, splu_error = conservation_errors(backend, A, np.linspace(250, 350, 50), 1e-10)
     assert weir_error <= max(1e-3, 10 * splu_error)

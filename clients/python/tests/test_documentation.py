@@ -17,10 +17,15 @@ def test_package_passes_mypy() -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+def test_stubs_match_the_extension_module() -> None:
+    command = [sys.executable, "-m", "mypy.stubtest", "--mypy-config-file", "pyproject.toml", "weir._native"]
+    result = subprocess.run(command, capture_output=True, text=True, cwd=Path(__file__).parents[1])
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
 @pytest.mark.parametrize("module", [module.name for module in pkgutil.iter_modules(weir.__path__)])
 def test_doctests_pass(module: str) -> None:
-    if module != "__main__":
-        assert doctest.testmod(importlib.import_module(f"weir.{module}")).failed == 0
+    assert doctest.testmod(importlib.import_module(f"weir.{module}")).failed == 0
 
 
 def test_public_api_is_documented() -> None:

@@ -79,7 +79,6 @@ class Cluster:
         wait_until(lambda: all(len(get_json(url, "swarm")["nodes"]) == 2 for url in self.servers))
         self.nginx = Nginx(folder, list(self.servers.values()))
         cleanup.callback(self.nginx.stop)
-        cleanup.callback(weir.connect, None)
 
     def connect(self, retry_timeout: float = 30) -> weir.Server:
         return weir.connect(self.nginx.url, context=self.nginx.context, retry_timeout=retry_timeout)
@@ -106,27 +105,38 @@ def cluster(redis: str, tmp_path: Path) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def crash(tmp_path: Path) -> Iterator[Callable[[], None]]:
-    """A function that kills and restarts a server before it persists its latest updates. nginx hides the restart."""
+def behind_nginx(tmp_path: Path) -> Iterator[tuple[SharedServer, weir.Server]]:
+    """A server that persists its updates late, and a client from which nginx hides its restarts."""
     store = tmp_path / "store"
     with SharedServer(store, "--durability-interval", "1s") as server:
         nginx = Nginx(tmp_path, [server])
-        weir.connect(nginx.url, context=nginx.context)
-
-        def restart() -> None:
-            server.stop()
-            server.start()
-
-        yield restart
+        yield server, weir.connect(nginx.url, context=nginx.context)
         nginx.stop()
+
+
+@pytest.fixture
+def client(behind_nginx: tuple[SharedServer, weir.Server]) -> weir.Server:
+    return behind_nginx[1]
+
+
+@pytest.fixture
+def crash(behind_nginx: tuple[SharedServer, weir.Server]) -> Callable[[], None]:
+    """A function that kills and restarts the server of `client` before it persists its latest updates."""
+    server, _ = behind_nginx
+
+    def restart() -> None:
+        server.stop()
+        server.start()
+
+    return restart
 
 
 def await_durable(system: weir.Live) -> None:
     wait_until(lambda: system.server.request_json("GET", f"sessions/{system.session_id}")["durability"] == "durable")
 
 
-def test_add_does_not_overtake_a_lost_set(crash: Callable[[], None]) -> None:
-    with weir.live(np.eye(2), [1, 1]) as system:
+def test_add_does_not_overtake_a_lost_set(client: weir.Server, crash: Callable[[], None]) -> None:
+    with client.live(np.eye(2), [1, 1]) as system:
         await_durable(system)
         session = system.session_id
         system.set(0, 5)
@@ -137,9 +147,9 @@ def test_add_does_not_overtake_a_lost_set(crash: Callable[[], None]) -> None:
         assert system.update(b=[6, 1]) == 0
 
 
-def test_async_add_does_not_overtake_a_lost_set(crash: Callable[[], None]) -> None:
+def test_async_add_does_not_overtake_a_lost_set(client: weir.Server, crash: Callable[[], None]) -> None:
     async def run() -> None:
-        async with aio.live(np.eye(2), [1, 1]) as system:
+        async with aio.Server(client).live(np.eye(2), [1, 1]) as system:
             await_durable(system._system)
             await system.set(0, 5)
             crash()
@@ -149,8 +159,8 @@ def test_async_add_does_not_overtake_a_lost_set(crash: Callable[[], None]) -> No
     asyncio.run(run())
 
 
-def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(crash: Callable[[], None]) -> None:
-    with weir.live(np.eye(3), [1, 1, 1]) as system:
+def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(client: weir.Server, crash: Callable[[], None]) -> None:
+    with client.live(np.eye(3), [1, 1, 1]) as system:
         await_durable(system)
         system.set([0, 1], 2)
         system.add(2, 2)
@@ -171,8 +181,8 @@ def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(crash: Callable[
         assert system.update(np.eye(3), [3, 2, 4]) == 0
 
 
-def test_entries_of_an_opened_system_include_a_lost_update(crash: Callable[[], None]) -> None:
-    with weir.live(np.eye(2), [1, 1]) as opened:
+def test_entries_of_an_opened_system_include_a_lost_update(client: weir.Server, crash: Callable[[], None]) -> None:
+    with client.live(np.eye(2), [1, 1]) as opened:
         await_durable(opened)
         system = opened.server.open(opened.session_id)
         system.set(0, 5)
@@ -180,8 +190,8 @@ def test_entries_of_an_opened_system_include_a_lost_update(crash: Callable[[], N
         assert system.entries(0).values == pytest.approx([5])
 
 
-def test_lost_replacement_is_replayed_before_later_updates(crash: Callable[[], None]) -> None:
-    with weir.live(np.eye(2), [1, 1], name="grid") as system:
+def test_lost_replacement_is_replayed_before_later_updates(client: weir.Server, crash: Callable[[], None]) -> None:
+    with client.live(np.eye(2), [1, 1], name="grid") as system:
         await_durable(system)
         states = system.states()
         next(states)
@@ -196,9 +206,9 @@ def test_lost_replacement_is_replayed_before_later_updates(crash: Callable[[], N
         assert_states_reach(states, system)
 
 
-def test_loss_beyond_the_log_is_reported_once(crash: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_loss_beyond_the_log_is_reported_once(client: weir.Server, crash: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("weir._session.MAX_LOG_BYTES", 0)
-    with weir.live(np.eye(2), [1, 1], name="grid") as system:
+    with client.live(np.eye(2), [1, 1], name="grid") as system:
         await_durable(system)
         # The first update after a pause can be written at once.
         for _ in range(3):
@@ -224,8 +234,8 @@ def test_states_stay_exact_when_the_owner_dies(cluster: Cluster) -> None:
 
 
 def test_reads_skip_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> None:
-    cluster.connect()
-    with weir.live(np.eye(2), [1, 1]) as system:
+    client = cluster.connect()
+    with client.live(np.eye(2), [1, 1]) as system:
         owner, session = cluster.owner(system), system.session_id
         other = cluster.depose(owner, session)
         weir.Server(other).open(session).set(0, 5)
@@ -238,8 +248,8 @@ def test_reads_skip_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> Non
 
 def test_states_disconnect_from_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> None:
     url = next(iter(cluster.servers))
-    weir.connect(url, retry_timeout=0.1)
-    with weir.live(np.eye(2), [1, 1]) as system:
+    client = weir.connect(url, retry_timeout=0.1)
+    with client.live(np.eye(2), [1, 1]) as system:
         subscription = system.follow()
         states = subscription.states()
         next(states)
@@ -256,7 +266,7 @@ def test_states_disconnect_from_an_owner_that_is_cut_off_from_redis(cluster: Clu
 
 def test_client_stays_with_its_https_url_while_the_load_balancer_is_down(cluster: Cluster) -> None:
     server = cluster.connect(retry_timeout=0.3)
-    with weir.live(np.eye(2), [1, 1]) as system:
+    with server.live(np.eye(2), [1, 1]) as system:
         cluster.nginx.stop()
         with pytest.raises(weir.ServerError) as raised:
             system.add(0, 1)

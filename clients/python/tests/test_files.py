@@ -7,8 +7,7 @@ import numpy as np
 import pytest
 import scipy.sparse
 import scipy.sparse.linalg
-import weir
-from weir._binary import find_binary
+from helpers import find_binary
 
 FORMATS = ["csr", "csc", "coo", "dia", "bsr"]
 TYPES = ["f8", "f4", ">f8", "i4", "i2", "u1", ">i8"]
@@ -37,11 +36,11 @@ def test_cli_reads_files_saved_by_scipy(tmp_path, layout, is_compressed):
 
 
 @pytest.mark.parametrize("order", ["C", "F"])
-def test_server_reads_npy_files_uploaded_with_curl(tmp_path, order):
+def test_server_reads_npy_files_uploaded_with_curl(server, tmp_path, order):
     matrix, b = random_system("csr", "f8", np.random.default_rng(8))
     np.save(tmp_path / "A.npy", np.array(matrix.toarray(), order=order))
     np.save(tmp_path / "b.npy", b.reshape(-1, 1))
-    url = weir.connect(None).url
+    url = server.url
     command = ["curl", "-s", f"{url}/api/v1/solve-stream", "-H", "accept: application/json"]
     command += ["-F", "matrix=@A.npy", "-F", "vector=@b.npy"]
     response = json.loads(subprocess.run(command, cwd=tmp_path, check=True, capture_output=True).stdout)

@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 import numpy as np
 import pytest
 import weir
-from helpers import AcceptedEntries, ChangingGrid, get_json, only_session, wait_until
+from helpers import AcceptedEntries, Backend, ChangingGrid, get_json, only_session, wait_until
 from scipy import sparse
 from scipy.io import mmread
 from sweep import sample_or_full
@@ -15,22 +15,22 @@ from sweep import sample_or_full
 A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])
 
 
-def test_update_sends_only_changed_entries_and_solves_every_step(server: weir.Server) -> None:
+def test_update_counts_and_sends_only_changed_entries_and_solves_every_step(backend: Backend) -> None:
     steps, total_changed = ChangingGrid(seed=1), 0
-    with weir.live(sparse.csr_array(steps.A), steps.b) as system:
-        accepted = AcceptedEntries(server.url)
+    with backend.live(sparse.csr_array(steps.A), steps.b) as system:
+        accepted = None if backend is weir else AcceptedEntries(backend.url)
         for number in range(500):
             changed = steps.step()
             kind = [sparse.csr_array, sparse.csc_matrix, np.asarray, sparse.coo_array][number // 125]
             assert system.update(kind(steps.A), steps.b) == changed
             total_changed += changed
             steps.assert_solved_by(system.x)
-        assert accepted.total() == total_changed
+        assert accepted is None or accepted.total() == total_changed
 
 
-def test_add_and_set_support_numpy_indexing() -> None:
+def test_add_and_set_support_numpy_indexing(backend: Backend) -> None:
     A_, b_ = A.copy(), b.copy()
-    with weir.live(A, b) as system:
+    with backend.live(A, b) as system:
 
         def check() -> None:
             np.testing.assert_allclose(system.x, np.linalg.solve(A_, b_), atol=1e-7)
@@ -87,8 +87,8 @@ def test_add_and_set_support_numpy_indexing() -> None:
         check()
 
 
-def test_invalid_update_fails_before_anything_is_sent(server: weir.Server) -> None:
-    with weir.live(A, b) as system:
+def test_invalid_update_leaves_the_system_unchanged(backend: Backend) -> None:
+    with backend.live(A, b) as system:
         for invalid in (3, -4, [0, 3], (0, 3), (3, 0), (0, 1, 2)):
             with pytest.raises(IndexError):
                 system.add(invalid, 1)
@@ -100,20 +100,28 @@ def test_invalid_update_fails_before_anything_is_sent(server: weir.Server) -> No
         for index, value in [(0, np.nan), (0, 1j), ([0, 1], [1, 2, 3]), ((0, 0), np.inf), (0, "a")]:
             with pytest.raises(weir.InvalidSystem):
                 system.set(index, value)
-        with pytest.raises(weir.InvalidSystem, match="cannot resize"):
+        with pytest.raises(weir.InvalidSystem, match="shape"):
             system.update(np.eye(2))
         with pytest.raises(weir.InvalidSystem):
             system.update(2 * A, [1, 2, np.nan])
         for invalid in (A * [np.nan, 1, 1], np.full((3, 3), np.inf)):
             with pytest.raises(weir.InvalidSystem, match=r"A\[0, 0\]"):
                 system.update(invalid, 2 * b)
-        (session,) = get_json(server.url, "status")["sessions"]
-        assert session["system_version"] == 0
+        for larger_b in (None, b, [1, 2, 3, np.nan], [1, 2, 3, 1e31]):
+            with pytest.raises(weir.InvalidSystem):
+                system.update(np.eye(4), larger_b)
+        with pytest.raises(weir.InvalidSystem, match="shape"):
+            system.update(np.eye(2), [1, 2])
+        with pytest.raises(weir.InvalidSystem):
+            system.add(([0, 1], [0, 1]), [1, 1e31])
+        found_A, found_b = system.read_system()
+        assert found_A.toarray().tolist() == A.tolist() and found_b.tolist() == b.tolist()
+        assert next(system.states()).version == 0
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b))
 
 
-def test_rejected_update_is_rolled_back_in_the_local_copy() -> None:
-    with weir.live(A, b) as system:
+def test_rejected_update_is_rolled_back(backend: Backend) -> None:
+    with backend.live(A, b) as system:
         with pytest.raises(weir.InvalidSystem):
             system.set(0, 1e31)
         with pytest.raises(weir.InvalidSystem):
@@ -125,7 +133,7 @@ def test_rejected_update_is_rolled_back_in_the_local_copy() -> None:
 def test_oversized_update_is_split(server: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("weir._updates.MAX_EDITS", 4)
     steps = ChangingGrid(seed=4, side=5)
-    with weir.live(steps.A, steps.b) as system:
+    with server.live(steps.A, steps.b) as system:
         total_changed = sum(steps.step() for _ in range(9))
         assert 8 < system.update(steps.A, steps.b) <= total_changed
         steps.assert_solved_by(system.x)
@@ -135,8 +143,8 @@ def test_oversized_update_is_split(server: weir.Server, monkeypatch: pytest.Monk
         assert get_json(server.url, "status")["sessions"][0]["system_version"] > 3 + 2
 
 
-def test_x_is_read_only_and_cached_until_the_next_update() -> None:
-    with weir.live(A, b) as system:
+def test_x_is_read_only_and_cached_until_the_next_update(backend: Backend) -> None:
+    with backend.live(A, b) as system:
         x = system.x
         assert system.x is x and not x.flags.writeable
         assert np.abs(x - np.linalg.solve(A, b)).max() <= system.error_bound
@@ -150,8 +158,8 @@ def test_x_is_read_only_and_cached_until_the_next_update() -> None:
     assert system.x is last
 
 
-def test_unsolvable_system_raises_until_an_update_fixes_it() -> None:
-    with weir.live([[1, 1], [1, 1]], [1, 1]) as system:
+def test_unsolvable_system_raises_until_an_update_fixes_it(backend: Backend) -> None:
+    with backend.live([[1, 1], [1, 1]], [1, 1]) as system:
         with pytest.warns(weir.WeirWarning, match="not unique"):
             np.testing.assert_allclose(system.x.sum(), 1)
         (part,) = system.undetermined
@@ -165,8 +173,8 @@ def test_unsolvable_system_raises_until_an_update_fixes_it() -> None:
         assert system.undetermined == ()
 
 
-def test_states_report_each_update_and_end_on_close() -> None:
-    with weir.live(A, b) as system:
+def test_states_report_each_update_and_end_on_close(backend: Backend) -> None:
+    with backend.live(A, b) as system:
         states = system.states()
         assert next(state for state in states if state.converged).iteration > 0
         for _ in range(3):
@@ -176,9 +184,9 @@ def test_states_report_each_update_and_end_on_close() -> None:
     assert all(isinstance(state, weir.State) for state in states)
 
 
-def test_entries_and_verify_reflect_the_latest_update() -> None:
+def test_entries_and_verify_reflect_the_latest_update(backend: Backend) -> None:
     steps = ChangingGrid(seed=3)
-    with weir.live(steps.A, steps.b) as system:
+    with backend.live(steps.A, steps.b) as system:
         steps.step()
         system.update(steps.A, steps.b)
         x = np.linalg.solve(steps.A, steps.b)
@@ -191,23 +199,82 @@ def test_entries_and_verify_reflect_the_latest_update() -> None:
         assert system.verify([0, 2]).rows_checked == 2 and system.verify(probes=1)
 
 
-def test_a_notebook_shows_size_method_and_residual() -> None:
-    with weir.live(A, b) as system:
+def test_invalid_query_options_are_rejected_by_name(backend: Backend) -> None:
+    with backend.live(A, b) as system:
+        for options in ({"accuracy": 1}, {"accuracy": np.nan}, {"absolute_accuracy": 0}, {"confidence": 1}):
+            with pytest.raises(weir.InvalidOption, match=next(iter(options))):
+                system.entries(0, **options)
+        with pytest.raises(weir.InvalidOption, match="probes"):
+            system.verify(probes=0)
+
+
+def test_entries_are_more_accurate_than_x_on_request(backend: Backend) -> None:
+    grid = ChangingGrid(seed=5)
+    exact = np.linalg.solve(grid.A, grid.b)
+    with backend.live(grid.A, grid.b, method="jacobi", tolerance=1e-2, update_tolerance=0) as system:
+        assert abs(system.x[7] - exact[7]) > 1e-9
+        found = system.entries(7, absolute_accuracy=1e-9)
+        assert abs(found.values[0] - exact[7]) <= found.error_bounds[0] <= 1e-9 and found.methods != ("read",)
+
+
+def test_update_accepts_a_system_that_has_grown(backend: Backend) -> None:
+    with backend.live(A[:2, :2], b[:2]) as system:
+        before = system.x
+        assert system.update(A, b) == 6 + 3 and len(system) == 3
+        np.testing.assert_allclose(system.x, np.linalg.solve(A, b))
+        system.add(-1, 1.0)
+        np.testing.assert_allclose(system.x, np.linalg.solve(A, b + [0, 0, 1]))
+        system.replace(A[:2, :2], b[:2])
+        np.testing.assert_allclose(system.x, before)
+
+
+def test_block_solves_use_the_current_matrix_and_change_nothing(backend: Backend) -> None:
+    B = np.arange(12.0).reshape(3, 4)
+    with backend.live(A, b) as system:
+        for matrix in (A, A + np.triu(A)):
+            system.update(matrix)
+            for block in (B, np.asfortranarray(B), B[:, 1], B[:, :0]):
+                np.testing.assert_allclose(system.solve(block), np.linalg.solve(matrix, block), atol=1e-14, strict=True)
+            X = system.solve(sparse.csr_array(B), transposed=True)
+            np.testing.assert_allclose(X, np.linalg.solve(matrix.T, B), atol=1e-14)
+            np.testing.assert_allclose(system.x, np.linalg.solve(matrix, b), atol=1e-7)
+        for invalid in (B.T, 1.0, B * np.nan, np.ones((3, 1, 1))):
+            with pytest.raises(weir.InvalidSystem):
+                system.solve(invalid)
+        system.set((2, [1, 2]), 0)
+        with pytest.raises(weir.SolveError):
+            system.solve(B)
+
+
+def test_states_follow_updates_by_another_thread_and_report_a_singular_system(backend: Backend) -> None:
+    with backend.live(np.eye(2), [1, 1]) as system:
+        states = system.states([1])
+        assert next(state for state in states if state.converged).x.tolist() == [1]
+        threading.Thread(target=system.set, args=((1, 1), 0)).start()
+        assert not next(state for state in states if state.unsolvable_reason).converged
+        system.set((1, 1), 4)
+        assert next(state for state in states if state.converged).x == pytest.approx([0.25])
+        threading.Thread(target=system.close).start()
+        list(states)
+
+
+def test_a_notebook_shows_size_method_and_residual(backend: Backend) -> None:
+    with backend.live(A, b) as system:
         for _ in range(5):
             system.add(0, 1)
             system.x  # noqa: B018
         page = ElementTree.fromstring(system._repr_html_())
         texts = " ".join(page.itertext())
-        (session,) = (s for s in get_json(system.server.url, "status")["sessions"] if s["system_version"] == 5)
-        assert "3 unknowns, 6 nonzeros, 5 updates" in texts and "solved" in texts and session["method"] in texts
-        points = page.find(".//polyline").get("points").split()
-        assert repr(system) == "<weir.Live of 3 unknowns, 5 updates>"
-        assert len(points) >= 2 and all(0 <= float(y) <= 80 for _, y in (point.split(",") for point in points))
+        assert "3 unknowns, 6 nonzeros, 5 updates" in texts and "solved" in texts and "direct" in texts
+        assert repr(system) == f"<weir.{type(system).__name__} of 3 unknowns, 5 updates>"
+        if backend is not weir:
+            points = page.find(".//polyline").get("points").split()
+            assert len(points) >= 2 and all(0 <= float(y) <= 80 for _, y in (point.split(",") for point in points))
     assert "5 updates, closed" in system._repr_html_()
 
 
-def test_threads_can_update_one_system_concurrently() -> None:
-    with weir.live(np.eye(50) * 2, np.zeros(50)) as system:
+def test_threads_can_update_one_system_concurrently(backend: Backend) -> None:
+    with backend.live(np.eye(50) * 2, np.zeros(50)) as system:
 
         def work(thread: int) -> None:
             for number in range(25):
@@ -225,7 +292,7 @@ def test_threads_can_update_one_system_concurrently() -> None:
 
 
 def test_unnamed_system_can_be_opened_until_its_creator_closes_it(server: weir.Server) -> None:
-    with weir.live(A, b) as creator:
+    with server.live(A, b) as creator:
         session = creator.session_id
         with server.open(session) as opened:
             assert len(opened) == 3 and opened.x.tolist() == creator.x.tolist()
@@ -238,14 +305,14 @@ def test_unnamed_system_can_be_opened_until_its_creator_closes_it(server: weir.S
         list(states)
     assert raised.value.reason == "deleted"
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
-    weir.solve(A, b)
+    server.solve(A, b)
     for name in (session, "nonsense", only_session(server.url)):
         with pytest.raises(weir.SessionNotFound):
             server.open(name)
 
 
 def test_replaced_private_system_is_reopened_after_a_loss(server: weir.Server) -> None:
-    with weir.live(np.eye(2), [1, 1]) as system:
+    with server.live(np.eye(2), [1, 1]) as system:
         system.replace(sparse.csc_array(A), b)
         with pytest.raises(weir.InvalidSystem):
             system.replace(np.eye(4), np.full(4, 1e31))
@@ -254,13 +321,13 @@ def test_replaced_private_system_is_reopened_after_a_loss(server: weir.Server) -
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b + [0, 0, 1]), atol=1e-7)
 
 
-def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x() -> None:
+def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x(backend: Backend) -> None:
     folder = Path(__file__).parents[3] / "scenarios" / "systems"
     grid, load = sparse.csr_array(mmread(folder / "ieee118.mtx")), mmread(folder / "ieee118_b.mtx").ravel()
     rng = np.random.default_rng(1)
     # Skip buses that are connected to the slack bus, which has no row.
     buses = np.flatnonzero((grid.sum(axis=1) < 1e-9) & (load != 0))
-    with weir.live(grid, load) as system:
+    with backend.live(grid, load) as system:
         before = system.x
         for bus in rng.choice(buses, sample_or_full(60, 400)):
             neighbors = rng.permutation(np.setdiff1d(grid[[bus]].indices, [bus]))
@@ -281,8 +348,8 @@ def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x() -> No
             np.testing.assert_allclose(system.x, before, atol=1e-6)
 
 
-def test_rounding_threshold_depends_only_on_additions_to_the_same_entry() -> None:
-    with weir.live(np.diag([1e20, 1.0, 1e-9]), [1e20, 1.0, 1e-9]) as system:
+def test_rounding_threshold_depends_only_on_additions_to_the_same_entry(backend: Backend) -> None:
+    with backend.live(np.diag([1e20, 1.0, 1e-9]), [1e20, 1.0, 1e-9]) as system:
         # Neither a penalty in the same row nor an overwritten penalty in the same entry may round a small sum to 0.
         system.add((0, 1), 1e-3)
         system.add((1, 1), 1e20)
@@ -294,7 +361,7 @@ def test_rounding_threshold_depends_only_on_additions_to_the_same_entry() -> Non
 
 @pytest.mark.parametrize("changed", [0, 1])
 def test_private_system_notices_another_client_and_is_no_longer_reopened(server: weir.Server, changed: int) -> None:
-    with weir.live(A, b) as creator:
+    with server.live(A, b) as creator:
         opened = server.open(only_session(server.url))
         opened.set((0, 2), 50.0)
         assert creator.update(A, b + [0, 0, changed]) == 1 + changed

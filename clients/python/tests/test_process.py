@@ -14,24 +14,9 @@ from typing import Any
 import numpy as np
 import pytest
 import weir
-from helpers import get_json, wait_until
+from helpers import Backend, get_json, wait_until
 from scipy import sparse
 from sweep import sample_or_full
-
-
-def any_running(processes: list[str]) -> bool:
-    """Return whether any of the PIDs is still running. Zombies are not counted."""
-    listed = subprocess.run(["ps", "-o", "stat=", "-p", ",".join(processes)], capture_output=True, text=True)
-    return any(not state.startswith("Z") for state in listed.stdout.split())
-
-
-def test_private_server_exits_however_its_parent_exits() -> None:
-    side = sample_or_full(5, 10)
-    command = [sys.executable, str(Path(__file__).with_name("exit_modes.py"))]
-    output = subprocess.run([*command, str(side), str(side)], capture_output=True, text=True, check=True, timeout=80)
-    servers = output.stdout.split()
-    assert len(servers) == len(set(servers)) == side * side, output.stderr
-    wait_until(lambda: not any_running(servers))
 
 
 LAPLACIAN = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(20_000, 20_000))
@@ -62,22 +47,22 @@ def when_running(server: weir.Server, action: Callable[[], Any]) -> threading.Th
 def test_ctrl_c_cancels_a_solve_on_the_server(server: weir.Server) -> None:
     interrupter = when_running(server, lambda: os.kill(os.getpid(), signal.SIGINT))
     with pytest.raises(KeyboardInterrupt):
-        weir.solve(**SLOW_SOLVE)
+        server.solve(**SLOW_SOLVE)
     interrupter.join()
     wait_until(lambda: get_json(server.url, "status")["sessions"][0].get("end_reason") == "subscriber_disconnected")
-    assert len(weir.solve(np.eye(2), [1, 2])) == 2
+    assert len(server.solve(np.eye(2), [1, 2])) == 2
 
 
 def test_ctrl_c_interrupts_a_read_and_closes_the_live_system(server: weir.Server) -> None:
     interrupter = when_running(server, lambda: os.kill(os.getpid(), signal.SIGINT))
-    with pytest.raises(KeyboardInterrupt), weir.live(**SLOW_SOLVE) as system:
+    with pytest.raises(KeyboardInterrupt), server.live(**SLOW_SOLVE) as system:
         system.x  # noqa: B018
     interrupter.join()
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
 
 
-def test_interrupted_update_is_applied_at_most_once() -> None:
-    with weir.live(LAPLACIAN, np.zeros(20_000)) as system:
+def test_interrupted_update_is_applied_at_most_once(backend: Backend) -> None:
+    with backend.live(LAPLACIAN, np.zeros(20_000)) as system:
         for number in range(20):
             # The signal arrives at a different point of the update each time.
             timer = threading.Timer(0.0005 * number, lambda: os.kill(os.getpid(), signal.SIGINT))
@@ -88,7 +73,7 @@ def test_interrupted_update_is_applied_at_most_once() -> None:
                 signal.pause()
         applied = LAPLACIAN @ system.x
         assert set(np.round(applied[:20], 3)) <= {0.0, 1.0}
-        # Whichever updates were applied, the local copy must match the server.
+        # Whichever updates were applied, a later update must find the same differences as the solver.
         b = np.arange(20_000) % 2
         system.update(b=b)
         np.testing.assert_allclose(LAPLACIAN @ system.x, b, atol=1e-5)
@@ -116,95 +101,82 @@ def interrupted(event_number: int, action: Callable[[], Any]) -> bool:
     return remaining <= 0
 
 
-def test_solve_after_ctrl_c_does_not_read_a_stale_response() -> None:
+def test_solve_after_ctrl_c_does_not_read_a_stale_response(server: weir.Server) -> None:
     # The bytes of this x contain spaces, so a stale body could be misread as a status line.
     x, event_number = np.frombuffer(b"a b c d " * 3, "<f8"), 1
-    while interrupted(event_number, lambda: weir.solve(np.eye(3), x)):
-        assert weir.solve(np.eye(3), 2 * x).x.tolist() == (2 * x).tolist()
+    while interrupted(event_number, lambda: server.solve(np.eye(3), x)):
+        assert server.solve(np.eye(3), 2 * x).x.tolist() == (2 * x).tolist()
         event_number += sample_or_full(23, 5)
     assert event_number > 100
 
 
-def test_update_is_atomic_under_ctrl_c() -> None:
+def test_update_is_atomic_under_ctrl_c(backend: Backend) -> None:
     before, after, event_number = (np.eye(2), [1, 1]), (4 * np.eye(2), [2, 2]), 1
     seen = set()
-    with weir.live(*before) as system:
+    with backend.live(*before) as system:
         while interrupted(event_number, lambda: system.update(*after)):
             seen.add(tuple(system.x.round(6)))
             system.update(*before)
-            event_number += sample_or_full(7, 2)
+            event_number += 1 if backend is weir else sample_or_full(7, 2)
     assert seen == {(1, 1), (0.5, 0.5)}
 
 
 def test_ctrl_c_while_opening_leaks_no_session(server: weir.Server) -> None:
-    weir.live(np.eye(2), [1, 1]).close()
+    server.live(np.eye(2), [1, 1]).close()
     for number in range(100):
         timer = threading.Timer(2e-5 * number, lambda: os.kill(os.getpid(), signal.SIGINT))
         with pytest.raises(KeyboardInterrupt):
             timer.start()
-            weir.live(np.eye(2), [1, 1])
+            server.live(np.eye(2), [1, 1])
             timer.join()
             signal.pause()
     gc.collect()
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
 
 
-def test_forked_process_gets_its_own_sessions_and_server(server: weir.Server) -> None:
-    with weir.live([[2, 0], [0, 4]], [2, 4]) as system:
+def test_forked_process_gets_its_own_copy_of_a_system(backend: Backend) -> None:
+    with backend.live([[2, 0], [0, 4]], [2, 4]) as system:
         system.add(0, 2)
         np.testing.assert_allclose(system.x, [2, 1])
 
-        def child(results: Any) -> None:
+        def child() -> None:
             system.add(1, 4)
-            results.put((list(system.x), list(weir.solve(np.eye(1), [1])), system.server.url))
+            np.testing.assert_allclose([*system.x, *backend.solve(np.eye(1), [1])], [2, 2, 1])
             system.close()
 
-        context = multiprocessing.get_context("fork")
-        results = context.Queue()
-        process = context.Process(target=child, args=(results,))
-        process.start()
-        child_x, solved, url = results.get()
-        process.join()
-        np.testing.assert_allclose([*child_x, *solved], [2, 2, 1])
-        assert url != server.url and process.exitcode == 0
-        # The child sent nothing to the parent's server.
-        assert len(get_json(server.url, "status")["sessions"]) == 1
+        run_forked(child)
         system.add(0, 2)
         np.testing.assert_allclose(system.x, [3, 1])
 
 
-def test_startup_failure_reports_its_cause(server: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("WEIR_MAX_MEMORY", "plenty")
-    with pytest.raises(weir.ServerError, match="plenty"):
-        weir.solve(np.eye(2), [1, 2])
-    monkeypatch.setenv("WEIR_BINARY", "/nowhere/weir")
-    with pytest.raises(weir.ServerError, match="WEIR_BINARY"):
-        weir.solve(np.eye(2), [1, 2])
-
-
-def test_private_server_ignores_tls_variables(server: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("WEIR_TLS_CERT", "WEIR_TLS_KEY"):
-        monkeypatch.setenv(name, "/nowhere")
-    np.testing.assert_allclose(weir.solve(np.eye(2), [1, 2]), [1, 2])
+def run_forked(function: Callable[[], Any]) -> None:
+    """Run `function` in a forked process, and fail if it raises or hangs."""
+    process = multiprocessing.get_context("fork").Process(target=function)
+    process.start()
+    process.join(30)
+    process.kill()
+    process.join()
+    assert process.exitcode == 0
 
 
 USE_IN_FINALIZER = """
-import weir
+import sys, weir
 class Model:
     def __init__(self):
-        self.system = weir.live([[2.0]], [1.0])
+        self.system = weir.connect(sys.argv[1]).live([[2.0]], [1.0])
     def __del__(self):
         self.system.add(0, 1)
 model = Model()
 """
 USE_IN_ATEXIT = """
-import atexit
-atexit.register(lambda: weir.live([[2.0]], [1.0]))
+import atexit, sys
+atexit.register(lambda: server.live([[2.0]], [1.0]))
 import weir
+server = weir.connect(sys.argv[1])
 """
 
 
 @pytest.mark.parametrize("program", [USE_IN_FINALIZER, USE_IN_ATEXIT])
-def test_use_during_interpreter_shutdown_fails_immediately(program: str) -> None:
-    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=20)
+def test_use_of_a_server_during_interpreter_shutdown_fails_immediately(server: weir.Server, program: str) -> None:
+    result = subprocess.run([sys.executable, "-c", program, server.url], capture_output=True, text=True, timeout=20)
     assert "Python is shutting down" in result.stderr

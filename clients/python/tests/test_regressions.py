@@ -15,6 +15,7 @@ import pytest
 import scipy.io
 import textbook
 import weir
+from helpers import Backend
 from scipy import sparse
 from scipy.sparse import linalg
 from sweep import sample_or_full
@@ -35,9 +36,9 @@ def eigenproblem(n: int) -> tuple[sparse.csr_array, np.ndarray, np.ndarray]:
     return textbook.second_difference(n, "dirichlet"), b, b / (4 * np.sin(np.pi / (2 * n + 2)) ** 2)
 
 
-def test_a_live_system_settles_at_the_rounding_floor_and_drop_ins_return() -> None:
+def test_a_live_system_settles_at_the_rounding_floor_and_drop_ins_return(backend: Backend) -> None:
     A, b, expected = eigenproblem(1_000)
-    with weir.live(A, np.zeros(len(b)), tolerance=1e-12) as system:
+    with backend.live(A, np.zeros(len(b)), tolerance=1e-12) as system:
         system.update(b=b)
         result = interfaces.read(system)
     assert result.rounding_limited and result.warning is None
@@ -49,7 +50,7 @@ def test_a_leaky_chain_settles_at_the_default_tolerance_and_becomes_idle() -> No
     opened, change = (json.loads((CASES / f"{name}.json").read_text()) for name in ("spin-live", "spin-live-change"))
     data = opened["matrix"]["data"]
     values, indices, pointers = data["values"], data["col_indices"], data["row_pointers"]
-    with weir.live(sparse.csr_array((values, indices, pointers)), opened["vector"]) as system:
+    with interfaces.server().live(sparse.csr_array((values, indices, pointers)), opened["vector"]) as system:
         system.add(change["delta_costs"]["indices"], change["delta_costs"]["values"])
         result = interfaces.read(system)
         assert result.rounding_limited and result.x[0] == pytest.approx(5499999533.378, abs=1e-3)
@@ -70,9 +71,9 @@ def test_an_unreachable_tolerance_gives_the_best_attainable_accuracy(solve: Any,
 
 
 @pytest.mark.parametrize("value", [None, "off", float("nan"), -1, 1])
-def test_an_invalid_update_tolerance_is_rejected_by_name(value: Any) -> None:
+def test_an_invalid_update_tolerance_is_rejected_by_name(backend: Backend, value: Any) -> None:
     with pytest.raises(weir.InvalidOption, match="update_tolerance"):
-        weir.live([[1]], [1], update_tolerance=value)
+        backend.live([[1]], [1], update_tolerance=value)
 
 
 def test_threads_share_a_factorization() -> None:
@@ -85,11 +86,11 @@ def test_threads_share_a_factorization() -> None:
 @pytest.mark.parametrize(
     ("n", "options", "gained"), [(50, {}, 5e-3), (500, {}, 5e-3), (500, {"update_tolerance": 0}, 0)]
 )
-def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(
+def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(backend: Backend, 
     n: int, options: Any, gained: float
 ) -> None:
     A, x, source = textbook.heat_step(1, 0.1, n), np.full(n, 300.0), 1e-5 * np.eye(n)[25]
-    with weir.live(A, x, **options) as system:
+    with backend.live(A, x, **options) as system:
         x = start = system.x
         for _ in range(500):
             system.update(b=x + source)
@@ -99,10 +100,10 @@ def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(
 
 @pytest.mark.parametrize("n", [2, 1_000])
 @pytest.mark.parametrize("huge", [1e9, 1e15])
-def test_a_huge_entry_does_not_hide_an_update_of_an_uncoupled_unknown(n: int, huge: float) -> None:
+def test_a_huge_entry_does_not_hide_an_update_of_an_uncoupled_unknown(backend: Backend, n: int, huge: float) -> None:
     A, b = 2 * sparse.eye_array(n), np.r_[huge, np.ones(n - 1)]
     solve = weir.factorized(A)
-    with weir.live(A, b) as system:
+    with backend.live(A, b) as system:
         for value in (1, 2, 3, 5):
             b[1] = value
             system.update(b=b)
@@ -266,10 +267,10 @@ def test_the_diagnosis_does_not_depend_on_row_scaling_or_row_order(seed: int) ->
 
 
 @pytest.mark.parametrize("method", ["hybrid", "cg"])
-def test_the_bound_grows_when_an_update_makes_the_matrix_nearly_singular(method: str) -> None:
+def test_the_bound_grows_when_an_update_makes_the_matrix_nearly_singular(backend: Backend, method: str) -> None:
     L, x = textbook.laplacian(2, "dirichlet", 400), np.random.default_rng(0).uniform(1, 2, 400)
     A = L - 8 * np.sin(np.pi / 42) ** 2 * (1 - 1e-8) * sparse.eye_array(400)
-    with weir.live(L, L @ x, method=method) as system:
+    with backend.live(L, L @ x, method=method) as system:
         interfaces.read(system)
         system.update(A, A @ (x + 1))
         result = interfaces.read(system)

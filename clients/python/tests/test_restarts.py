@@ -1,6 +1,5 @@
 """Transparent recovery from servers that are killed while a system is being updated."""
 
-import os
 import signal
 import socket
 import subprocess
@@ -14,10 +13,8 @@ import numpy as np
 import pytest
 import scipy.sparse
 import weir
-from helpers import ChangingGrid, frames, get_json, only_session, wait_until
+from helpers import ChangingGrid, find_binary, frames, get_json, only_session, wait_until
 from sweep import sample_or_full
-from weir import _server
-from weir._binary import find_binary
 
 STEPS, KILLS = sample_or_full(120, 500), sample_or_full(6, 25)
 
@@ -40,11 +37,10 @@ class SharedServer:
         assert self.url.encode() in self.process.stdout.readline()
 
     def __enter__(self) -> "SharedServer":
-        weir.connect(self.url)
+        self.client = weir.connect(self.url)
         return self
 
     def __exit__(self, *_: object) -> None:
-        weir.connect(None)
         self.stop()
 
     def stop(self, signum: int = signal.SIGKILL) -> None:
@@ -88,7 +84,7 @@ def solve_all_steps(system: weir.Live, steps: ChangingGrid, kill: Callable[[], N
 
 def test_updates_are_applied_exactly_once_across_restarts(shared_server: SharedServer) -> None:
     steps, durable = ChangingGrid(seed=11), 0
-    with weir.live(steps.A, steps.b) as system:
+    with shared_server.client.live(steps.A, steps.b) as system:
         # A session that is not yet durable would be reopened under a new ID.
         wait_until(lambda: get_json(shared_server.url, "status")["sessions"][0]["durability"] == "durable")
         (session,) = get_json(shared_server.url, "status")["sessions"]
@@ -115,19 +111,19 @@ def test_updates_are_applied_exactly_once_across_restarts(shared_server: SharedS
 
 def test_sessions_are_deleted_when_the_program_exits(shared_server: SharedServer) -> None:
     program = """if True:
-        import weir
-        solve = weir.factorized([[1]])
-        left_open = weir.live([[2]], [1])
-        with weir.live([[3]], [1]) as closed:
-            assert solve([1]) == [1] and left_open.x == [0.5]
+        import sys, weir
+        server = weir.connect(sys.argv[1])
+        left_open = server.live([[2]], [1])
+        with server.live([[3]], [1]) as closed:
+            assert left_open.x == [0.5]
     """
-    subprocess.run([sys.executable, "-c", program], check=True, env={**os.environ, "WEIR_URL": shared_server.url})
+    subprocess.run([sys.executable, "-c", program, shared_server.url], check=True)
     assert get_json(shared_server.url, "status")["sessions"] == []
 
 
 @pytest.mark.parametrize("signum", [signal.SIGKILL, signal.SIGTERM])
 def test_states_continue_across_restarts(shared_server: SharedServer, signum: int) -> None:
-    with weir.live(np.eye(3), [1, 1, 1]) as system:
+    with shared_server.client.live(np.eye(3), [1, 1, 1]) as system:
         states = system.states()
         for _ in range(3):
             shared_server.stop(signum)
@@ -139,15 +135,15 @@ def test_states_continue_across_restarts(shared_server: SharedServer, signum: in
         np.testing.assert_allclose(system.x, [4, 1, 1])
 
 
-def test_killed_private_server_is_restarted_transparently(server: _server.PrivateServer) -> None:
+def test_private_system_continues_on_a_restarted_server_without_a_store() -> None:
     steps = ChangingGrid(seed=12)
-    with weir.live(steps.A, steps.b) as system:
-        solve_all_steps(system, steps, lambda: os.kill(server.process_id(), signal.SIGKILL))
+    with SharedServer("none") as server, server.client.live(steps.A, steps.b) as system:
+        solve_all_steps(system, steps, lambda: (server.stop(), server.start()))
 
 
 @pytest.mark.parametrize("by_other_client", [False, True])
 def test_update_by_another_client_is_seen_after_a_restart(shared_server: SharedServer, by_other_client: bool) -> None:
-    with weir.live(np.eye(3), [1, 1, 1]) as creator:
+    with shared_server.client.live(np.eye(3), [1, 1, 1]) as creator:
         opened = creator.server.open(only_session(shared_server.url))
         creator.add((0, 0), 1)
         (opened if by_other_client else creator).set(0, 5)
@@ -171,7 +167,6 @@ def start_node(redis: str) -> Iterator[Callable[..., SharedServer]]:
         return servers[-1]
 
     yield start
-    weir.connect(None)
     for server in servers:
         server.stop()
 
@@ -181,8 +176,7 @@ def test_states_continue_through_a_relay_when_the_owner_dies(
     start_node: Callable[..., SharedServer], redis: str, is_lost: bool
 ) -> None:
     owner, relay = start_node(lease="10s"), start_node("--max-sessions", "0")
-    weir.connect(relay.url)
-    with weir.live(np.eye(2), [1, 1]) as system:
+    with weir.connect(relay.url).live(np.eye(2), [1, 1]) as system:
         session, states = only_session(relay.url), system.states()
         next(states)
         start_node()
@@ -201,7 +195,8 @@ def test_two_systems_evict_each_other_when_only_one_fits_in_memory(tmp_path: Pat
     line = scipy.sparse.diags([-1.0, 2.0, -1.0], [-1, 0, 1], shape=(40, 40))
     A, b = scipy.sparse.kronsum(line, line, format="csc"), np.ones(1600)
     with SharedServer(tmp_path, "--max-memory", "2500KiB", "--evictable-after", "100ms") as shared_server:
-        with weir.live(A, b, method="direct") as first, weir.live(A, b, method="direct") as second:
+        server = shared_server.client
+        with server.live(A, b, method="direct") as first, server.live(A, b, method="direct") as second:
             for _ in range(2):
                 b[7] += 1
                 for system in (first, second):

@@ -71,7 +71,7 @@ def test_named_system_outlives_its_clients_and_a_restart(shared_server: SharedSe
         with server.open("with"):
             server.open("collected")
         gc.collect()
-        left_open = weir.live(A, b, name="exit")
+        left_open = server.live(A, b, name="exit")
         left_open.add(0, 1)
         unnamed = server.live(A, b)
     """
@@ -106,7 +106,7 @@ def test_invalid_name_is_rejected(remote: weir.Server, name: str) -> None:
 
 def test_name_requires_a_store(server: weir.Server) -> None:
     with pytest.raises(weir.InvalidOption, match="store"):
-        weir.live(A, b, name="grid")
+        server.live(A, b, name="grid")
 
 
 @pytest.mark.parametrize("name", ["grid", None])
@@ -178,8 +178,8 @@ def test_replacement_is_applied_once_if_its_acknowledgement_is_lost(
 
 
 def test_rejected_replacement_leaves_the_system_usable(tmp_path: Path) -> None:
-    with SharedServer(tmp_path, "--max-memory", "4MiB"):
-        system = weir.live(np.eye(2), [1, 2], name="grid", method="cg")
+    with SharedServer(tmp_path, "--max-memory", "4MiB") as server:
+        system = server.client.live(np.eye(2), [1, 2], name="grid", method="cg")
         for error, matrix, vector in (
             (weir.InvalidSystem, A, [1, 2]),
             (weir.SolveError, A, b),
@@ -211,7 +211,7 @@ def test_deleted_session_has_ended_even_if_its_name_is_used_again(remote: weir.S
 @pytest.mark.parametrize(("flag", "reason"), [("--max-idle", "idle"), ("--max-session-duration", "expired")])
 def test_every_operation_reports_why_the_session_ended(flag: str, reason: str) -> None:
     with SharedServer("none", flag, "2s") as server:
-        private, creator = weir.live(A, b), weir.live(A, b)
+        private, creator = server.client.live(A, b), server.client.live(A, b)
         clients = {name: creator.server.open(creator.session_id) for name in OPERATIONS}
         assert all(len(client.x) == 3 for client in clients.values())
         wait_until(lambda: all("end_reason" in status for status in get_json(server.url, "status")["sessions"]))
@@ -227,7 +227,7 @@ def test_every_operation_reports_why_the_session_ended(flag: str, reason: str) -
 
 
 def test_private_system_is_not_reopened_without_the_updates_of_another_client() -> None:
-    with SharedServer("none", "--max-idle", "1s") as server, weir.live(A, b) as creator:
+    with SharedServer("none", "--max-idle", "1s") as server, server.client.live(A, b) as creator:
         creator.server.open(only_session(server.url)).add(0, 1)
         wait_until(lambda: "end_reason" in get_json(server.url, "status")["sessions"][0])
         with pytest.raises(weir.SessionEnded):
@@ -252,8 +252,8 @@ def test_any_end_reason_hides_the_last_solution(remote: weir.Server, monkeypatch
 
 
 def test_evicted_system_is_restored_by_every_operation(tmp_path: Path) -> None:
-    with SharedServer(tmp_path, "--max-idle", "100ms", "--evictable-after", "100ms"):
-        system = weir.live(A, b, name="grid")
+    with SharedServer(tmp_path, "--max-idle", "100ms", "--evictable-after", "100ms") as server:
+        system = server.client.live(A, b, name="grid")
         for operation in OPERATIONS.values():
             wait_until(lambda: system.server.sessions()[0].state == "evicted")
             operation(system.server.open("grid"))
@@ -294,7 +294,8 @@ def test_states_are_exact_for_a_slow_reader_that_reconnects(
 ) -> None:
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parent), prepend=os.pathsep)
     steps = ChangingGrid(0)
-    with SharedServer(tmp_path, "--history-size", history), weir.live(steps.A, steps.b, name="grid") as system:
+    server = SharedServer(tmp_path, "--history-size", history)
+    with server, server.client.live(steps.A, steps.b, name="grid") as system:
         selection = slice(None) if indices is None else indices
         slow, dropped = system.states(indices), system.follow(indices)
         reconnecting = dropped.states()

@@ -7,9 +7,11 @@ from typing import Any
 import numpy as np
 import pytest
 import weir
+from helpers import Backend
 from scipy import sparse
 from scipy.sparse import linalg
 from sweep import sample_or_full
+from test_process import SLOW_SOLVE
 
 FORMATS = ["bsr", "coo", "csc", "csr", "dia", "dok", "lil"]
 TYPES = ["?", "i1", "u2", "i4", "i8", "f4", "f8", ">f4", ">f8", ">i4", "g"]
@@ -137,11 +139,11 @@ INVALID_SYSTEMS = {
 
 
 @pytest.mark.parametrize("case", INVALID_SYSTEMS)
-@pytest.mark.parametrize("function", [weir.solve, weir.live])
-def test_invalid_system_raises_a_value_error_that_names_the_problem(case: str, function: Any) -> None:
+@pytest.mark.parametrize("function", ["solve", "live"])
+def test_invalid_system_raises_a_value_error_that_names_the_problem(backend: Backend, case: str, function: str) -> None:
     A, b, pattern = INVALID_SYSTEMS[case]
     with pytest.raises(weir.InvalidSystem, match=pattern) as raised:
-        function(A, b)
+        getattr(backend, function)(A, b)
     assert isinstance(raised.value, ValueError)
 
 
@@ -155,16 +157,16 @@ def test_hint_for_complex_systems_gives_the_solution() -> None:
     np.testing.assert_allclose(A @ (x[:2] + 1j * x[2:]), b)
 
 
-def test_empty_system_is_rejected() -> None:
+def test_empty_system_is_rejected(backend: Backend) -> None:
     with pytest.raises(weir.InvalidSystem):
-        weir.solve(np.empty((0, 0)), [])
+        backend.solve(np.empty((0, 0)), [])
 
 
-def test_solution_reports_its_accuracy_and_behaves_like_an_array() -> None:
+def test_solution_reports_its_accuracy_and_behaves_like_an_array(backend: Backend) -> None:
     rng = np.random.default_rng(1)
     A = sparse.random_array((3000, 3000), density=1e-3, rng=rng) + 9 * sparse.eye_array(3000)
     expected = rng.standard_normal(3000)
-    solution = weir.solve(A, A @ expected, tolerance=1e-10)
+    solution = backend.solve(A, A @ expected, tolerance=1e-10)
     assert np.abs(solution.x - expected).max() <= solution.error_bound < 1e-6
     assert solution.relative_residual <= 1e-10
     residual = np.linalg.norm(A @ expected - A @ solution)
@@ -176,14 +178,14 @@ def test_solution_reports_its_accuracy_and_behaves_like_an_array() -> None:
     assert "3,000 unknowns" in shown and solution.method in shown and solution.error_bound_kind in shown
 
 
-def test_failed_solve_reports_the_reason_and_its_best_iterate() -> None:
+def test_failed_solve_reports_the_reason_and_its_best_iterate(backend: Backend) -> None:
     A = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(500, 500))
     with pytest.raises(weir.SolveError) as raised:
-        weir.solve(A, np.ones(500), method="cg", preconditioner="none", max_iterations=7)
+        backend.solve(A, np.ones(500), method="cg", preconditioner="none", max_iterations=7)
     assert raised.value.reason == "max_iterations" and "max_iterations" in str(raised.value.hint)
     assert raised.value.x is not None and 0 < np.linalg.norm(1 - A @ raised.value.x)
     with pytest.raises(weir.SolveError, match="symmetric") as raised:
-        weir.solve([[1, 2], [0, 1]], [1, 1], method="cg")
+        backend.solve([[1, 2], [0, 1]], [1, 1], method="cg")
     assert raised.value.reason == "unsuitable_method" and isinstance(raised.value, np.linalg.LinAlgError)
 
 
@@ -198,17 +200,17 @@ def test_failed_solve_reports_the_reason_and_its_best_iterate() -> None:
         {"time_budget": -1},
     ],
 )
-def test_invalid_option_value_is_rejected_by_name(options: dict[str, Any]) -> None:
+def test_invalid_option_value_is_rejected_by_name(backend: Backend, options: dict[str, Any]) -> None:
     with pytest.raises(weir.InvalidOption, match=next(iter(options))):
-        weir.solve(I, [1, 2], **options)
+        backend.solve(I, [1, 2], **options)
 
 
-@pytest.mark.parametrize("function", [weir.solve, weir.live])
-def test_unknown_option_gets_a_suggestion(function: Any) -> None:
-    names = {"tol": "tolerance", "rtol": "tolerance", "iterations_max": "max_iterations", "x0": "method"}
+@pytest.mark.parametrize("function", ["solve", "live"])
+def test_unknown_option_gets_a_suggestion(backend: Backend, function: str) -> None:
+    names = {"tol": "tolerance", "rtol": "tolerance", "iterations_max": "max_iterations", "guess": "x0"}
     for name, suggestion in names.items():
         with pytest.raises(TypeError, match=f"option {name} .*{suggestion}"):
-            function(I, [1, 2], **{name: 1})
+            getattr(backend, function)(I, [1, 2], **{name: 1})
 
 
 def test_inverse_of_a_diagonal_matrix_stays_sparse() -> None:
@@ -235,10 +237,30 @@ def test_factorized_copies_the_matrix_and_solves_for_any_b() -> None:
         solve([1, 2, 3])
 
 
-def test_exceptions_survive_pickling() -> None:
+def test_time_budget_ends_a_solve_with_its_best_iterate(backend: Backend) -> None:
+    with pytest.raises(weir.SolveError) as raised:
+        backend.solve(**SLOW_SOLVE, time_budget=0.05)
+    assert raised.value.reason == "time_budget" and raised.value.x.any()
+    assert backend.solve(I, [1, 2], time_budget=60).x.tolist() == [1, 2]
+
+
+def test_initial_guess_saves_iterations(backend: Backend) -> None:
+    A = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(500, 500), format="csc")
+    b, options = np.ones(500), {"method": "cg", "preconditioner": "none", "max_iterations": 20}
+    exact = linalg.spsolve(A, b)
+    with pytest.raises(weir.SolveError):
+        backend.solve(A, b, **options)
+    np.testing.assert_allclose(backend.solve(A, b, x0=exact, **options).x, exact)
+    np.testing.assert_allclose(backend.live(A, b, x0=exact, **options).x, exact)
+    for invalid in (exact[1:], exact * np.nan):
+        with pytest.raises(weir.InvalidSystem, match="x0"):
+            backend.solve(A, b, x0=invalid)
+
+
+def test_exceptions_survive_pickling(backend: Backend) -> None:
     import pickle
 
     with pytest.raises(weir.SolveError) as raised:
-        weir.solve([[0]], [1])
+        backend.solve([[0]], [1])
     copy = pickle.loads(pickle.dumps(raised.value))
     assert (str(copy), copy.reason, copy.x) == (str(raised.value), raised.value.reason, raised.value.x)

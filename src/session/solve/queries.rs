@@ -8,10 +8,10 @@ use rand::seq::index;
 use rand_chacha::ChaCha8Rng;
 use weir_solver::CancelToken;
 use weir_solver::advanced::entries::Deadline;
-use weir_solver::advanced::{RowProbe, SolverExt, Work};
+use weir_solver::advanced::{Claim, RowProbe, SolverExt, Work};
 
 use crate::policy::scheduling::{self, Lane};
-use crate::policy::verification::{Claim, PROBE_ROWS, Verdict};
+use crate::policy::verification::{PROBE_ROWS, Verdict};
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::query::{
@@ -80,13 +80,7 @@ impl Solve {
     pub(super) fn probe(&mut self, sample: &RowSample, stopwatch: &mut Stopwatch) -> ProbeResult {
         let started = stopwatch.elapsed();
         let (system_version, iteration) = (self.system_version(), self.solver.iteration());
-        let claim = Claim {
-            order: self.size().0,
-            residual_threshold: self.solver.residual_threshold(),
-            tolerance: self.solver.options().tolerance,
-            x_max: self.solver.x_max(),
-            is_settled: self.solver.is_settled(),
-        };
+        let claim = Claim::of(&mut self.solver);
         let verdict = evaluate_sample(&claim, sample, self.solver.probe());
         let nonzeros = probe_work(verdict.rows, self.size());
         stopwatch.lap(Work { nonzeros, flops: 2 * nonzeros });

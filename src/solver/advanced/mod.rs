@@ -7,13 +7,15 @@
 //! | inspect an error | [`Diagnosis`] |
 //! | compute single entries of `x` without a full solve | [`entries`] |
 //! | stream the entries of `x` that changed | [`ChangeTracker`] |
-//! | verify a solution, and correct drift | [`RowProbe`], [`Replica`], [`Correction`] |
+//! | verify a solution, and correct drift | [`RowProbe`], [`Claim`], [`Replica`], [`Correction`] |
 //! | restore a system from a log of updates | [`replay`] |
 
 mod change_tracker;
+mod claim;
 mod solver_ext;
 
 pub use change_tracker::{ChangeTracker, ChangedEntries, PartialXLimit};
+pub use claim::Claim;
 pub use solver_ext::SolverExt;
 
 pub use crate::bounds::replica::{Replica, ResidualBounds};
@@ -28,7 +30,6 @@ pub use crate::live::state::{SetupJob, SetupResult};
 pub use crate::live::system::{LiveSystemError, ReplayError, replay};
 pub use crate::phase::Mode;
 pub use crate::sparse::assembly::{assemble, matrix_errors};
-pub use crate::sparse::convergence::row_limit;
 pub use crate::sparse::system::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};
 pub use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};
 pub use crate::types::decimal::{ByteSize, Decimal};

@@ -190,6 +190,12 @@ pub trait SolverExt: Sized {
     /// Returns the number of stored entries of `A`.
     fn nonzeros(&self) -> usize;
 
+    /// Returns `A[row, col]`, which is 0 if it is not stored.
+    ///
+    /// # Panics
+    /// May panic if an index is out of range.
+    fn matrix_entry(&self, row: usize, col: usize) -> f64;
+
     /// Returns `‖b‖₂`.
     fn rhs_norm(&self) -> f64;
 
@@ -398,6 +404,13 @@ impl SolverExt for Solver {
         match self.phases.get() {
             Phase::Cold(cold) => cold.system().nonzeros(),
             Phase::Live(live) => live.state().nonzeros(),
+        }
+    }
+
+    fn matrix_entry(&self, row: usize, col: usize) -> f64 {
+        match self.phases.get() {
+            Phase::Cold(cold) => cold.system().rows().value_at(row, col as u32),
+            Phase::Live(live) => live.state().system().matrix().value(row, col),
         }
     }
 

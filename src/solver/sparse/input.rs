@@ -83,7 +83,11 @@ impl Matrix {
         Self { shape: (n, n), arrays }
     }
 
-    pub(crate) fn into_system(self, rhs: Vec<f64>) -> Result<LinearSystem, Vec<SystemError>> {
+    /// Validates and assembles the system with the right-hand side `rhs`.
+    ///
+    /// # Errors
+    /// Returns a nonempty list of what is wrong with the matrix and with `rhs`.
+    pub fn into_system(self, rhs: Vec<f64>) -> Result<LinearSystem, Vec<SystemError>> {
         let (rows, cols) = self.shape;
         LinearSystem::assemble(rows, cols, self.arrays.map_err(|error| vec![error])?, rhs)
     }

@@ -23,6 +23,13 @@ pub struct RowProbe {
     pub is_intact: bool,
 }
 
+impl RowProbe {
+    /// Returns a bound on the rounding error in the computed residual of a sampled row.
+    pub fn rounding_bound(&self) -> f64 {
+        (self.entries as f64 + 2.0) * f64::EPSILON * self.magnitude
+    }
+}
+
 /// Recomputes the residual of one row, given its right-hand side and the pairs `(aᵢⱼ, xⱼ)`. Sets
 /// `is_tracked` and `is_intact` to true without checking them.
 pub(crate) fn probe_row(

@@ -22,6 +22,8 @@ from weir._updates import Coords
 T = TypeVar("T")
 
 PROBE_ROWS = 100
+INACCURATE = 1e-3
+"""The relative error bound from which a block solve warns."""
 
 
 def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> Solution:
@@ -84,6 +86,7 @@ class InProcessBackend:
         self._subscribers: set[threading.Event] = set()
         self._snapshot: Snapshot | None = None
         self._residual_norm: float | None = None
+        self._error_bound: tuple[float, str] | None = None
         self.size = len(b)
         self._updates = 0
         reset_after_fork(self)
@@ -112,19 +115,19 @@ class InProcessBackend:
         self._updates += 1
 
     def update(self, A: Any, b: Vector | None) -> int:
-        cache = self._snapshot, self._residual_norm
+        cache = self._snapshot, self._residual_norm, self._error_bound
         count = self._begin_update().update(A, b)
         if count:
             self._updates += 1
         else:
-            self._snapshot, self._residual_norm = cache
+            self._snapshot, self._residual_norm, self._error_bound = cache
         return count
 
     def replace(self, A: Any, b: Vector) -> None:
         with self.lock:
             solver = self._begin_update()
             try:
-                solver.replace(A, b)
+                solver.update(A, b)
             finally:
                 self.size = solver.order  # Ctrl-C can arrive after the replacement has succeeded.
             self._updates += 1
@@ -132,7 +135,7 @@ class InProcessBackend:
     def _begin_update(self) -> _native.Solver:
         """Return the solver for an update. The cache is dropped first, because Ctrl-C can arrive at any later point."""
         solver = self._open_solver()
-        self._snapshot = self._residual_norm = None
+        self._snapshot = self._residual_norm = self._error_bound = None
         if self._subscribers:
             self._wake_subscribers()
         return solver
@@ -161,6 +164,18 @@ class InProcessBackend:
                 self._snapshot = snapshot
             return self._snapshot
 
+    def error_bound(self) -> tuple[float, str]:
+        with self.lock:
+            snapshot = self.read()
+            if self._error_bound is None:
+                if snapshot.error_bound_kind != "proven" and self._solver is not None:
+                    # The search for a proof can take longer than the solve, so only a caller that wants the bound pays.
+                    self._solver.run_until_idle()
+                    later, _ = _read(self._solver)
+                    snapshot = later if np.array_equal(later.x, snapshot.x) else snapshot
+                self._error_bound = snapshot.error_bound, snapshot.error_bound_kind
+            return self._error_bound
+
     def residual_norm(self) -> float:
         with self.lock:
             self.read()
@@ -170,9 +185,11 @@ class InProcessBackend:
 
     def solve(self, B: Vector, transposed: bool) -> Vector:
         with self.lock:
-            X, is_iterative = self._open_solver().solve_block(B.ravel(order="F"), transposed)
+            X, is_iterative, error = self._open_solver().solve_block(B.ravel(order="F"), transposed)
         if is_iterative:
             warn("the factorization does not fit in memory, so an iterative method is used")
+        if error >= INACCURATE:
+            warn("A is ill-conditioned: the solution may have fewer than three correct digits")
         return X.reshape(B.shape, order="F")
 
     def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:

@@ -138,6 +138,9 @@ class Backend(Protocol):
     def read(self) -> Snapshot:
         """Return the solution of the current version, and warn once if it is inaccurate or not unique."""
 
+    def error_bound(self) -> tuple[float, str]:
+        """Return the best available bound for the solution that `read` returns, and its kind."""
+
     def residual_norm(self) -> float: ...
 
     def solve(self, B: Vector, transposed: bool) -> Vector:
@@ -259,7 +262,7 @@ class Live:
 
         See Also
         --------
-        replace : Start over with a system of any size.
+        replace : Assign a system of any size.
 
         Notes
         -----
@@ -286,8 +289,8 @@ class Live:
     def replace(self, A: Any, b: Any) -> None:
         """Atomically replace the whole system with one of any size and sparsity pattern.
 
-        The system keeps its options and subscribers. The solver starts from the old ``x``, truncated or padded with
-        zeros, and builds its factorization or preconditioner again.
+        The system keeps its options and subscribers. If the size changes, the solver starts from the old ``x``,
+        truncated or padded with zeros, and builds its factorization or preconditioner again.
 
         Parameters
         ----------
@@ -366,12 +369,12 @@ class Live:
     @property
     def error_bound(self) -> float:
         """Upper bound on the absolute error of each entry of :attr:`x`, or ``inf`` if no bound is known."""
-        return self._backend.read().error_bound
+        return self._backend.error_bound()[0]
 
     @property
     def error_bound_kind(self) -> str:
         """The kind of :attr:`error_bound`: ``"proven"`` (including rounding errors), ``"estimated"`` or ``"none"``."""
-        return self._backend.read().error_bound_kind
+        return self._backend.error_bound()[1]
 
     @property
     def rounding_limited(self) -> bool:

@@ -128,6 +128,10 @@ class RemoteBackend:
     def read(self) -> Snapshot:
         return self._read().snapshot
 
+    def error_bound(self) -> tuple[float, str]:
+        snapshot = self.read()
+        return snapshot.error_bound, snapshot.error_bound_kind
+
     def residual_norm(self) -> float:
         return self._read().residual_norm
 

@@ -1,0 +1,283 @@
+//! The solver behind `weir.solve` and `weir.live`.
+
+use std::time::Instant;
+
+use numpy::{PyArray1, PyReadonlyArray1};
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyTuple};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::entries::AccuracyTarget;
+use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
+use weir_solver::{CancelToken, Error, Freedom, Orientation, Undetermined};
+
+use crate::edits::{Editor, Edits};
+use crate::status::Status;
+use crate::{arrays, call, entries, error, options};
+
+type Vector<'py> = Bound<'py, PyArray1<f64>>;
+type Indices<'py> = Bound<'py, PyArray1<i64>>;
+/// The fields of `weir.Undetermined`.
+type UndeterminedFields = (&'static str, Vec<u32>, usize, u32, u32, f64);
+/// `x`, its error bound and the kind of that bound, whether it is limited by rounding, its
+/// undetermined parts, and the accuracy warning.
+type Reading<'py> = (Vector<'py>, f64, &'static str, bool, Vec<UndeterminedFields>, Option<String>);
+
+/// A system and its solution. The caller validates indices, and lets one thread call at a time.
+#[pyclass(module = "weir._native")]
+pub struct Solver {
+    solver: weir_solver::Solver,
+    editor: Editor,
+    /// Whether a call has panicked, and may have left the solver inconsistent.
+    is_poisoned: bool,
+}
+
+#[pymethods]
+impl Solver {
+    #[new]
+    fn new(
+        a: &Bound<'_, PyAny>,
+        b: PyReadonlyArray1<'_, f64>,
+        x0: Option<PyReadonlyArray1<'_, f64>>,
+        options: &Bound<'_, PyDict>,
+        is_live: bool,
+    ) -> PyResult<Self> {
+        let (matrix, b, x0) =
+            (arrays::matrix(a)?, arrays::vector(&b), x0.as_ref().map(arrays::vector));
+        let options = options::from_dict(options)?;
+        let mode = if is_live { Mode::Live } else { Mode::Once };
+        let mut solver = call::run(a.py(), |_| {
+            let system = matrix.into_system(b).map_err(Diagnosis::System)?;
+            let analysis = Analysis::new(&system);
+            weir_solver::Solver::with_analysis(system, analysis, x0, options, mode)
+        })?;
+        let start = now();
+        solver.set_clock(move || start.elapsed());
+        Ok(Self { solver, editor: Editor::default(), is_poisoned: false })
+    }
+
+    #[getter]
+    fn order(&mut self, py: Python<'_>) -> PyResult<usize> {
+        Ok(self.checked(py)?.order())
+    }
+
+    #[getter]
+    fn version(&mut self, py: Python<'_>) -> PyResult<u64> {
+        Ok(self.checked(py)?.version())
+    }
+
+    /// Adds to entries of `A` or, without `cols`, of `b`.
+    #[pyo3(signature = (values, rows, cols=None))]
+    fn add(
+        &mut self,
+        values: PyReadonlyArray1<'_, f64>,
+        rows: PyReadonlyArray1<'_, i64>,
+        cols: Option<PyReadonlyArray1<'_, i64>>,
+    ) -> PyResult<()> {
+        let edits = to_edits(&values, &rows, cols.as_ref());
+        self.run(values.py(), |this, _| this.editor.add(&mut this.solver, &edits))
+    }
+
+    /// Sets entries of `A` or, without `cols`, of `b`.
+    #[pyo3(signature = (values, rows, cols=None))]
+    fn set(
+        &mut self,
+        values: PyReadonlyArray1<'_, f64>,
+        rows: PyReadonlyArray1<'_, i64>,
+        cols: Option<PyReadonlyArray1<'_, i64>>,
+    ) -> PyResult<()> {
+        let edits = to_edits(&values, &rows, cols.as_ref());
+        self.run(values.py(), |this, _| this.editor.set(&mut this.solver, &edits))
+    }
+
+    /// Assigns `A`, `b` or both, of any size, and returns the number of entries that differed.
+    fn update(
+        &mut self,
+        py: Python<'_>,
+        a: Option<&Bound<'_, PyAny>>,
+        b: Option<PyReadonlyArray1<'_, f64>>,
+    ) -> PyResult<usize> {
+        // `b` is copied, because another thread could change it after the solver has validated it.
+        let (matrix, b) = (a.map(arrays::matrix).transpose()?, b.as_ref().map(arrays::vector));
+        self.run(py, |this, _| {
+            let has_matrix = matrix.is_some();
+            let count = this.solver.replace_and_count(matrix, b.as_deref())?;
+            if has_matrix {
+                this.editor.clear();
+            }
+            Ok(count)
+        })
+    }
+
+    /// Solves for about `seconds` at most, and returns whether `x` is settled.
+    fn run_for(&mut self, py: Python<'_>, seconds: f64) -> PyResult<bool> {
+        let start = now();
+        self.run(py, |this, _| {
+            while !this.solver.is_settled() && start.elapsed().as_secs_f64() < seconds {
+                this.solver.step(1)?;
+            }
+            Ok(this.solver.is_settled())
+        })
+    }
+
+    /// Solves, and then prepares for later updates and searches for a proof of the error bound.
+    fn run_until_idle(&mut self, py: Python<'_>) -> PyResult<()> {
+        self.run(py, |this, _| this.solver.settle())
+    }
+
+    /// Solves, and returns `x` with its accuracy.
+    fn read<'py>(&mut self, py: Python<'py>) -> PyResult<Reading<'py>> {
+        let (x, accuracy) = self.run(py, |this, _| {
+            this.run_until_settled()?;
+            Ok((this.solver.x(), this.solver.accuracy().expect("a settled solver has an accuracy")))
+        })?;
+        Ok((
+            PyArray1::from_vec(py, x),
+            accuracy.error_bound.absolute,
+            accuracy.error_bound.kind.as_str(),
+            accuracy.rounding_limited,
+            accuracy.undetermined.into_iter().map(undetermined_fields).collect(),
+            accuracy.accuracy_warning,
+        ))
+    }
+
+    /// Returns the current `x` without solving.
+    fn iterate<'py>(&mut self, py: Python<'py>) -> PyResult<Vector<'py>> {
+        Ok(PyArray1::from_vec(py, self.run(py, |this, _| Ok(this.solver.x()))?))
+    }
+
+    fn status(&mut self, py: Python<'_>) -> PyResult<Status> {
+        self.run(py, |this, _| Ok(Status::of(&mut this.solver)))
+    }
+
+    /// Returns the strategy that last worked on an update since the previous call.
+    fn take_strategy(&mut self, py: Python<'_>) -> PyResult<Option<&'static str>> {
+        Ok(self.checked(py)?.take_work_stats().strategy.map(|strategy| strategy.as_str()))
+    }
+
+    /// Returns the values, column indices and row pointers of `A`, and `b`.
+    fn system<'py>(
+        &mut self,
+        py: Python<'py>,
+    ) -> PyResult<(Vector<'py>, Indices<'py>, Indices<'py>, Vector<'py>)> {
+        let (a, b) =
+            self.run(py, |this, _| Ok((this.solver.matrix(), this.solver.rhs().to_vec())))?;
+        let (pointers, cols, values) = a.into_raw_storage();
+        let widen = |indices: Vec<u32>| PyArray1::from_iter(py, indices.into_iter().map(i64::from));
+        Ok((
+            PyArray1::from_vec(py, values),
+            widen(cols),
+            widen(pointers),
+            PyArray1::from_vec(py, b),
+        ))
+    }
+
+    /// Solves for the columns that the contiguous `b` holds one after another. Returns the
+    /// solutions in the same layout, whether they were iterated, and their largest relative error
+    /// bound.
+    fn solve_block<'py>(
+        &mut self,
+        b: PyReadonlyArray1<'py, f64>,
+        transposed: bool,
+    ) -> PyResult<(Vector<'py>, bool, f64)> {
+        let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
+        let columns = b.as_slice()?;
+        let solution = self.run(b.py(), |this, _| this.solver.solve_block(columns, orientation))?;
+        let inexact = solution.error_bounds.iter().filter(|bound| bound.absolute > 0.0);
+        let error = inexact.map(|it| it.relative.unwrap_or(f64::INFINITY)).fold(0.0, f64::max);
+        Ok((PyArray1::from_vec(b.py(), solution.x), solution.is_iterative, error))
+    }
+
+    /// Solves, and returns the values, error bounds, kinds of bounds and methods of entries of `x`.
+    fn entries<'py>(
+        &mut self,
+        indices: PyReadonlyArray1<'py, i64>,
+        accuracy: f64,
+        is_absolute: bool,
+        confidence: Option<f64>,
+    ) -> PyResult<(Vector<'py>, Vector<'py>, Bound<'py, PyTuple>, Bound<'py, PyTuple>)> {
+        let (py, indices) = (indices.py(), arrays::indices(&indices));
+        let target = if is_absolute { AccuracyTarget::Absolute } else { AccuracyTarget::Relative };
+        let failure_probability = confidence.map_or(0.0, |confidence| 1.0 - confidence);
+        let found = self.run(py, |this, cancel| {
+            // The idle work includes the proof, with which an entry is read in O(1).
+            this.solver.settle()?;
+            entries::read(&mut this.solver, &indices, target(accuracy), failure_probability, cancel)
+        })?;
+        Ok((
+            PyArray1::from_iter(py, found.iter().map(|entry| entry.value)),
+            PyArray1::from_iter(py, found.iter().map(|entry| entry.bound)),
+            PyTuple::new(py, found.iter().map(|entry| entry.kind.as_str()))?,
+            PyTuple::new(py, found.iter().map(|entry| entry.method.as_str()))?,
+        ))
+    }
+
+    /// Solves, and returns whether the distinct `rows` confirm the solution, and the faulty ones.
+    fn verify(&mut self, rows: PyReadonlyArray1<'_, i64>) -> PyResult<(bool, Vec<usize>)> {
+        let (py, rows) = (rows.py(), arrays::indices(&rows));
+        self.run(py, |this, _| {
+            this.run_until_settled()?;
+            Ok(entries::verify(&mut this.solver, &rows))
+        })
+    }
+}
+
+impl Solver {
+    /// Runs `work` as [`call::run`] does, with the token of this call set in the solver.
+    fn run<T: Send>(
+        &mut self,
+        py: Python<'_>,
+        work: impl FnOnce(&mut Self, &CancelToken) -> Result<T, Error> + Send,
+    ) -> PyResult<T> {
+        self.checked(py)?;
+        call::run(py, |cancel| {
+            self.is_poisoned = true;
+            self.solver.set_cancel_token(cancel.clone());
+            let result = work(self, cancel);
+            self.is_poisoned = false;
+            result
+        })
+    }
+
+    fn checked(&mut self, py: Python<'_>) -> PyResult<&mut weir_solver::Solver> {
+        if self.is_poisoned {
+            let message = "the system is unusable, because an earlier call panicked";
+            return Err(error::new(py, "WeirError", message, "internal", Some("open it again")));
+        }
+        Ok(&mut self.solver)
+    }
+
+    /// Runs until `x` is settled. Unlike `settle`, it leaves out setups that may never pay off,
+    /// because here the caller would wait for them.
+    fn run_until_settled(&mut self) -> Result<(), Error> {
+        while !self.solver.is_settled() {
+            self.solver.step(1)?;
+        }
+        Ok(())
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the module never runs under virtual time")]
+fn now() -> Instant {
+    Instant::now()
+}
+
+fn to_edits(
+    values: &PyReadonlyArray1<'_, f64>,
+    rows: &PyReadonlyArray1<'_, i64>,
+    cols: Option<&PyReadonlyArray1<'_, i64>>,
+) -> Edits {
+    Edits {
+        rows: arrays::indices(rows),
+        cols: cols.map(arrays::indices),
+        values: arrays::vector(values),
+    }
+}
+
+fn undetermined_fields(part: Undetermined) -> UndeterminedFields {
+    let freedom = match part.freedom {
+        Freedom::Constant => "constant",
+        Freedom::Arbitrary => "arbitrary",
+        Freedom::Vector => "vector",
+    };
+    (freedom, part.unknowns, part.count, part.row, part.col, part.excess)
+}
