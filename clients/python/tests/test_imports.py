@@ -27,7 +27,7 @@ def check_acyclic(sources: dict[str, str]) -> None:
 
 
 def test_the_package_has_no_import_cycle() -> None:
-    files = Path(weir.__file__).parent.glob("*.py")
+    files = [*Path(weir.__file__).parent.glob("*.py"), *Path(weir.__file__).parent.glob("*.pyi")]
     check_acyclic({f"weir.{file.stem}".removesuffix(".__init__"): file.read_text("utf-8") for file in files})
 
 

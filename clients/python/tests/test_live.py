@@ -212,7 +212,8 @@ def test_entries_are_more_accurate_than_x_on_request(backend: Backend) -> None:
     grid = ChangingGrid(seed=5)
     exact = np.linalg.solve(grid.A, grid.b)
     with backend.live(grid.A, grid.b, method="jacobi", tolerance=1e-2, update_tolerance=0) as system:
-        assert abs(system.x[7] - exact[7]) > 1e-9
+        with pytest.warns(weir.WeirWarning, match="digits"):
+            assert abs(system.x[7] - exact[7]) > 1e-9
         found = system.entries(7, absolute_accuracy=1e-9)
         assert abs(found.values[0] - exact[7]) <= found.error_bounds[0] <= 1e-9 and found.methods != ("read",)
 
