@@ -3,9 +3,14 @@
 
 mod arrays;
 mod call;
+mod edits;
+mod entries;
 mod error;
 mod factorization;
 mod interrupt;
+mod options;
+mod solver;
+mod status;
 mod threads;
 
 use pyo3::prelude::*;
@@ -21,5 +26,8 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     threads::initialize(module.py())?;
     module.add_function(wrap_pyfunction!(panic, module)?)?;
     module.add_class::<factorization::Factorization>()?;
+    module.add_class::<interrupt::Cancellation>()?;
+    module.add_class::<solver::Solver>()?;
+    module.add_class::<status::Status>()?;
     Ok(())
 }
