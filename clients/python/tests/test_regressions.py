@@ -4,7 +4,6 @@ Expected values come from a closed form, 80-digit arithmetic or SciPy.
 """
 
 import json
-from concurrent.futures import ThreadPoolExecutor
 from fractions import Fraction
 from pathlib import Path
 from typing import Any
@@ -76,13 +75,6 @@ def test_an_invalid_update_tolerance_is_rejected_by_name(backend: Backend, value
         backend.live([[1]], [1], update_tolerance=value)
 
 
-def test_threads_share_a_factorization() -> None:
-    solve = weir.factorized(sparse.eye_array(50) * 2)
-    with ThreadPoolExecutor(4) as pool:
-        found = list(pool.map(lambda k: solve(np.full(50, 2.0 * k))[0], range(1, 201)))
-    assert found == list(range(1, 201))
-
-
 @pytest.mark.parametrize(
     ("n", "options", "gained"), [(50, {}, 5e-3), (500, {}, 5e-3), (500, {"update_tolerance": 0}, 0)]
 )
@@ -137,19 +129,6 @@ def test_a_sparse_inverse_keeps_tiny_entries() -> None:
     np.testing.assert_allclose(inverse.toarray(), [[1, 0, 0], [1e-13, 1, 0], [1e-4, 1e9, 1]], rtol=1e-15, atol=1e-30)
 
 
-@pytest.mark.parametrize("solve", [weir.spsolve, lambda A, b: weir.factorized(A)(b)], ids=["spsolve", "factorized"])
-def test_drop_ins_warn_and_iterate_if_the_factorization_does_not_fit(
-    solve: Any, server: weir.Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("WEIR_MAX_MEMORY", "40MiB")
-    rng = np.random.default_rng(0)
-    A = sparse.csr_array(sparse.random_array((8_000, 8_000), density=5e-4, rng=rng) + 9 * sparse.eye_array(8_000))
-    expected = rng.random(8_000)
-    with pytest.warns(weir.WeirWarning, match="does not fit in memory"):
-        x = solve(A, A @ expected)
-    np.testing.assert_allclose(x, expected, atol=1e-12)
-
-
 @every_interface
 def test_a_closed_valve_is_nearly_singular_through_every_interface(solve: Any) -> None:
     result = solve(*case("closed-valve"))
@@ -177,7 +156,7 @@ def test_a_large_null_space_is_not_mistaken_for_an_inconsistency(solve: Any) -> 
 
 @pytest.mark.parametrize(("n", "down", "up"), [(18, 10.0, 1.0), (100, 2.0, 1.0), (100, 1.0, 2.0), (625, 10.0, 9.0)])
 @pytest.mark.parametrize("batch", [1, 2])
-@pytest.mark.parametrize("solve", [interfaces.via_python, interfaces.via_factorized])
+@pytest.mark.parametrize("solve", [interfaces.via_python, interfaces.via_spsolve])
 def test_a_queue_with_drift_is_inconsistent_only_if_it_is(
     solve: Any, n: int, down: float, up: float, batch: int
 ) -> None:

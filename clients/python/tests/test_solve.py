@@ -125,9 +125,6 @@ INVALID_SYSTEMS = {
     "three dimensions": (np.ones((2, 2, 2)), [1, 2], "2 dimensions"),
     "ragged": ([[1, 2], [3]], [1, 2], "array of numbers"),
     "strings": ([["a", "b"], ["c", "d"]], [1, 2], "array of numbers"),
-    "complex": (1j * I, [1, 2], "A is complex"),
-    "complex and sparse": (sparse.csr_array(1j * I), [1, 2], "A is complex"),
-    "complex b": (I, [1j, 2], "b is complex"),
     "nan": ([[1, np.nan], [0, 1]], [1, 2], r"A\[0, 1\] is nan"),
     "nan, sparse": (sparse.coo_array(([np.inf, 1.0], ([1, 0], [0, 1]))), [1, 2], r"A\[1, 0\] is inf"),
     "nan in b": (I, [1, np.nan], r"b\[1\] is nan"),
@@ -145,16 +142,6 @@ def test_invalid_system_raises_a_value_error_that_names_the_problem(backend: Bac
     with pytest.raises(weir.InvalidSystem, match=pattern) as raised:
         getattr(backend, function)(A, b)
     assert isinstance(raised.value, ValueError)
-
-
-def test_hint_for_complex_systems_gives_the_solution() -> None:
-    A, b = np.array([[2, 1j], [0, 1 - 1j]]), np.array([1, 1j])
-    with pytest.raises(weir.InvalidSystem) as raised:
-        weir.solve(A, b)
-    matrix, vector = str(raised.value.hint).partition(": ")[2].split(" and ")
-    names = {"scipy": __import__("scipy"), "numpy": np, "A": sparse.csr_array(A), "b": b}
-    x = weir.solve(eval(matrix, names), eval(vector, names)).x
-    np.testing.assert_allclose(A @ (x[:2] + 1j * x[2:]), b)
 
 
 def test_empty_system_is_rejected(backend: Backend) -> None:

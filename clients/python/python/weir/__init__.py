@@ -5,6 +5,7 @@
 ``live``         Open a live system, whose solution is updated incrementally.
 ``spsolve``      Drop-in replacement for ``scipy.sparse.linalg.spsolve``.
 ``factorized``   Drop-in replacement for ``scipy.sparse.linalg.factorized``.
+``splu``         Drop-in replacement for ``scipy.sparse.linalg.splu``.
 ``connect``      Use a shared server. ``Server.open`` gives access to its named live systems.
 ``weir.aio``     ``solve``, ``live`` and ``connect`` for ``asyncio``.
 ===============  ==================================================================================
@@ -33,7 +34,7 @@ from weir._errors import (
 )
 from weir._live import Entries, Live, Verification
 from weir._remote import RemoteLive
-from weir._scipy import factorized, spsolve
+from weir._scipy import Factorization, SingularMatrix, factorized, splu, spsolve
 from weir._server import Server, connect
 from weir._solve import Solution, Undetermined
 from weir._states import State
@@ -42,6 +43,7 @@ __all__ = [
     "AuthenticationError",
     "Closed",
     "Entries",
+    "Factorization",
     "InvalidOption",
     "InvalidSystem",
     "Live",
@@ -54,6 +56,7 @@ __all__ = [
     "SessionExists",
     "SessionInfo",
     "SessionNotFound",
+    "SingularMatrix",
     "Solution",
     "SolveError",
     "State",
@@ -66,5 +69,6 @@ __all__ = [
     "factorized",
     "live",
     "solve",
+    "splu",
     "spsolve",
 ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NoReturn
 
-from weir._arrays import as_compressed, as_vector
+from weir._complex import open_system, solve_system
 from weir._in_process import InProcessBackend, solve_in_process
 from weir._live import Live
 from weir._solve import (
@@ -12,7 +12,6 @@ from weir._solve import (
     Preconditioner,
     Solution,
     as_finite_float,
-    as_initial_guess,
     build_options,
     reject_unknown_options,
 )
@@ -38,7 +37,8 @@ def solve(
     Parameters
     ----------
     A : sparse array or array_like, shape (n, n)
-        Real square matrix of any dtype. Entries may be unsorted, and duplicates are summed.
+        Square matrix of any dtype. Entries may be unsorted, and duplicates are summed. If `A` or `b` is complex, an
+        equivalent real system is solved, whose rows and unknowns 2k and 2k + 1 are the two parts of entry k.
     b : array_like, shape (n,) or (n, 1)
         Right-hand side.
     x0 : array_like, shape (n,) or (n, 1), optional
@@ -73,7 +73,7 @@ def solve(
     SolveError
         If no solution exists or none was found. The exception's ``x`` is the best approximation found.
     InvalidSystem
-        If `A` and `b` do not form a square system of finite real numbers.
+        If `A` and `b` do not form a square system of finite numbers.
     InvalidOption
         If an option has an invalid value.
 
@@ -92,12 +92,10 @@ def solve(
     ('direct', True)
     """
     reject_unknown_options(solve, unknown_options)
-    matrix = as_compressed(A)
     options = build_options(
         method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, max_memory
     )
-    rows = matrix.shape[0]
-    return solve_in_process(matrix, as_vector(b, rows), as_initial_guess(x0, rows), options)
+    return solve_system(lambda A, b, x0: solve_in_process(A, b, x0, options), A, b, x0)
 
 
 def live(
@@ -120,7 +118,7 @@ def live(
     Parameters
     ----------
     A : sparse array or array_like, shape (n, n)
-        Initial matrix.
+        Initial matrix. The system is complex if `A` or `b` is, and only then accepts complex updates.
     b : array_like, shape (n,) or (n, 1)
         Initial right-hand side.
     x0, method, preconditioner, tolerance, max_iterations, restart, damping, max_memory : optional
@@ -159,8 +157,6 @@ def live(
     array([ 0.136, -0.045])
     """
     reject_unknown_options(live, unknown_options)
-    matrix = as_compressed(A)
     options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
     options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-    rows = matrix.shape[0]
-    return Live(InProcessBackend(matrix, as_vector(b, rows), as_initial_guess(x0, rows), options))
+    return open_system(lambda A, b, x0: Live(InProcessBackend(A, b, x0, options)), A, b, x0)

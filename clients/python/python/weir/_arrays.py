@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import math
+import cmath
 from typing import Any
 
 import numpy as np
@@ -16,37 +16,42 @@ _INTEGERS = (int, np.integer)
 _SHORT = 16
 """Up to this length, a list is checked faster than an array, because each NumPy reduction takes microseconds."""
 
-COMPLEX_HINT = (
-    "solve the equivalent real system for the real and imaginary parts of x: "
-    "scipy.sparse.block_array([[A.real, -A.imag], [A.imag, A.real]]) and numpy.concatenate([b.real, b.imag])"
-)
+COMPLEX_HINT = "to give a system complex values, open it with a complex A or b"
 
 
-def as_compressed(A: Any) -> Any:
-    """Convert `A` to a float64 CSR or CSC matrix, without a copy if it already is one.
+def is_complex(values: Any) -> bool:
+    """Return whether a number, an array or a nested list has a complex type."""
+    try:
+        return bool(np.iscomplexobj(values))
+    except (TypeError, ValueError):
+        return False  # The conversion to real numbers reports what is wrong.
+
+
+def as_compressed(A: Any, dtype: type = np.float64) -> Any:
+    """Convert `A` to a CSR or CSC matrix of `dtype`, without a copy if it already is one.
 
     Raises
     ------
     InvalidSystem
-        If `A` is not square, real and finite.
+        If `A` is not square and finite, or is complex although `dtype` is not.
     """
-    array = _compressed(A)
+    array = _compressed(A, dtype)
     if not np.isfinite(array.data).all():
         entries = array.tocoo()
         _check_finite(entries.row, entries.col, entries.data)
     return array
 
 
-def _compressed(A: Any) -> Any:
+def _compressed(A: Any, dtype: type = np.float64) -> Any:
     """Like `as_compressed`, but without checking a sparse matrix for non-finite entries."""
     if not sparse.issparse(A):
-        A = sparse.csr_array(as_floats(A, "A", 2))
+        A = sparse.csr_array(as_floats(A, "A", 2, dtype))
     if A.ndim != 2 or A.shape[0] != A.shape[1]:
         raise InvalidSystem(f"expected A to be a square matrix, found shape {A.shape}", "invalid_system")
-    if A.dtype.kind == "c":
-        raise InvalidSystem("A is complex; weir solves only real systems", "invalid_system", COMPLEX_HINT)
+    if A.dtype.kind == "c" and dtype is np.float64:
+        raise InvalidSystem("A is complex, but the system is real", "invalid_system", COMPLEX_HINT)
     # SciPy's format conversions support only the native byte order.
-    A = A.astype(np.float64, copy=False)
+    A = A.astype(dtype, copy=False)
     return A if A.format in ("csr", "csc") else A.tocsr()
 
 
@@ -57,29 +62,28 @@ def _check_finite(rows: Array, cols: Array, values: Vector) -> None:
         raise InvalidSystem(f"expected finite numbers, but {entry} is {values[invalid[0]]}", "invalid_system")
 
 
-def as_vector(b: Any, rows: int) -> Vector:
-    """Convert `b`, a vector or a sparse or dense column, to a float64 vector.
+def as_vector(b: Any, rows: int, dtype: type = np.float64) -> Vector:
+    """Convert `b`, a vector or a sparse or dense column, to a vector of `dtype`.
 
     Raises
     ------
     InvalidSystem
-        If `b` has the wrong length, or is not real and finite.
+        If `b` has the wrong length, is not finite, or is complex although `dtype` is not.
     """
-    vector = as_floats(b.toarray() if sparse.issparse(b) else b, "b")
+    vector = as_floats(b.toarray() if sparse.issparse(b) else b, "b", dtype=dtype)
     if vector.shape not in ((rows,), (rows, 1)):
         detail = f"A has {rows:,} rows, so b must have shape ({rows},); found {vector.shape}"
         raise InvalidSystem(detail, "invalid_system")
     return vector.reshape(rows)
 
 
-def as_floats(values: Any, name: str, dimensions: int | None = None) -> Vector:
-    """Convert `values` to a finite float64 array of the same shape, without a copy if it already is one."""
+def as_floats(values: Any, name: str, dimensions: int | None = None, dtype: type = np.float64) -> Vector:
+    """Convert `values` to a finite array of `dtype` and the same shape, without a copy if it already is one."""
     try:
         array = np.asarray(values)
-        if array.dtype.kind == "c":
-            hint = COMPLEX_HINT if name in ("A", "b") else "pass real numbers"
-            raise InvalidSystem(f"{name} is complex; weir solves only real systems", "invalid_system", hint)
-        floats: Vector = array.astype(np.float64, copy=False)
+        if array.dtype.kind == "c" and dtype is np.float64:
+            raise InvalidSystem(f"{name} is complex, but the system is real", "invalid_system", COMPLEX_HINT)
+        floats: Vector = array.astype(dtype, copy=False)
     except (TypeError, ValueError) as error:
         if isinstance(error, InvalidSystem):
             raise
@@ -88,7 +92,7 @@ def as_floats(values: Any, name: str, dimensions: int | None = None) -> Vector:
         raise InvalidSystem(detail, "invalid_system", hint) from error
     if dimensions is not None and floats.ndim != dimensions:
         raise InvalidSystem(f"expected {name} to have {dimensions} dimensions, found {floats.ndim}", "invalid_system")
-    if floats.ndim == 1 and len(floats) <= _SHORT and math.isfinite(sum(floats.tolist())):
+    if floats.ndim == 1 and len(floats) <= _SHORT and cmath.isfinite(sum(floats.tolist())):
         return floats
     if not np.isfinite(floats).all():
         position = np.argwhere(~np.isfinite(floats))[0]

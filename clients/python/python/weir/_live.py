@@ -174,6 +174,7 @@ class Live:
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
+        self._dtype: type = np.float64
 
     def __enter__(self: LiveT) -> LiveT:
         return self
@@ -208,7 +209,7 @@ class Live:
         IndexError
             If an index is out of range. Nothing is applied.
         InvalidSystem
-            If `value` is not finite and real or has the wrong shape, or if another client has removed a selected entry
+            If `value` is not finite or has the wrong shape, or if another client has removed a selected entry
             by replacing the system. Nothing is applied.
 
         Notes
@@ -270,13 +271,13 @@ class Live:
         into several updates. If another client has updated the system, it is downloaded first. An update that another
         client makes during this call is overwritten only in the entries that this call sends.
         """
-        matrix = None if A is None else as_compressed(A)
+        matrix = None if A is None else as_compressed(A, self._dtype)
         with self._backend.lock:
             size = self._backend.size
             if (matrix is not None and matrix.shape[0] != size) or (b is not None and not _has_length(b, size)):
                 size = self._backend.current_size()
             if matrix is None or matrix.shape[0] == size:
-                return self._backend.update(matrix, None if b is None else as_vector(b, size))
+                return self._backend.update(matrix, None if b is None else as_vector(b, size, self._dtype))
             if matrix.shape[0] < size or b is None:
                 raise InvalidSystem(
                     f"expected A of shape {(size, size)}, or a larger A together with b, found shape {matrix.shape}",
@@ -313,8 +314,8 @@ class Live:
         ...     system.x.round(3)
         array([1., 2.])
         """
-        matrix = as_compressed(A)
-        self._backend.replace(matrix, as_vector(b, matrix.shape[0]))
+        matrix = as_compressed(A, self._dtype)
+        self._backend.replace(matrix, as_vector(b, matrix.shape[0], self._dtype))
 
     def read_system(self) -> tuple[Any, Vector]:
         """Return copies of the current ``A`` and ``b``. On a server, they include the updates of all clients.
@@ -336,7 +337,7 @@ class Live:
         shape = coords[0].shape
         if shape == (1,) and isinstance(value, float) and math.isfinite(value):
             return coords, np.array([value])
-        values = as_floats(value, "value")
+        values = as_floats(value, "value", dtype=self._dtype)
         if values.size != coords[0].size:
             try:
                 values = np.broadcast_to(values, shape)
@@ -419,7 +420,8 @@ class Live:
         array([[1., 0.],
                [1., 1.]])
         """
-        block, size = as_floats(B.toarray() if sparse.issparse(B) else B, "B"), self._backend.size
+        block = as_floats(B.toarray() if sparse.issparse(B) else B, "B", dtype=self._dtype)
+        size = self._backend.size
         if not _has_length(block, size):
             size = self._backend.current_size()
         if block.ndim not in (1, 2) or len(block) != size:

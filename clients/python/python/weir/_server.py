@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from weir._arrays import as_compressed, as_vector
+from weir._arrays import is_complex
 from weir._client import DEFAULT_RETRY_TIMEOUT, Client, Key
+from weir._complex import open_system, solve_system
 from weir._directory import SessionInfo, create_named, create_private, delete_session, list_sessions, open_existing
-from weir._errors import PermissionDenied, QuotaExceeded, ServerBusy, ServerError
+from weir._errors import InvalidOption, PermissionDenied, QuotaExceeded, ServerBusy, ServerError
 from weir._http import ConnectionLost
 from weir._remote import RemoteLive
 from weir._solve import (
@@ -44,11 +45,10 @@ class Server(Client):
     ) -> Solution:
         """Solve ``A x = b`` on this server. See :func:`weir.solve`; this method can also raise :class:`ServerError`."""
         reject_unknown_options(self.solve, unknown_options)
-        matrix = as_compressed(A)
         options = build_options(
             method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, max_memory
         )
-        return solve_once(self, matrix, as_vector(b, matrix.shape[0]), options)
+        return solve_system(lambda A, b, _: solve_once(self, A, b, options), A, b, None)
 
     def live(
         self,
@@ -87,7 +87,12 @@ class Server(Client):
         reject_unknown_options(self.live, unknown_options)
         options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-        return create_private(self, A, b, options) if name is None else create_named(self, name, A, b, options)
+        if name is None:
+            return open_system(lambda A, b, _: create_private(self, A, b, options), A, b, None)
+        if is_complex(A) or is_complex(b):
+            detail = "name: a complex system cannot be shared, because the server stores only its real form"
+            raise InvalidOption(detail, "invalid_request", "omit the name")
+        return create_named(self, name, A, b, options)
 
     def open(self, name: str) -> RemoteLive:
         """Open a live system that already exists on this server, to read and update it.

@@ -135,11 +135,11 @@ def describe_method(method: str, preconditioner: str) -> str:
     return method if preconditioner == "none" else f"{method} with {preconditioner}"
 
 
-def as_initial_guess(x0: Any, rows: int) -> Vector | None:
-    """Convert `x0` to a float64 vector, unless it is None."""
+def as_initial_guess(x0: Any, rows: int, dtype: type = np.float64) -> Vector | None:
+    """Convert `x0` to a vector of `dtype`, unless it is None."""
     if x0 is None:
         return None
-    guess = as_floats(x0, "x0")
+    guess = as_floats(x0, "x0", dtype=dtype)
     if guess.shape not in ((rows,), (rows, 1)):
         detail = f"A has {rows:,} rows, so x0 must have shape ({rows},); found {guess.shape}"
         raise InvalidSystem(detail, "invalid_system")
