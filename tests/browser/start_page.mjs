@@ -69,7 +69,7 @@ await withPage(async page => {
   let before = afterDrag.x;
   for (const [language, run] of [
     ['curl', code => execFileSync('sh', ['-c', code])],
-    ['python', code => execFileSync('.tools/python/bin/python', ['-c', code], { env: { ...process.env, PYTHONPATH: 'clients/python/python' } })],
+    ['python', code => execFileSync('.tools/python/bin/python', ['-c', code])],
     ['javascript', code => execFileSync('node', ['--input-type=module', '--eval', code])],
   ]) {
     await page.click(`#tab-${language}`);

@@ -112,12 +112,16 @@ def test_system_that_is_in_use_during_a_fork_is_closed_in_the_child() -> None:
         with pytest.raises(weir.Closed, match="forked"):
             system.add(0, 1.0)
 
-    with ThreadPoolExecutor(1) as pool:
-        forked = []
-        with pytest.raises(KeyboardInterrupt):
-            with when_busy(lambda: (forked.append(pool.submit(run_forked, use).exception()), press_ctrl_c())):
-                system.x  # noqa: B018
-    assert forked == [None]
+    def fork_and_interrupt() -> None:
+        try:
+            passed.append(run_forked(use))
+        finally:
+            press_ctrl_c()
+
+    passed: list[None] = []
+    with pytest.raises(KeyboardInterrupt), when_busy(fork_and_interrupt):
+        system.x  # noqa: B018
+    assert passed
 
 
 def test_panic_raises_a_weir_error() -> None:

@@ -29,14 +29,8 @@ const OTHER_DOCUMENTS: [&str; 7] = [
 const SHELL_PRELUDE: &str = "set -e\n\
     cargo() { [ \"$1 $2 $3\" = 'run --release --' ] && shift 3 && weir \"$@\"; }\n";
 
-/// Command that runs Python with SciPy and the `weir` package from this repository.
-const PYTHON: &str = concat!(
-    "PYTHONPATH=",
-    env!("CARGO_MANIFEST_DIR"),
-    "/clients/python/python ",
-    env!("CARGO_MANIFEST_DIR"),
-    "/.tools/python/bin/python"
-);
+/// The Python in which `.ci/run` installs SciPy and the `weir` package from this repository.
+const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/.tools/python/bin/python");
 
 const CLUSTER: &str = "weir cluster --nodes 4 --validators --port 3100 &";
 /// Replacement for [`CLUSTER`] that uses free ports. `timeout` stops the cluster if a later command
@@ -98,7 +92,6 @@ fn check_commands(path: &str, server: &Process) {
         .args(["-c", &script])
         .current_dir(dir.path())
         .env("PATH", format!("{}:{system_path}", binary.parent().unwrap().display()))
-        .env("WEIR_BINARY", binary)
         .output()
         .unwrap();
     let output_text = String::from_utf8_lossy(&output.stdout);

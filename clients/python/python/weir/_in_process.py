@@ -63,7 +63,7 @@ def _with_best_iterate(solver: _native.Solver, method: Callable[..., T], *argume
     try:
         return method(*arguments)
     except SolveError as error:
-        error.x = solver.iterate()
+        error.x, error.hint = solver.iterate(), error.hint or LIMIT_HINTS.get(error.reason)
         raise
 
 
