@@ -113,7 +113,7 @@ INVALID_CALLS = {
     r"A\[0, 1\] is nan": lambda: weir.splu(sparse.csc_array([[1, np.nan], [0, 1]])),
     r"A\[1, 0\] is inf": lambda: weir.splu(sparse.csc_array([[1, 0], [complex(0, np.inf), 1]])),
     r"b\[1\] is inf": lambda: weir.spsolve(A, [1, np.inf]),
-    r"b\[1, 0\] is nan": lambda: weir.spsolve(A, [[1, 1], [complex(1, np.nan), 1]]),
+    r"b\[1, 0\] is \(1\+nanj\)": lambda: weir.spsolve(A, [[1, 1], [complex(1, np.nan), 1]]),
     r"shape \(2, 3\)": lambda: weir.spsolve(np.ones((2, 3), complex), b),
     r"shape \(4,\)": lambda: weir.spsolve(A * 1j, np.ones(4)),
     r"shape \(3, 2\)": lambda: weir.spsolve(A, sparse.eye_array(3, 2)),

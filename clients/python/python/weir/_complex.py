@@ -47,7 +47,7 @@ def join(parts: Vector) -> Array:
 
 
 def _both_parts(indices: Array) -> Array:
-    return (2 * indices[:, None] + [0, 1]).ravel()
+    return np.ravel(2 * indices[:, None] + [0, 1])
 
 
 def _blocks(values: Array) -> Vector:

@@ -132,6 +132,7 @@ def splu(
     """
     factorization = Factorization(A, max_memory)
     factorization._check_rank()
+    factorization._matrix = factorization._matrix.copy()
     return factorization
 
 
@@ -174,14 +175,14 @@ class Factorization:
         self.shape: tuple[int, int] = matrix.shape
         if self._real_form:
             matrix = self._real_form.matrix(matrix)
+        self._matrix = matrix
         self._factor: _native.Factorization | None = None
-        """None if the matrix is singular or nearly so."""
+        """None if the matrix appears to be singular."""
         try:
             self._factor = _native.Factorization(matrix, self._options)
         except SolveError as error:
             if error.reason != "singular":
                 raise
-            self._singular_matrix = matrix.copy()
         if self._factor and self._factor.is_iterative:
             warn("the factorization does not fit in memory, so an iterative method is used; see max_memory")
 
@@ -230,17 +231,16 @@ class Factorization:
         return x
 
     def _solve_real(self, b: Vector, transposed: bool) -> Vector:
-        if self._factor is None:
-            matrix = self._singular_matrix.T if transposed else self._singular_matrix
-            solutions = [self._solve_singular(matrix, column) for column in np.atleast_2d(b.T)]
-            return np.array(solutions).T.reshape(b.shape)
-        x, error = self._factor.solve(b.ravel("F"), transposed)
-        if error >= INACCURATE:
-            warn("the matrix is nearly singular: x may have fewer than three correct digits")
-        return x if b.ndim == 1 else x.reshape(b.shape, order="F")
+        if self._factor is not None:
+            x, error = self._factor.solve(b.ravel("F"), transposed)
+            if error < INACCURATE:
+                return x if b.ndim == 1 else x.reshape(b.shape, order="F")
+        matrix = self._matrix.T if transposed else self._matrix
+        solutions = [self._solve_from_scratch(matrix, column) for column in np.atleast_2d(b.T)]
+        return np.array(solutions).T.reshape(b.shape)
 
-    def _solve_singular(self, matrix: Any, b: Vector) -> Vector:
-        """Solve from scratch, which finds the null space of a singular matrix or refines in extended precision."""
+    def _solve_from_scratch(self, matrix: Any, b: Vector) -> Vector:
+        """Solve a nearly singular system. This finds its null space or refines in extended precision, and warns."""
         try:
             return solve_in_process(matrix, b, None, DIRECT | self._options).x
         except SolveError as error:
@@ -258,7 +258,7 @@ class Factorization:
         """Raise if the matrix has a null space. A matrix that is only nearly singular passes, as in SciPy."""
         if self._factor is not None:
             return
-        matrix = self._singular_matrix
+        matrix = self._matrix
         b = matrix @ np.random.default_rng(0).uniform(1, 2, matrix.shape[0])
         try:
             *_, undetermined, _ = _native.Solver(matrix, b, None, DIRECT | self._options, is_live=False).read()
