@@ -1,0 +1,33 @@
+//! The extension module `weir._native`. The package `weir` validates and converts its arguments,
+//! and `python/weir/_native.pyi` declares its types.
+
+mod arrays;
+mod call;
+mod edits;
+mod entries;
+mod error;
+mod factorization;
+mod interrupt;
+mod options;
+mod solver;
+mod status;
+mod threads;
+
+use pyo3::prelude::*;
+
+/// Panics inside a solver call, so that the tests can check how a panic is reported.
+#[pyfunction]
+fn panic(py: Python<'_>, message: &str) -> PyResult<()> {
+    call::run(py, |_| panic!("{message}"))
+}
+
+#[pymodule]
+fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    threads::initialize(module.py())?;
+    module.add_function(wrap_pyfunction!(panic, module)?)?;
+    module.add_class::<factorization::Factorization>()?;
+    module.add_class::<interrupt::Cancellation>()?;
+    module.add_class::<solver::Solver>()?;
+    module.add_class::<status::Status>()?;
+    Ok(())
+}
