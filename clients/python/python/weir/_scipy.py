@@ -202,7 +202,7 @@ class Factorization:
         Returns
         -------
         x : ndarray
-            The solution, with the shape of `rhs`. It is complex if `A` or `rhs` is, and has single precision if both do.
+            The solution, shaped like `rhs`. It is complex if `A` or `rhs` is, and has single precision if both do.
 
         Warns
         -----
