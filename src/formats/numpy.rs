@@ -18,8 +18,8 @@ use weir_solver::advanced::MatrixArrays;
 
 use crate::matrix_market::{RawMatrix, ReadLimits};
 pub use archive::Archive;
-pub use array::{Array, to_indices, to_values};
-pub use write::{write_system, write_vector};
+pub use array::{Array, to_columns, to_indices, to_values};
+pub use write::{write_block_solution, write_system, write_vector};
 
 /// The magic bytes of an `.npy` file.
 pub const ARRAY_MAGIC: &[u8] = b"\x93NUMPY";

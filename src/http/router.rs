@@ -33,6 +33,7 @@ static ENDPOINTS: &[Endpoint] = &[
     sessions::GET_RESIDUALS,
     system::GET_SYSTEM,
     system::REPLACE_SYSTEM,
+    block_solve::SOLVE_BLOCK,
     picture::GET_PICTURE,
     sessions::CREATE_LINK,
     sessions::DELETE_SESSION,

@@ -16,6 +16,6 @@ pub use costs::{
     CostReport, CostRequest, CostUpdate, JoinRequest, MatrixUpdate, RhsUpdate, SparseMatrix,
     SparseVector,
 };
-pub use queries::{EntriesRequest, EntriesUpload, VerifyRequest};
+pub use queries::{BlockSolveRequest, EntriesRequest, EntriesUpload, VerifyRequest};
 pub use socket::SocketRequest;
 pub use solve::{Matrix, Options, SolveRequest, System, SystemUpload, Vector};

@@ -155,7 +155,10 @@ impl ReplacementRequest {
 
     /// Takes the system of a file upload, with a warning if the upload also sets options.
     pub fn from_upload(upload: PreparedSolve) -> Self {
-        let PreparedSolve { system, options, stream, mut warnings, .. } = upload;
+        let PreparedSolve { system, initial_guess, options, stream, mut warnings } = upload;
+        if initial_guess.is_some() {
+            warnings.push(ignored_options("initial_guess"));
+        }
         let defaults = RequestOptions::default();
         if options != defaults.solve || stream != defaults.stream {
             warnings.push(ignored_options("options"));

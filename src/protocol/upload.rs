@@ -59,6 +59,16 @@ impl SolveRequest {
             pointers,
         })
     }
+
+    /// Sets the initial guess from a file in any format of a right-hand side.
+    ///
+    /// # Errors
+    /// Fails if the file is malformed or has the wrong length.
+    pub fn with_initial_guess(self, file: &[u8]) -> Result<Self, Problem> {
+        let guess = matrix_file::read_rhs(file, self.rows)
+            .map_err(|error| file_problem("initial_guess", &error))?;
+        Ok(Self { initial_guess: Some(guess), ..self })
+    }
 }
 
 impl RequestOptions {

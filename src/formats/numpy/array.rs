@@ -152,6 +152,17 @@ pub fn to_values(array: Array<'_>) -> Result<Vec<f64>, NumpyError> {
     array.convert(|value| value, |value| value as f64, |value| value as f64)
 }
 
+/// Converts the elements to `f64`, in column-major order.
+///
+/// # Errors
+/// Fails if the array contains text.
+pub fn to_columns(mut array: Array<'_>) -> Result<Vec<f64>, NumpyError> {
+    // The columns are the rows of the transpose, which has the same data in the other order.
+    array.header.shape.reverse();
+    array.header.fortran_order ^= true;
+    to_values(array)
+}
+
 /// Converts the elements to `u32` indices or pointers, in row-major order.
 ///
 /// # Errors

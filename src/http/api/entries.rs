@@ -1,17 +1,16 @@
 //! `POST /api/v1/entries`: selected entries of the solution of an uploaded system or a live
 //! session, each with its error bound and the method used. No session is created.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
+use weir_solver::CancelToken;
 use weir_solver::advanced::Diagnosis;
 use weir_solver::advanced::entries::EntrySolveError;
 
 use crate::http::access::{Access, AccessRule};
+use crate::http::api::cancel::CancelOnDrop;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
@@ -81,9 +80,9 @@ async fn entries(
         EntriesJob::System(query) => {
             access.node.require(Permission::Solve)?;
             let cancel_guard = CancelOnDrop::default();
-            let (clock, is_cancelled) = (access.clock.clone(), Arc::clone(&cancel_guard.0));
+            let (clock, cancel) = (access.clock.clone(), cancel_guard.token());
             let compute = move |prepared, method_budget_bytes| {
-                compute_entries(prepared, method_budget_bytes, &clock, &is_cancelled)
+                compute_entries(prepared, method_budget_bytes, &clock, &cancel)
                     .map_err(entries_problem)
             };
             access.decoder.run_entries_job(query, compute).await?
@@ -138,28 +137,18 @@ async fn query_session(
     }))
 }
 
-/// A cancellation flag that is set when the handler's future is dropped.
-#[derive(Debug, Default)]
-struct CancelOnDrop(Arc<AtomicBool>);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 fn compute_entries(
     prepared: PreparedEntries,
     method_budget_bytes: u64,
     clock: &Clock,
-    is_cancelled: &AtomicBool,
+    cancel: &CancelToken,
 ) -> Result<Vec<u8>, EntrySolveError> {
     let PreparedEntries { system, entries, mut options, warnings } = prepared;
     let EntriesOptions { solver, .. } = &mut options;
     solver.max_memory_bytes = solver.max_memory_bytes.min(method_budget_bytes);
     let started = clock.now();
     let elapsed = || clock.now().since(started);
-    let should_continue = || !is_cancelled.load(Ordering::Relaxed);
+    let should_continue = || !cancel.is_cancelled();
     let mut result = compute(system, &entries, &options, &elapsed, &should_continue)?;
     result.warnings = warnings;
     Ok(to_json(&result))

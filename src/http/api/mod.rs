@@ -2,9 +2,12 @@
 //! frame stream that several of them return. `router.rs` lists them.
 
 pub(super) mod agents;
+pub(super) mod block_solve;
+mod cancel;
 pub(super) mod certificate;
 pub(super) mod compression;
 pub(super) mod costs;
+mod download;
 pub(super) mod entries;
 pub(super) mod examples;
 pub(super) mod health;

@@ -1,21 +1,20 @@
 //! `GET` and `PUT /api/v1/sessions/{id}/system`: reading and replacing a session's `A` and `b`.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::body::SizedStream;
 use actix_web::http::Method;
-use actix_web::web::{self, Bytes, Path, Payload};
+use actix_web::web::{self, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
-use futures_util::{Stream, stream};
 use serde_json::json;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::costs::{
     apply_with_retry, await_settled_version, count_outcomes, json_response, session_outcome,
 };
+use crate::http::api::download::{Download, NPZ};
 use crate::http::api::solve_stream::describe_files;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
@@ -33,15 +32,11 @@ use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::System;
 use crate::protocol::system::{ReplacementRequest, SystemResponse};
-use crate::runtime::clock::Clock;
 use crate::session::messages::UpdateVerdicts;
 use crate::session::solve::SourcedUpdate;
 
 /// Maximum number of systems that a node sends to clients at a time. Each is a full copy.
 pub const MAX_DOWNLOADS: usize = 8;
-
-const NPZ: &str = "application/x-npz";
-const NPZ_CHUNK_BYTES: usize = 64 << 10;
 
 /// How long a replacement waits for capacity in its session's queue.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -136,7 +131,7 @@ async fn get_system(
     let archive = web::block(move || snapshot.to_npz()).await.map_err(|_| NodeError::Stopped)?;
     let size = archive.len() as u64;
     actix_rt::spawn(async move {
-        download.send(archive.chunks(NPZ_CHUNK_BYTES).map(<[u8]>::to_vec)).await
+        download.send_bytes(&archive).await
     });
     Ok(response.body(SizedStream::new(size, body)))
 }
@@ -148,43 +143,6 @@ pub async fn download_slot(access: &Access) -> Result<OwnedSemaphorePermit, Prob
         let detail = format!("the server is already sending {MAX_DOWNLOADS} systems; retry later");
         Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
     })
-}
-
-/// The writing end of a response body. It runs in its own task, because actix does not poll the
-/// body of a stalled client, which could then hold its slot and its copy of the system forever.
-struct Download {
-    /// Carries the chunks of the body, and then `None`.
-    chunks: mpsc::Sender<Option<Bytes>>,
-    clock: Clock,
-    idle_timeout: Duration,
-    _slot: OwnedSemaphorePermit,
-}
-
-impl Download {
-    /// Returns the writer and its body. The body fails if the writer gives up.
-    fn new(
-        access: &Access,
-        slot: OwnedSemaphorePermit,
-    ) -> (Self, impl Stream<Item = io::Result<Bytes>> + use<>) {
-        let (chunks, mut receiver) = mpsc::channel::<Option<Bytes>>(1);
-        let body = stream::poll_fn(move |context| {
-            receiver.poll_recv(context).map(|received| match received {
-                Some(chunk) => chunk.map(Ok),
-                None => Some(Err(io::ErrorKind::TimedOut.into())),
-            })
-        });
-        let (clock, idle_timeout) = (access.clock.clone(), access.idle_timeout);
-        (Self { chunks, clock, idle_timeout, _slot: slot }, body)
-    }
-
-    async fn send(self, chunks: impl Iterator<Item = Vec<u8>>) {
-        for chunk in chunks.map(|chunk| Some(chunk.into())).chain([None]) {
-            let sent = self.clock.timeout(self.idle_timeout, self.chunks.send(chunk)).await;
-            if !matches!(sent, Some(Ok(()))) {
-                return;
-            }
-        }
-    }
 }
 
 /// The query parameters of a replacement.

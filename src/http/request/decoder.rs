@@ -2,8 +2,10 @@
 //! threads. Parsing, matrix assembly and analysis run on the blocking pool, with bounded
 //! concurrency and memory.
 
+mod block;
 mod entries;
 
+pub use block::BlockResponse;
 pub use entries::EntriesJob;
 
 use std::sync::Arc;
@@ -25,14 +27,18 @@ use crate::session::prepared::PreparedSession;
 /// this size, that is faster than a round trip to the blocking pool.
 pub const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
 
+/// Maximum number of queries in progress: requests for entries, and block solves. Most are queued,
+/// and each holds its input in memory.
+const MAX_PENDING_QUERIES: usize = 16;
+
 /// Reads and decodes request bodies with bounded concurrency and memory.
 #[derive(Debug, Clone)]
 pub struct RequestDecoder {
     limits: BodyLimits,
     decode_slots: Arc<Semaphore>,
     queue_slots: Arc<Semaphore>,
-    entries_queue_slots: Arc<Semaphore>,
-    entries_compute_slots: Arc<Semaphore>,
+    query_queue_slots: Arc<Semaphore>,
+    query_compute_slots: Arc<Semaphore>,
     memory: DecodeBudget,
 }
 
@@ -73,10 +79,10 @@ impl RequestDecoder {
             memory: DecodeBudget::new(max_decoded_bytes),
             decode_slots: Arc::new(Semaphore::new(max_concurrent)),
             queue_slots: Arc::new(Semaphore::new(max_concurrent + max_queued)),
-            entries_queue_slots: Arc::new(Semaphore::new(entries::MAX_PENDING_REQUESTS)),
-            // Entry computations get half as many slots as decoding, rounded up, so that they leave
-            // CPU time for creating sessions.
-            entries_compute_slots: Arc::new(Semaphore::new(max_concurrent.div_ceil(2))),
+            query_queue_slots: Arc::new(Semaphore::new(MAX_PENDING_QUERIES)),
+            // Queries get half as many slots as decoding, rounded up, so that they leave CPU time
+            // for creating sessions.
+            query_compute_slots: Arc::new(Semaphore::new(max_concurrent.div_ceil(2))),
         }
     }
 
@@ -140,7 +146,7 @@ impl RequestDecoder {
                 self.decode_system(meter, prepare, move || {
                     let matrix =
                         inflate_if_gzip(decompress(bytes, encoding, max_bytes)?, max_bytes)?;
-                    Ok(RawRequest::Files { matrix, vector: None, options })
+                    Ok(RawRequest::Files { matrix, vector: None, initial_guess: None, options })
                 })
                 .await
             }
@@ -241,6 +247,14 @@ impl RequestDecoder {
         Ok((queue_permit, slot.expect("this semaphore is never closed")))
     }
 
+    /// Takes a position in the queue of queries. Fails with 503 if the queue is full.
+    fn query_queue_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        Arc::clone(&self.query_queue_slots).try_acquire_owned().map_err(|_| {
+            let detail = "too many block solves and requests for entries are in progress; retry later";
+            Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
+        })
+    }
+
     /// Runs `unpack` and `prepare` on the blocking pool. `guard`, the body's memory reservation, is
     /// held until that is done.
     async fn decode_system<H: Send + 'static, T: Send + 'static>(
@@ -283,14 +297,21 @@ impl RequestDecoder {
 #[derive(Debug)]
 pub struct MemoryReservation {
     bytes: u64,
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
 impl MemoryReservation {
     /// Creates a memory reservation from the semaphore `permit` (one unit per KiB) obtained for
     /// `bytes`. It covers less if `bytes` exceeds the whole budget.
     fn new(bytes: u64, permit: OwnedSemaphorePermit) -> Self {
-        Self { bytes: bytes.min(1_024 * permit.num_permits() as u64), _permit: permit }
+        Self { bytes: bytes.min(1_024 * permit.num_permits() as u64), permit }
+    }
+
+    /// Returns all but `bytes` to the budget.
+    fn shrink_to(&mut self, bytes: u64) {
+        self.bytes = self.bytes.min(bytes);
+        let excess_kib = self.permit.num_permits() - self.bytes.div_ceil(1_024) as usize;
+        drop(self.permit.split(excess_kib));
     }
 }
 

@@ -1,6 +1,6 @@
-//! Parsing of `multipart/form-data` uploads with the parts `matrix`, `vector` and `options`, as
-//! sent by `curl -F matrix=@A.mtx -F vector=@b.mtx`. A resistor network has the parts `edges`,
-//! `ground` and `inject` instead of `matrix` and `vector`.
+//! Parsing of `multipart/form-data` uploads with the parts `matrix`, `vector`, `initial_guess` and
+//! `options`, as sent by `curl -F matrix=@A.mtx -F vector=@b.mtx`. A resistor network has the parts
+//! `edges`, `ground` and `inject` instead of the first three.
 
 use actix_multipart::{Field, Multipart};
 use actix_web::HttpRequest;
@@ -23,6 +23,7 @@ const MAX_PARTS: usize = 256;
 pub struct Form {
     matrix: Option<Vec<u8>>,
     vector: Option<Vec<u8>>,
+    initial_guess: Option<Vec<u8>>,
     options: Option<Vec<u8>>,
     edges: Option<Vec<u8>>,
     ground: Vec<Vec<u8>>,
@@ -79,12 +80,13 @@ impl Form {
         let content = match name.as_str() {
             "matrix" => unique_part(&mut self.matrix, &name)?,
             "vector" => unique_part(&mut self.vector, &name)?,
+            "initial_guess" => unique_part(&mut self.initial_guess, &name)?,
             "options" => unique_part(&mut self.options, &name)?,
             "edges" => unique_part(&mut self.edges, &name)?,
             "ground" => repeated_part(&mut self.ground),
             "inject" => repeated_part(&mut self.inject),
             _ => {
-                let expected = "`matrix`, `vector`, `options`, `edges`, `ground` or `inject`";
+                let expected = "`matrix`, `vector`, `initial_guess`, `options`, `edges`, `ground` or `inject`";
                 return Err(invalid_part(&name, expected, "another part"));
             }
         };
@@ -110,9 +112,14 @@ impl Form {
             None => query_options,
         };
         let Some(edges) = self.edges else {
+            let initial_guess = self.initial_guess.take();
+            let initial_guess = initial_guess.map(|part| inflate_part("initial_guess", part, max_bytes)).transpose()?;
             let InflatedForm { matrix, vector, .. } = self.inflate(max_bytes)?;
-            return Ok(RawRequest::Files { matrix, vector, options });
+            return Ok(RawRequest::Files { matrix, vector, initial_guess, options });
         };
+        if self.initial_guess.is_some() {
+            return Err(invalid_part("initial_guess", "no such part with `edges`", "one"));
+        }
         if self.matrix.is_some() || self.vector.is_some() {
             return Err(invalid_part("edges", "either `edges`, or `matrix` and `vector`", "both"));
         }
@@ -125,7 +132,7 @@ impl Form {
     /// `max_bytes` bytes.
     ///
     /// # Errors
-    /// Fails if `matrix` is missing, or if a file is invalid gzip or too large.
+    /// Fails if `matrix` is missing, another part is present, or a file is invalid gzip or too large.
     pub fn inflate(self, max_bytes: usize) -> Result<InflatedForm, Problem> {
         let matrix = self.matrix.ok_or_else(|| {
             invalid_part("matrix", "a Matrix Market, Harwell-Boeing or NumPy file", "nothing")
@@ -134,16 +141,20 @@ impl Form {
             let found = "a matrix with `edges`, `ground` or `inject`";
             return Err(invalid_part("matrix", "either a matrix or a resistor network", found));
         }
-        let inflate = |name: &str, part: Vec<u8>| {
-            inflate_if_gzip(part, max_bytes).map_err(|mut problem| {
-                problem.detail = format!("part `{name}`: {}", problem.detail);
-                problem
-            })
-        };
-        let matrix = inflate("matrix", matrix)?;
-        let vector = self.vector.map(|vector| inflate("vector", vector)).transpose()?;
+        if self.initial_guess.is_some() {
+            return Err(invalid_part("initial_guess", "no such part at this endpoint", "one"));
+        }
+        let matrix = inflate_part("matrix", matrix, max_bytes)?;
+        let vector = self.vector.map(|part| inflate_part("vector", part, max_bytes)).transpose()?;
         Ok(InflatedForm { matrix, vector, options: self.options })
     }
+}
+
+fn inflate_part(name: &str, part: Vec<u8>, max_bytes: usize) -> Result<Vec<u8>, Problem> {
+    inflate_if_gzip(part, max_bytes).map_err(|mut problem| {
+        problem.detail = format!("part `{name}`: {}", problem.detail);
+        problem
+    })
 }
 
 /// Decompresses `part` if it starts with the gzip magic number, whatever its declared type.

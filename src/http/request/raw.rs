@@ -32,6 +32,7 @@ pub enum RawRequest {
     Files {
         matrix: Vec<u8>,
         vector: Option<Vec<u8>>,
+        initial_guess: Option<Vec<u8>>,
         options: RequestOptions,
     },
     Network(NetworkParts, RequestOptions),
@@ -44,7 +45,9 @@ impl RawRequest {
     pub fn max_decoded_bytes(&self) -> u64 {
         match self {
             Self::Json(text, _) => estimate_json_bytes(text),
-            Self::Files { matrix, vector, .. } => estimate_file_bytes(matrix, vector.as_deref()),
+            Self::Files { matrix, vector, initial_guess, .. } => {
+                estimate_file_bytes(matrix, vector.as_deref()) + estimate_vector_bytes(initial_guess.as_deref())
+            }
             Self::Network(NetworkParts { edges, .. }, _) => {
                 // A CSV record can also end with a carriage return alone.
                 let lines = 1 + count(edges, b'\n') + count(edges, b'\r');
@@ -60,8 +63,12 @@ impl RawRequest {
     pub fn decode(self) -> Result<SolveRequest, Problem> {
         match self {
             Self::Json(text, options) => SolveRequest::from_json_with_options(options, &text),
-            Self::Files { matrix, vector, options } => {
-                SolveRequest::from_files(&matrix, vector.as_deref(), options)
+            Self::Files { matrix, vector, initial_guess, options } => {
+                let request = SolveRequest::from_files(&matrix, vector.as_deref(), options)?;
+                match initial_guess {
+                    Some(file) => request.with_initial_guess(&file),
+                    None => Ok(request),
+                }
             }
             Self::Network(parts, options) => SolveRequest::from_network(&parts, options),
         }
@@ -80,14 +87,16 @@ pub(crate) fn max_json_items(text: &[u8]) -> u64 {
 
 /// Returns an upper bound on the memory for a decoded matrix file and vector file, in bytes.
 pub(super) fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
-    let vector_lines = vector.map_or(0, |vector| {
-        numpy::declared_entries(vector).unwrap_or_else(|| 1 + count(vector, b'\n'))
-    });
     let entries = match declared_entries(matrix) {
         Some(declared) => declared,
         None => 1 + count(matrix, b'\n'),
     };
-    BYTES_PER_MATRIX_LINE * entries + BYTES_PER_VECTOR_LINE * vector_lines
+    BYTES_PER_MATRIX_LINE * entries + estimate_vector_bytes(vector)
+}
+
+fn estimate_vector_bytes(file: Option<&[u8]>) -> u64 {
+    let lines = |file| numpy::declared_entries(file).unwrap_or_else(|| 1 + count(file, b'\n'));
+    BYTES_PER_VECTOR_LINE * file.map_or(0, lines)
 }
 
 fn count(text: &[u8], separator: u8) -> u64 {
@@ -154,6 +163,7 @@ mod tests {
         check(RawRequest::Files {
             matrix: format!("{header}{entries}").into_bytes(),
             vector: Some(b"1\n".repeat(300)),
+            initial_guess: None,
             options: RequestOptions::default(),
         });
         // The strict lower triangle of a 9 × 9 matrix, at one byte per entry.
@@ -163,6 +173,7 @@ mod tests {
         check(RawRequest::Files {
             matrix: format!("{header}{indices}\n").into_bytes(),
             vector: None,
+            initial_guess: None,
             options: RequestOptions::default(),
         });
     }

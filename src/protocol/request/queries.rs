@@ -1,16 +1,33 @@
-//! Schemas of requests for individual entries of a solution, and for verification.
+//! Schemas of requests for individual entries of a solution, for block solves, and for verification.
 
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::ids::SessionName;
 use crate::policy::verification::{DEFAULT_PROBES, MAX_PROBES};
+use crate::protocol::block::MAX_COLUMNS;
 use crate::protocol::certificate::MAX_NONCE_CHARS;
 use crate::protocol::certification::{DEFAULT_TIMEOUT, MAX_TIMEOUT};
 use crate::protocol::entries::{self, MAX_ENTRIES, MAX_TIME_BUDGET};
 use crate::protocol::request::solve::{Matrix, Vector};
 use crate::protocol::schema::non_null;
 use crate::protocol::verification::MAX_ROWS;
+
+/// Right-hand sides to solve for with a session's matrix.
+#[derive(JsonSchema)]
+#[schemars(example = Self::example())]
+pub struct BlockSolveRequest {
+    /// The right-hand sides. Each has one entry per unknown.
+    #[schemars(length(min = 1, max = MAX_COLUMNS))]
+    pub vectors: Vec<Vec<f64>>,
+}
+
+impl BlockSolveRequest {
+    /// Returns an example request for two columns of the inverse of a 3 × 3 matrix.
+    pub fn example() -> Value {
+        json!({ "vectors": [[1, 0, 0], [0, 1, 0]] })
+    }
+}
 
 /// A system or the ID of a live session, and the entries of its solution to compute.
 #[derive(JsonSchema)]

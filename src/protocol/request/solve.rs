@@ -69,6 +69,9 @@ pub struct SystemUpload {
     /// The right-hand side: Matrix Market, or one number per line.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
     pub vector: Option<String>,
+    /// The `x` to start from, in the same formats as `vector`. The default is zero.
+    #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
+    pub initial_guess: Option<String>,
     /// A CSV table of resistors with the columns `from`, `to` and `ohm`. The unknowns are the
     /// potentials of the ungrounded nodes, in order of first appearance.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/csv"))]

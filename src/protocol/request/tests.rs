@@ -12,7 +12,7 @@ use super::*;
 use crate::protocol::problem::Problem;
 use crate::protocol::schema::Components;
 use crate::protocol::socket::{MessageKind, RequestEnvelope, SessionRequest, read_token};
-use crate::protocol::{agents, costs, entries, matrix, options, solve, system, verification};
+use crate::protocol::{agents, block, costs, entries, matrix, options, solve, system, verification};
 
 type Reader<'a> = &'a dyn Fn(&[u8]) -> Result<(), Problem>;
 
@@ -91,6 +91,8 @@ fn query_schemas_match_their_readers() {
     check::<EntriesOptions>(&known, &request, "/options", &read);
     let read = |body: &[u8]| verification::VerifyRequest::from_json(body).map(drop);
     check::<VerifyRequest>(&verification::FIELDS, &VerifyRequest::example(), "", &read);
+    let read = |body: &[u8]| block::RightHandSides::from_json(body).map(drop);
+    check::<BlockSolveRequest>(&block::FIELDS, &BlockSolveRequest::example(), "", &read);
 }
 
 #[test]

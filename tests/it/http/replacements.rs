@@ -91,7 +91,7 @@ fn json_system_round_trips_bit_for_bit() {
     assert_eq!(early["type"], "/problems/version-not-reached");
 }
 
-fn run_python(dir: &Path, script: &str) {
+pub fn run_python(dir: &Path, script: &str) {
     let python = concat!(env!("CARGO_MANIFEST_DIR"), "/.tools/python/bin/python");
     let script = format!("import numpy as np, scipy.sparse as sp\n{script}");
     let output = Command::new(python).args(["-c", &script]).current_dir(dir).output().unwrap();

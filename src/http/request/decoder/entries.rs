@@ -2,7 +2,6 @@
 //! the entries are also computed on the blocking pool, with bounded concurrency.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
@@ -16,11 +15,7 @@ use crate::http::request::raw::{estimate_file_bytes, estimate_json_bytes};
 use crate::protocol::entries::{
     EntriesRequest, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
 };
-use crate::protocol::problem::{Problem, ProblemKind};
-
-/// Maximum number of requests to `/api/v1/entries` in progress. Most are queued, and each holds its
-/// system in memory.
-pub(super) const MAX_PENDING_REQUESTS: usize = 16;
+use crate::protocol::problem::Problem;
 
 /// A decoded request for selected entries of a solution.
 pub enum EntriesJob {
@@ -49,14 +44,7 @@ impl RequestDecoder {
         payload: Payload,
     ) -> Result<EntriesJob, Problem> {
         let (kind, encoding) = body::content_format(request, &[BodyKind::Json, BodyKind::Form])?;
-        let queue_permit =
-            Arc::clone(&self.entries_queue_slots).try_acquire_owned().map_err(|_| {
-                Problem::new(
-                    ProblemKind::Busy,
-                    "too many requests for entries are in progress; retry later",
-                )
-                .with_retry_after(Duration::from_secs(1))
-            })?;
+        let queue_permit = self.query_queue_permit()?;
         let mut meter = BodyMeter::new(request, &self.limits)?;
         let max_bytes = self.limits.max_bytes;
         let (prepared, reservation) = match kind {
@@ -128,7 +116,7 @@ impl RequestDecoder {
         compute: impl FnOnce(PreparedEntries, u64) -> Result<Vec<u8>, Problem> + Send + 'static,
     ) -> Result<Vec<u8>, Problem> {
         let SystemEntriesJob { prepared, reservation, queue_permit } = job;
-        let slot = Arc::clone(&self.entries_compute_slots).acquire_owned().await;
+        let slot = Arc::clone(&self.query_compute_slots).acquire_owned().await;
         let slot = slot.expect("this semaphore is never closed");
         run_blocking(move || {
             let _permits = (slot, queue_permit);

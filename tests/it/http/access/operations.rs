@@ -52,6 +52,9 @@ impl Operation {
         let body = match (self.method.as_str(), self.path.as_str()) {
             ("POST", "/api/v1/solve-stream" | "/api/v1/sessions") => poisson(4, "cg", json!({})),
             ("PUT", "/api/v1/sessions/{id}/system") => poisson(4, "cg", json!({})),
+            ("POST", "/api/v1/sessions/{id}/solve") => {
+                json!({ "vectors": [vec![1; 16]] }).to_string()
+            }
             ("POST", "/api/v1/entries") => {
                 json!({ "session_id": session, "entries": [1] }).to_string()
             }

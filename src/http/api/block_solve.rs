@@ -1,0 +1,147 @@
+//! `POST /api/v1/sessions/{id}/solve`: solves `A X = B` or `Aᵀ X = B` with a session's matrix.
+//!
+//! The node that receives the request factorizes a snapshot of `A` on its blocking pool. The
+//! session only makes the copy, and the result does not depend on its history.
+
+use actix_web::body::SizedStream;
+use actix_web::http::Method;
+use actix_web::web::{Path, Payload};
+use actix_web::{HttpRequest, HttpResponse};
+use serde_json::json;
+use weir_solver::{BlockSolution, CancelToken, CsrMatrix, Factorization, Options, Orientation};
+
+use crate::http::access::{Access, AccessRule};
+use crate::http::api::cancel::CancelOnDrop;
+use crate::http::api::download::{Download, NPZ};
+use crate::http::endpoint::Endpoint;
+use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
+use crate::http::request::decoder::BlockResponse;
+use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::{parse_at_least, parse_session_name, query_pairs};
+use crate::ids::SystemVersion;
+use crate::policy::access::Permission;
+use crate::protocol::block::{BlockSolveResponse, RightHandSides, SolvedBlock};
+use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request::BlockSolveRequest;
+use crate::protocol::system::SystemSnapshot;
+
+pub const SOLVE_BLOCK: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/sessions/{id}/solve",
+    access: AccessRule::requires(Permission::Read),
+    handler: |route| route.to(solve_block),
+    operation: |operation| {
+        use ProblemKind::*;
+        let archive = |description: &str| {
+            json!({ "type": "string", "format": "binary", "description": description })
+        };
+        let request = archive("The array `b`: a vector, or n × k with one right-hand side per column.");
+        let response = archive(
+            "The arrays `x` (n × k); `residual_norms`, `error_bounds` and `error_bound_kinds` \
+             (length k); and the scalars `iterative` and `system_version`.",
+        );
+        let version = json!({ "type": "integer", "minimum": 0 });
+        operation
+            .named("solveBlock", Tag::Sessions, "Solve for other right-hand sides")
+            .description(
+                "Solves `A X = B` for the matrix of the current version, and returns each solution \
+                 with its residual and error bound. The session is unchanged. Every request \
+                 factorizes `A`, so send all right-hand sides together.",
+            )
+            .flag("transposed", "Solve `Aᵀ X = B` instead.")
+            .reads_your_writes()
+            .typed_body::<BlockSolveRequest>("application/json")
+            .body_example("application/json", BlockSolveRequest::example())
+            .body(NPZ, request)
+            .json::<BlockSolveResponse<'_>>(200, "The solutions")
+            .content(200, NPZ, response)
+            .header(200, "weir-system-version", "The version of the system.", version)
+            .problems(&[UnknownSession, SessionEnded, SolutionNotReady, TooManySessions])
+            .problems(&[InsufficientMemory, InvalidSystem, Singular, PrecisionLimit, MemoryBudget])
+            .problems(&[IterationLimit, Breakdown, Indefinite, Diverged, Stagnated])
+    },
+};
+
+/// Handles a block solve. The computation is cancelled if the client disconnects.
+async fn solve_block(
+    request: HttpRequest,
+    path: Path<String>,
+    payload: Payload,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    let format = negotiate(&request, &["application/json", NPZ])?;
+    let name = parse_session_name(&path)?;
+    let (orientation, at_least) = parse_query(&request)?;
+    let access = access.at_least(at_least);
+    let session = access.authorize_session(name).await?;
+    let job = access.decoder.read_block(&request, payload).await?;
+    let cancel_guard = CancelOnDrop::default();
+    let mut version = SystemVersion::default();
+    // The snapshot is taken only when its turn has come, so that queued requests hold none.
+    let prepare = async {
+        let SystemSnapshot { system_version, matrix, .. } = access.node.system(session).await?;
+        version = system_version;
+        let cancel = cancel_guard.token();
+        Ok(move |rhs: RightHandSides, max_memory_bytes| {
+            let unknowns = matrix.rows();
+            rhs.check_length(unknowns)?;
+            let solution = solve(matrix, &rhs.values, orientation, max_memory_bytes, &cancel)
+                .map_err(|error| solver_problem(&error))?;
+            let warnings = rhs.warnings;
+            let solved = SolvedBlock { session: name, system_version, unknowns, solution, warnings };
+            Ok(if format == NPZ { solved.into_npz() } else { solved.into_json() })
+        })
+    };
+    let BlockResponse { body, reservation, queue_permit } =
+        access.decoder.run_block_job(job, prepare).await?;
+    access.revalidate().await?;
+    let (download, chunks) = Download::new(&access, queue_permit);
+    let size = body.len() as u64;
+    actix_rt::spawn(async move {
+        download.send_bytes(&body).await;
+        drop(reservation);
+    });
+    Ok(HttpResponse::Ok()
+        .content_type(format)
+        .insert_header(("cache-control", "no-store"))
+        .insert_header(("weir-system-version", version.0.to_string()))
+        .body(SizedStream::new(size, chunks)))
+}
+
+fn solve(
+    matrix: CsrMatrix,
+    rhs: &[f64],
+    orientation: Orientation,
+    max_memory_bytes: u64,
+    cancel: &CancelToken,
+) -> Result<BlockSolution, weir_solver::Error> {
+    let options = Options { max_memory_bytes, ..Options::default() };
+    Factorization::new(matrix, &options, cancel)?.solve(rhs, orientation, cancel)
+}
+
+fn solver_problem(error: &weir_solver::Error) -> Problem {
+    let hint = error.hint().map(str::to_owned);
+    Problem { hint, ..Problem::new(ProblemKind::from_solver_error(error), error.to_string()) }
+}
+
+fn parse_query(request: &HttpRequest) -> Result<(Orientation, Option<SystemVersion>), Problem> {
+    let (mut orientation, mut at_least) = (Orientation::Normal, None);
+    let mut errors = FieldErrors::default();
+    for (name, value) in query_pairs(request) {
+        match (name.as_str(), value.as_str()) {
+            ("transposed", "1" | "true") => orientation = Orientation::Transposed,
+            ("transposed", "0" | "false") => orientation = Orientation::Normal,
+            ("transposed", _) => {
+                errors.push(FieldError::invalid_parameter(&name, "`1` or `0`", &value));
+            }
+            ("at_least", version) => at_least = parse_at_least(version, &mut errors),
+            _ => errors.push(FieldError::unknown_parameter(&name, "`transposed` or `at_least`")),
+        }
+    }
+    match errors.is_empty() {
+        true => Ok((orientation, at_least)),
+        false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
+    }
+}

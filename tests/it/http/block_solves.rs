@@ -1,0 +1,178 @@
+//! Tests `POST /api/v1/sessions/{id}/solve` against known integer solutions and SciPy.
+
+use std::io::Write;
+use std::net::TcpStream;
+
+use serde_json::{Value, json};
+
+use crate::http::client::{Response, get, post_json, request};
+use crate::http::replacements::run_python;
+use crate::http::server::TestServer;
+use crate::http::systems::poisson;
+
+const NPZ: &str = "application/x-npz";
+
+/// A nonsymmetric matrix that needs pivoting.
+const MATRIX: [[i32; 3]; 3] = [[0, 2, 1], [3, 1, 0], [1, -4, 5]];
+
+fn open(server: &TestServer, body: &str) -> String {
+    let created = post_json(server.address, "/api/v1/sessions?wait_ms=10000", body);
+    created.header("location").unwrap().to_owned()
+}
+
+fn open_live(server: &TestServer, matrix: [[i32; 3]; 3]) -> String {
+    let body = json!({ "matrix": matrix, "vector": [3, 4, 2], "options": { "live": true } });
+    open(server, &body.to_string())
+}
+
+fn solve(server: &TestServer, session: &str, query: &str, vectors: Value) -> Response {
+    let body = json!({ "vectors": vectors }).to_string();
+    post_json(server.address, &format!("{session}/solve{query}"), &body)
+}
+
+fn post_archive(server: &TestServer, path: &str, archive: &[u8]) -> Response {
+    let headers = [("content-type", NPZ), ("accept", NPZ)];
+    request(server.address, &format!("POST {path}"), &headers, archive)
+}
+
+/// Asserts that the session finds eleven integer solutions from their exact products with `entry`.
+fn assert_solves(
+    server: &TestServer,
+    session: &str,
+    query: &str,
+    entry: impl Fn(usize, usize) -> i32,
+) -> Value {
+    let exact: Vec<[i32; 3]> = (1..=11).map(|k| [k, 2 - k * k, 7]).collect();
+    let product = |x: &[i32; 3]| [0, 1, 2].map(|i| (0..3).map(|j| entry(i, j) * x[j]).sum::<i32>());
+    let result = solve(server, session, query, exact.iter().map(|x| json!(product(x))).collect()).json();
+    assert_eq!(result["solutions"].as_array().map(Vec::len), Some(exact.len()), "{result}");
+    for (solution, exact) in result["solutions"].as_array().unwrap().iter().zip(exact) {
+        let bound = solution["error_bound"]["absolute"].as_f64().unwrap();
+        assert!(bound < 1e-9 && solution["residual_norm"].as_f64().unwrap() < 1e-10, "{solution}");
+        for (i, exact) in exact.into_iter().enumerate() {
+            let error = (solution["x"][i].as_f64().unwrap() - f64::from(exact)).abs();
+            assert!(error <= bound, "{solution}");
+        }
+    }
+    result
+}
+
+#[test]
+fn solves_use_the_current_matrix_and_leave_the_session_unchanged() {
+    let server = TestServer::start();
+    let session = open_live(&server, MATRIX);
+    assert_eq!(assert_solves(&server, &session, "", |i, j| MATRIX[i][j])["system_version"], 0);
+    let update = r#"{"matrix_updates": [{"row": 1, "col": 2, "new_value": 9}]}"#;
+    assert_eq!(post_json(server.address, &format!("{session}/costs"), update).status, 200);
+    let mut changed = MATRIX;
+    changed[1][2] = 9;
+    let read = |path: &str| get(server.address, &format!("{session}/{path}")).json();
+    let state = || (read("system"), read("solution?settled=1")["x"].take());
+    let before = state();
+    assert_solves(&server, &session, "?at_least=1", |i, j| changed[i][j]);
+    let result = assert_solves(&server, &session, "?transposed=1", |i, j| changed[j][i]);
+    assert_eq!((&result["system_version"], &result["iterative"]), (&json!(1), &json!(false)));
+    assert_eq!(state(), before);
+}
+
+#[test]
+fn archives_in_either_order_match_scipy() {
+    let server = TestServer::start();
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path();
+    run_python(
+        dir,
+        "
+rng = np.random.default_rng(1)
+sp.save_npz('A.npz', sp.random_array((200, 200), density=0.03, rng=rng, format='csr') + 2 * sp.eye_array(200))
+B = rng.standard_normal((200, 19))
+np.savez('c.npz', b=B)
+np.savez_compressed('fortran.npz', b=np.asfortranarray(B, np.float32))
+np.savez('vector.npz', b=np.arange(200))
+B[3, 2] = np.nan
+np.savez('nan.npz', b=B)
+np.savez('unnamed.npz', B)
+np.savez('cube.npz', b=np.ones((200, 2, 2)))
+np.savez_compressed('huge.npz', b=np.zeros((2000, 4000), np.uint8))",
+    );
+    let file = |name: &str| std::fs::read(dir.join(format!("{name}.npz"))).unwrap();
+    let created = request(server.address, "POST /api/v1/sessions?live=true", &[("content-type", NPZ)], &file("A"));
+    let path = format!("{}/solve?transposed=true", created.header("location").unwrap());
+    for name in ["c", "fortran", "vector"] {
+        let response = post_archive(&server, &path, &file(name));
+        assert_eq!((response.status, response.header("weir-system-version")), (200, Some("0")));
+        std::fs::write(dir.join(format!("{name}_x.npz")), response.bytes()).unwrap();
+    }
+    run_python(
+        dir,
+        "
+A = sp.load_npz('A.npz').toarray()
+for name in ['c', 'fortran', 'vector']:
+    B, result = np.load(f'{name}.npz')['b'].reshape(200, -1).astype(float), np.load(f'{name}_x.npz')
+    np.testing.assert_allclose(result['x'], np.linalg.solve(A.T, B), atol=1e-9, strict=True)
+    assert (result['residual_norms'] <= 1e-8 * np.linalg.norm(B, axis=0)).all()
+    assert result['error_bounds'].shape == result['error_bound_kinds'].shape == B.shape[1:]
+    assert set(result['error_bound_kinds']) <= {b'proven', b'estimated'}
+    assert result['system_version'] == 0 and not result['iterative']",
+    );
+    for (name, status) in [("nan", 422), ("unnamed", 422), ("cube", 422), ("huge", 413)] {
+        assert_eq!(post_archive(&server, &path, &file(name)).status, status, "{name}");
+    }
+    assert_eq!(post_archive(&server, &path, b"PK").status, 400);
+}
+
+#[test]
+fn invalid_requests_get_typed_problems() {
+    let server = TestServer::start();
+    let session = open_live(&server, MATRIX);
+    let singular = open_live(&server, [[1, 1, 0], [1, 1, 0], [0, 0, 1]]);
+    for (session, query, vectors, code) in [
+        (&session, "", json!([]), "invalid-request"),
+        (&session, "", json!([1, 2, 3]), "invalid-request"),
+        (&session, "", json!([[1, 2, 3, 4], [1, 2]]), "invalid-request"),
+        (&session, "", json!(vec![[1, 2, 3]; 4_097]), "invalid-request"),
+        (&session, "", json!([[1, 2, 3, 4, 5, 6]]), "invalid-system"),
+        (&session, "", json!([[]]), "invalid-system"),
+        (&session, "?transpose=1", json!([[1, 2, 3]]), "invalid-query"),
+        (&session, "?at_least=5", json!([[1, 2, 3]]), "version-not-reached"),
+        (&singular, "", json!([[1, 2, 3]]), "singular"),
+    ] {
+        let problem = solve(&server, session, query, vectors).json();
+        assert_eq!(problem["type"], format!("/problems/{code}"), "{problem}");
+    }
+}
+
+#[test]
+fn factorization_that_exceeds_its_memory_limit_falls_back_to_iteration() {
+    let server = TestServer::with_config(|http, _| http.max_total_body_bytes = 2 << 20);
+    let side = 100;
+    let session = open(&server, &poisson(side, "cg", json!({ "live": true })));
+    let result = solve(&server, &session, "", json!([vec![1; side * side]])).json();
+    assert_eq!(result["iterative"], true, "{}", result["detail"]);
+    let x = |result: &Value| serde_json::from_value::<Vec<f64>>(result["x"].clone()).unwrap();
+    let expected = x(&get(server.address, &format!("{session}/solution?settled=1")).json());
+    let found = x(&result["solutions"][0]);
+    assert!((0..side * side).all(|i| (found[i] - expected[i]).abs() <= 1e-5 * expected[i].abs()));
+}
+
+#[test]
+fn full_queue_rejects_solves_but_not_updates_until_clients_disconnect() {
+    let server = TestServer::start();
+    let session = open_live(&server, MATRIX);
+    let stall = || {
+        let mut socket = TcpStream::connect(server.address).unwrap();
+        let head = "host: localhost\r\ncontent-type: application/json\r\ncontent-length: 9";
+        write!(socket, "POST {session}/solve HTTP/1.1\r\n{head}\r\n\r\n{{").unwrap();
+        socket
+    };
+    let status = || solve(&server, &session, "", json!([[1, 2, 3]])).status;
+    let mut stalled = vec![];
+    while status() != 503 {
+        assert!(stalled.len() < 100, "the queue is bounded");
+        stalled.push(stall());
+    }
+    let update = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
+    assert_eq!(post_json(server.address, &format!("{session}/costs"), update).status, 200);
+    drop(stalled);
+    assert!((0..10_000).any(|_| status() == 200));
+}
