@@ -178,7 +178,11 @@ impl SolvedBlock {
         let BlockSolution { x, residual_norms, error_bounds, is_iterative, .. } = self.solution;
         let columns = x.chunks(self.unknowns).zip(residual_norms).zip(error_bounds);
         let solutions = columns
-            .map(|((x, residual_norm), error_bound)| ColumnSolution { residual_norm, error_bound, x })
+            .map(|((x, residual_norm), error_bound)| ColumnSolution {
+                residual_norm,
+                error_bound,
+                x,
+            })
             .collect();
         to_vec(&BlockSolveResponse {
             session_id: self.session,

@@ -126,7 +126,8 @@ fn write_header(output: &mut dyn Write, dtype: &str, order: Order, shape: &str) 
         Order::C => "False",
         Order::Fortran => "True",
     };
-    let mut header = format!("{{'descr': '{dtype}', 'fortran_order': {is_fortran}, 'shape': {shape}, }}");
+    let mut header =
+        format!("{{'descr': '{dtype}', 'fortran_order': {is_fortran}, 'shape': {shape}, }}");
     let unaligned = ARRAY_MAGIC.len() + 4 + header.len() + 1;
     header.extend(std::iter::repeat_n(' ', unaligned.next_multiple_of(ALIGNMENT) - unaligned));
     header.push('\n');

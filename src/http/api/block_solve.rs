@@ -34,10 +34,9 @@ pub const SOLVE_BLOCK: Endpoint = Endpoint {
     handler: |route| route.to(solve_block),
     operation: |operation| {
         use ProblemKind::*;
-        let archive = |description: &str| {
-            json!({ "type": "string", "format": "binary", "description": description })
-        };
-        let request = archive("The array `b`: a vector, or n × k with one right-hand side per column.");
+        let archive = |description: &str| json!({ "type": "string", "format": "binary", "description": description });
+        let request =
+            archive("The array `b`: a vector, or n × k with one right-hand side per column.");
         let response = archive(
             "The arrays `x` (n × k); `residual_norms`, `error_bounds` and `error_bound_kinds` \
              (length k); and the scalars `iterative` and `system_version`.",
@@ -81,7 +80,8 @@ async fn solve_block(
     let mut version = SystemVersion::default();
     // The snapshot is taken only when its turn has come, so that queued requests hold none.
     let prepare = async {
-        let SystemSnapshot { system_version, matrix, .. } = access.node.system(session).await?;
+        let SystemSnapshot { system_version, matrix, .. } =
+            access.node.system(session).await.map_err(|error| *HttpProblem::from(error).0)?;
         version = system_version;
         let cancel = cancel_guard.token();
         Ok(move |rhs: RightHandSides, max_memory_bytes| {
@@ -90,7 +90,8 @@ async fn solve_block(
             let solution = solve(matrix, &rhs.values, orientation, max_memory_bytes, &cancel)
                 .map_err(|error| solver_problem(&error))?;
             let warnings = rhs.warnings;
-            let solved = SolvedBlock { session: name, system_version, unknowns, solution, warnings };
+            let solved =
+                SolvedBlock { session: name, system_version, unknowns, solution, warnings };
             Ok(if format == NPZ { solved.into_npz() } else { solved.into_json() })
         })
     };

@@ -130,9 +130,7 @@ async fn get_system(
     }
     let archive = web::block(move || snapshot.to_npz()).await.map_err(|_| NodeError::Stopped)?;
     let size = archive.len() as u64;
-    actix_rt::spawn(async move {
-        download.send_bytes(&archive).await
-    });
+    actix_rt::spawn(async move { download.send_bytes(&archive).await });
     Ok(response.body(SizedStream::new(size, body)))
 }
 

@@ -250,7 +250,8 @@ impl RequestDecoder {
     /// Takes a position in the queue of queries. Fails with 503 if the queue is full.
     fn query_queue_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
         Arc::clone(&self.query_queue_slots).try_acquire_owned().map_err(|_| {
-            let detail = "too many block solves and requests for entries are in progress; retry later";
+            let detail =
+                "too many block solves and requests for entries are in progress; retry later";
             Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
         })
     }

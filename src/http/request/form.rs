@@ -86,7 +86,8 @@ impl Form {
             "ground" => repeated_part(&mut self.ground),
             "inject" => repeated_part(&mut self.inject),
             _ => {
-                let expected = "`matrix`, `vector`, `initial_guess`, `options`, `edges`, `ground` or `inject`";
+                let expected =
+                    "`matrix`, `vector`, `initial_guess`, `options`, `edges`, `ground` or `inject`";
                 return Err(invalid_part(&name, expected, "another part"));
             }
         };
@@ -113,7 +114,9 @@ impl Form {
         };
         let Some(edges) = self.edges else {
             let initial_guess = self.initial_guess.take();
-            let initial_guess = initial_guess.map(|part| inflate_part("initial_guess", part, max_bytes)).transpose()?;
+            let initial_guess = initial_guess
+                .map(|part| inflate_part("initial_guess", part, max_bytes))
+                .transpose()?;
             let InflatedForm { matrix, vector, .. } = self.inflate(max_bytes)?;
             return Ok(RawRequest::Files { matrix, vector, initial_guess, options });
         };

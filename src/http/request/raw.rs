@@ -46,7 +46,8 @@ impl RawRequest {
         match self {
             Self::Json(text, _) => estimate_json_bytes(text),
             Self::Files { matrix, vector, initial_guess, .. } => {
-                estimate_file_bytes(matrix, vector.as_deref()) + estimate_vector_bytes(initial_guess.as_deref())
+                estimate_file_bytes(matrix, vector.as_deref())
+                    + estimate_vector_bytes(initial_guess.as_deref())
             }
             Self::Network(NetworkParts { edges, .. }, _) => {
                 // A CSV record can also end with a carriage return alone.

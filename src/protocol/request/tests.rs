@@ -12,7 +12,9 @@ use super::*;
 use crate::protocol::problem::Problem;
 use crate::protocol::schema::Components;
 use crate::protocol::socket::{MessageKind, RequestEnvelope, SessionRequest, read_token};
-use crate::protocol::{agents, block, costs, entries, matrix, options, solve, system, verification};
+use crate::protocol::{
+    agents, block, costs, entries, matrix, options, solve, system, verification,
+};
 
 type Reader<'a> = &'a dyn Fn(&[u8]) -> Result<(), Problem>;
 

@@ -44,7 +44,8 @@ fn assert_solves(
 ) -> Value {
     let exact: Vec<[i32; 3]> = (1..=11).map(|k| [k, 2 - k * k, 7]).collect();
     let product = |x: &[i32; 3]| [0, 1, 2].map(|i| (0..3).map(|j| entry(i, j) * x[j]).sum::<i32>());
-    let result = solve(server, session, query, exact.iter().map(|x| json!(product(x))).collect()).json();
+    let result =
+        solve(server, session, query, exact.iter().map(|x| json!(product(x))).collect()).json();
     assert_eq!(result["solutions"].as_array().map(Vec::len), Some(exact.len()), "{result}");
     for (solution, exact) in result["solutions"].as_array().unwrap().iter().zip(exact) {
         let bound = solution["error_bound"]["absolute"].as_f64().unwrap();
@@ -96,7 +97,12 @@ np.savez('cube.npz', b=np.ones((200, 2, 2)))
 np.savez_compressed('huge.npz', b=np.zeros((2000, 4000), np.uint8))",
     );
     let file = |name: &str| std::fs::read(dir.join(format!("{name}.npz"))).unwrap();
-    let created = request(server.address, "POST /api/v1/sessions?live=true", &[("content-type", NPZ)], &file("A"));
+    let created = request(
+        server.address,
+        "POST /api/v1/sessions?live=true",
+        &[("content-type", NPZ)],
+        &file("A"),
+    );
     let path = format!("{}/solve?transposed=true", created.header("location").unwrap());
     for name in ["c", "fortran", "vector"] {
         let response = post_archive(&server, &path, &file(name));
