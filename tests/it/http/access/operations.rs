@@ -53,7 +53,7 @@ impl Operation {
             ("POST", "/api/v1/solve-stream" | "/api/v1/sessions") => poisson(4, "cg", json!({})),
             ("PUT", "/api/v1/sessions/{id}/system") => poisson(4, "cg", json!({})),
             ("POST", "/api/v1/sessions/{id}/solve") => {
-                json!({ "vectors": [vec![1; 16]] }).to_string()
+                json!({ "vectors": [vec![1; 36]] }).to_string()
             }
             ("POST", "/api/v1/entries") => {
                 json!({ "session_id": session, "entries": [1] }).to_string()
