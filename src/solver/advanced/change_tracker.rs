@@ -18,6 +18,8 @@ pub struct ChangedEntries {
     pub is_truncated: bool,
     /// If the entries are complete and previews are limited, the indices of the largest changes.
     pub largest: Option<Vec<u32>>,
+    /// The number of entries of `x` that were examined to find these.
+    pub examined: usize,
 }
 
 /// Finds the entries of `x` that changed since the previous state. Stores a copy of that state.
@@ -77,17 +79,39 @@ impl ChangeTracker {
         self.is_in_sync = false;
         let indices = largest.into_indices();
         let values = indices.iter().map(|&index| self.previous[index as usize]).collect();
-        ChangedEntries { indices, values, is_truncated: true, largest: None }
+        ChangedEntries { indices, values, is_truncated: true, largest: None, examined: self.order }
     }
 
     /// Returns every entry of `x` (length n) that subscribers do not have. O(n).
     pub fn take_all(&mut self, x: impl Iterator<Item = f64>) -> ChangedEntries {
-        let count = self.preview_size();
+        self.compare(x.enumerate())
+    }
+
+    /// Like [`take_all`](Self::take_all), if `x` has changed at most in `rows`. O(k log k) for k
+    /// rows, unless subscribers lack earlier entries.
+    pub(crate) fn take_among(
+        &mut self,
+        mut rows: Vec<u32>,
+        x: impl Fn(usize) -> f64,
+    ) -> ChangedEntries {
+        if !self.is_in_sync {
+            return self.take_all((0..self.order).map(x));
+        }
+        rows.sort_unstable();
+        rows.dedup();
+        self.compare(rows.into_iter().map(|row| (row as usize, x(row as usize))))
+    }
+
+    /// Compares entries of `x`, given in ascending order of index, with the previous state.
+    fn compare(&mut self, entries: impl Iterator<Item = (usize, f64)>) -> ChangedEntries {
+        let (count, mut examined) = (self.preview_size(), 0);
         let mut largest = LargestChanges::new(count.unwrap_or(0));
         let (mut indices, mut values) = (Vec::new(), Vec::new());
         let was_in_sync = std::mem::replace(&mut self.is_in_sync, true);
         self.previous.resize(self.order, 0.0);
-        for (index, (current, previous)) in x.zip(&mut self.previous).enumerate() {
+        for (index, current) in entries {
+            let previous = &mut self.previous[index];
+            examined += 1;
             if current.to_bits() != previous.to_bits() || !was_in_sync {
                 largest.offer(index as u32, current - std::mem::replace(previous, current));
                 indices.push(index as u32);
@@ -95,7 +119,7 @@ impl ChangeTracker {
             }
         }
         let largest = count.map(|_| largest.into_indices());
-        ChangedEntries { indices, values, is_truncated: false, largest }
+        ChangedEntries { indices, values, is_truncated: false, largest, examined }
     }
 }
 
@@ -173,7 +197,7 @@ mod tests {
             let mut copy = vec![f64::NAN; ORDER];
             for (state, is_complete) in states {
                 let x: Vec<f64> = state.into_iter().map(f64::from).collect();
-                let ChangedEntries { indices, values, is_truncated, largest } = match is_complete {
+                let ChangedEntries { indices, values, is_truncated, largest, .. } = match is_complete {
                     true => tracker.take_all(x.iter().copied()),
                     false => tracker.take_largest(x.iter().copied()),
                 };

@@ -24,7 +24,7 @@ pub use crate::live::report::{
     LiveStartError, RelaxationEnd, RelaxationFailure, Settlement, Strategy, StrategyError,
 };
 pub use crate::live::solve::{NextStep, StepReport, UpdateStats, WorkStats};
-pub use crate::live::state::{SetupJob, SetupResult};
+pub use crate::live::state::{SetupJob, SetupResult, TrackedBounds};
 pub use crate::live::system::{LiveSystemError, ReplayError, replay};
 pub use crate::phase::Mode;
 pub use crate::sparse::assembly::{assemble, matrix_errors};

@@ -10,7 +10,7 @@ use crate::entries::{Deadline, EntryOptions};
 use crate::error::Error;
 use crate::live::report::{Settlement, StrategyError};
 use crate::live::solve::{NextStep, StepReport, UpdateStats, WorkStats};
-use crate::live::state::{LiveEntrySolver, SetupResult};
+use crate::live::state::{LiveEntrySolver, SetupResult, TrackedBounds};
 use crate::phase::{Mode, Phase};
 use crate::solver::Solver;
 use crate::sparse::kernel;
@@ -171,8 +171,19 @@ pub trait SolverExt: Sized {
     fn take_work_stats(&mut self) -> WorkStats;
 
     /// Returns the entries of `x` that changed since `tracker` last saw it: the largest changes
-    /// during a cold solve, and all of them in a live solve. O(n).
+    /// during a cold solve, and all of them in a live solve. Use only one tracker per solver.
+    ///
+    /// If only local relaxation has run since the last call and the residual was not measured, the
+    /// cost follows the number of its steps. Otherwise it is O(n).
     fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries;
+
+    /// Returns bounds on the residual and the error of a settled live `x`, without measuring the
+    /// residual. Returns `None` if no tight bound is proven, or if the last measurement is still
+    /// current; use [`Solver::residual_norm`] and [`Solver::error_bound`] then.
+    fn tracked_bounds(&mut self) -> Option<TrackedBounds>;
+
+    /// Returns the entries of `x` at `indices`, skipping those that are out of range.
+    fn select_x(&mut self, indices: &[u32]) -> Vec<f64>;
 
     /// Returns the predicted work of calling [`Solver::residual_norm`] and [`Solver::error_bound`].
     fn publish_work(&self) -> Work;
@@ -373,7 +384,27 @@ impl SolverExt for Solver {
     fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries {
         match self.phases.get_mut() {
             Phase::Cold(cold) => tracker.take_largest(cold.solution().iter().copied()),
-            Phase::Live(live) => tracker.take_all(live.state().solution()),
+            Phase::Live(live) => match live.state_mut().take_moved_rows() {
+                Some(rows) => tracker.take_among(rows, |row| live.state().system().x(row)),
+                None => tracker.take_all(live.state().solution()),
+            },
+        }
+    }
+
+    fn tracked_bounds(&mut self) -> Option<TrackedBounds> {
+        let Phase::Live(live) = self.phases.get_mut() else { return None };
+        live.state_mut().tracked_bounds()
+    }
+
+    fn select_x(&mut self, indices: &[u32]) -> Vec<f64> {
+        let order = self.order();
+        let rows = indices.iter().map(|&index| index as usize).filter(|&row| row < order);
+        match self.phases.get_mut() {
+            Phase::Cold(cold) => {
+                let x = cold.solution();
+                rows.map(|row| x[row]).collect()
+            }
+            Phase::Live(live) => rows.map(|row| live.state().system().x(row)).collect(),
         }
     }
 

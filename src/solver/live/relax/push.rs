@@ -92,6 +92,7 @@ impl LiveSystem {
         let is_large = self.matrix.column_entries().len() >= MIN_PREFETCH_ENTRIES;
         let mut push = Push {
             nodes: &mut self.nodes,
+            moved_rows: &mut self.moved_rows,
             columns: self.matrix.column_entries(),
             overlay: self.matrix.overlay(),
             active: &mut self.active,
@@ -201,6 +202,7 @@ impl PushCursor {
 /// residual one at a time.
 struct Push<'a> {
     nodes: &'a mut [Node],
+    moved_rows: &'a mut Option<Vec<u32>>,
     columns: &'a [ColumnEntry],
     overlay: &'a Overlay,
     active: &'a mut ActiveRows,
@@ -322,6 +324,11 @@ impl Push<'_> {
         let node = &mut self.nodes[row];
         node.x = after;
         self.largest = self.largest.max(node.magnitude());
+        match self.moved_rows {
+            Some(rows) if rows.len() < self.nodes.len() / 16 => rows.push(row as u32),
+            Some(_) => *self.moved_rows = None,
+            None => {}
+        }
         self.steps += 1;
         self.entries += entries;
         self.active.remove(row);

@@ -13,6 +13,7 @@ mod norm_estimate;
 mod recovery;
 mod row_stats;
 mod setup;
+mod tracked_state;
 mod update_tolerance;
 mod watchdog;
 
@@ -46,6 +47,7 @@ pub use entry_query::LiveEntrySolver;
 use crate::live::system::change_log::ChangeLog;
 use setup::PendingSetup;
 pub use setup::{SetupJob, SetupResult};
+pub use tracked_state::TrackedBounds;
 
 use update_tolerance::UpdateTolerance;
 use watchdog::Watchdog;

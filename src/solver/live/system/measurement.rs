@@ -145,6 +145,7 @@ impl LiveSystem {
         self.peak_magnitude = 0.0;
         self.drift = 0.0;
         self.resume_point = None;
+        self.moved_rows = None;
         self.measurements += 1;
         self.row_peaks.fill(0);
     }

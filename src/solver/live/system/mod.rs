@@ -90,6 +90,8 @@ pub struct LiveSystem {
     pub(super) resume_point: Option<ResumePoint>,
     /// The single-precision copy of `A` for sweeps.
     pub(super) sliced: SlicedCopy,
+    /// See [`LiveSystem::take_moved_rows`]. Only push changes `x` without a measurement.
+    pub(super) moved_rows: Option<Vec<u32>>,
 }
 
 /// The upper 16 bits of `f64::INFINITY`.
@@ -193,6 +195,7 @@ impl LiveSystem {
             row_peaks: vec![0; order],
             resume_point: None,
             sliced: SlicedCopy::NONE,
+            moved_rows: None,
         };
         live.sync_column_ranges();
         live.read_values();
@@ -262,6 +265,12 @@ impl LiveSystem {
     /// Returns the entries of `x` in order.
     pub fn solution(&self) -> impl Iterator<Item = f64> + '_ {
         self.nodes.iter().map(|node| node.x)
+    }
+
+    /// Returns every row in which `x` may have changed since the last call, possibly with repeats.
+    /// Returns `None` on the first call, after a measurement, and after more than n / 16 steps.
+    pub fn take_moved_rows(&mut self) -> Option<Vec<u32>> {
+        self.moved_rows.replace(vec![])
     }
 
     /// Returns a copy of `x`. O(n).

@@ -63,6 +63,7 @@ impl LiveSystem {
     /// Corrupts a value in memory, for fault injection.
     pub fn inject_fault(&mut self, fault: MemoryFault) {
         let row = fault.row % self.order();
+        self.moved_rows = None;
         match fault.target {
             FaultTarget::Solution => self.nodes[row].x += fault.delta,
             FaultTarget::Matrix => self.matrix.corrupt_row(row, fault.delta),
