@@ -117,7 +117,8 @@ impl Invariant {
                  the reported error bound."
             }
             Self::ResidualsAreTrue => {
-                "A state published as solved has the reported residual for the reported version."
+                "A state published as solved has the reported residual for the reported version, \
+                 or at most that if it is labeled as a bound."
             }
             Self::StatesAreNotStale => {
                 "A state published as solved includes every update that was acknowledged before it."

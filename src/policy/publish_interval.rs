@@ -1,5 +1,5 @@
-//! Decides which iterations are published. Each published state carries its true residual, which
-//! costs about one matrix-vector product to compute.
+//! Decides which iterations are published. A published state carries its measured residual, which
+//! costs about one matrix-vector product, or after a local change an upper bound on it.
 
 use std::num::NonZeroU64;
 
@@ -37,6 +37,26 @@ impl SincePublished {
 }
 
 const AUTO_WORK_RATIO: u64 = 4;
+
+/// The matrix entries that each published state may spend on measurements, whatever its own work.
+/// Reading them takes much less time than handling the request that caused the state.
+const ENTRIES_PER_STATE: u64 = 8_192;
+
+/// Amortizes the measurements of a live session's residual over its published states, so that their
+/// cost per state does not depend on the size of the system.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct MeasurementBudget {
+    entries: u64,
+}
+
+impl MeasurementBudget {
+    /// Credits one state and the solver work that led to it. Returns whether a measurement of this
+    /// `cost` is now due.
+    pub fn add_state(&mut self, since: SincePublished, cost: Work) -> bool {
+        self.entries += ENTRIES_PER_STATE + since.work.nonzeros / AUTO_WORK_RATIO;
+        self.entries >= cost.nonzeros
+    }
+}
 
 impl UpdateEvery {
     /// Returns whether enough iterations or solver work have passed to send subscribers the current

@@ -267,7 +267,7 @@ pub struct IterationUpdate {
     /// The followed entries of `x` that changed since the previous iteration update. If `truncated`
     /// is true, only those that changed most.
     pub x_partial: XPartial,
-    /// The true residual norm, `‖b − A x‖₂`.
+    /// The measured residual norm `‖b − A x‖₂`, or an upper bound on it if `residual_is_bound`.
     #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
     /// `residual_norm / ‖b‖₂`, or `residual_norm` if `b = 0`.
@@ -322,6 +322,9 @@ pub struct LastVerification {
 pub struct LiveStatus {
     /// Whether `x` meets the tolerance at the frame's `system_version`.
     pub converged: bool,
+    /// Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub residual_is_bound: bool,
     /// The latest version of the system that `x` is known to solve, if any.
     #[serde(flatten)]
     pub settled: Option<SettledVersion>,
@@ -579,6 +582,9 @@ pub struct Solution {
     /// `residual_norm / ‖b‖₂`, or `residual_norm` if `b = 0`.
     #[serde(serialize_with = "finite")]
     pub relative_residual: f64,
+    /// Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub residual_is_bound: bool,
     /// Whether `x` meets the tolerance.
     pub converged: bool,
     /// Number of unknowns of the system.
@@ -635,6 +641,9 @@ pub struct End {
     /// `residual_norm / ‖b‖₂`, or `residual_norm` if `b = 0`; `null` if there is no known state.
     #[serde(serialize_with = "finite")]
     pub relative_residual: Option<f64>,
+    /// Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub residual_is_bound: bool,
     /// Milliseconds since the session opened; 0 if unknown.
     pub elapsed_ms: f64,
     /// Number of floating-point operations since the session was opened or last restored.

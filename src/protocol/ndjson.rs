@@ -158,8 +158,11 @@ fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
 }
 
 fn write_live(object: &mut JsonObject<'_>, live: &LiveStatus) {
-    let LiveStatus { converged, settled, strategy, error_bound } = live;
+    let LiveStatus { converged, residual_is_bound, settled, strategy, error_bound } = live;
     object.boolean("converged", *converged);
+    if *residual_is_bound {
+        object.boolean("residual_is_bound", true);
+    }
     if let Some(SettledVersion { version, residual_norm }) = settled {
         object
             .integer("settled_version", version.0)

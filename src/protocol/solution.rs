@@ -10,7 +10,7 @@ use weir_solver::{MethodName, PreconditionerName};
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::accuracy::AccuracyFields;
 use crate::protocol::frame::EndReason;
-use crate::protocol::json::finite;
+use crate::protocol::json::{finite, is_default};
 use crate::protocol::warning::Warning;
 
 /// The response to a request for a session's current `x`: the vector or selected entries, its
@@ -50,11 +50,14 @@ pub struct SolutionResponse<'a> {
 /// tolerance.
 #[derive(Serialize, JsonSchema)]
 pub struct Residual {
-    /// The true residual norm `‖b − A x‖₂` of the current system.
+    /// The residual norm `‖b − A x‖₂` of the current system.
     #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
     #[serde(serialize_with = "finite")]
     pub relative_residual: f64,
+    /// Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub residual_is_bound: bool,
     /// Whether `x` meets the tolerance for the current system.
     pub converged: bool,
 }

@@ -69,11 +69,14 @@ pub struct SessionStatus {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
     pub iteration: u64,
-    /// The true residual norm `‖b − A x‖₂` of the last published state.
+    /// The residual norm `‖b − A x‖₂` of the last published state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub residual_norm: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relative_residual: Option<f64>,
+    /// Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub residual_is_bound: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub convergence_rate: Option<f64>,
     /// Whether the residual norm has been falling, flat or rising over the session's recent

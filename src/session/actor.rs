@@ -340,7 +340,7 @@ impl Handler<ReadSolution> for Session {
 
     fn handle(&mut self, read: ReadSolution, ctx: &mut Self::Context) -> Self::Result {
         let (reply_to, reply) = oneshot::channel();
-        self.dispatch(Input::Read { min_version: read.min_version, reply_to }, ctx);
+        self.dispatch(Input::Read { request: read, reply_to }, ctx);
         Cancellable::new(async move { reply.await.unwrap_or(Err(SolutionError::NoState)) })
     }
 }

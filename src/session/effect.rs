@@ -15,9 +15,9 @@ use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::origin::SpanIds;
 use crate::runtime::storage::StorageError;
 use crate::session::messages::{
-    ApplyFeed, Challenge, FromCoordinator, QueryError, ReadResult, RequestCertificate,
-    SessionEnded, SessionError, SolutionError, StoreWrite, Subscribe, ToCoordinator,
-    UpdateVerdicts, Verification,
+    ApplyFeed, Challenge, FromCoordinator, QueryError, ReadResult, ReadSolution,
+    RequestCertificate, SessionEnded, SessionError, SolutionError, StoreWrite, Subscribe,
+    ToCoordinator, UpdateVerdicts, Verification,
 };
 use crate::session::query::{Query, QueryResult};
 use crate::session::solve::{
@@ -42,7 +42,7 @@ pub enum Input {
     Feed(ApplyFeed),
     /// A request to read `x`. With `min_version`, it waits until that version is solved.
     Read {
-        min_version: Option<SystemVersion>,
+        request: ReadSolution,
         reply_to: oneshot::Sender<ReadReply>,
     },
     /// A worker finished its time slice and returned the session's solver with the results, or lost

@@ -184,9 +184,11 @@ pub struct GetSessionStatus;
 
 /// Node → Session: reads the solution. If a worker holds the solve, the read waits for it to
 /// return. During a long setup, a read without `min_version` returns at once without `x`.
-#[derive(Debug, Clone, Copy, Message)]
+#[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<ReadResult, SolutionError>")]
 pub struct ReadSolution {
+    /// The entries of `x` to read, or `None` for all. Indices that are out of range are skipped.
+    pub indices: Option<Arc<[u32]>>,
     /// The version to wait for; `None` reads the current state.
     ///
     /// The reply is sent when `x` solves this version or a later one, when the session ends, or
@@ -211,14 +213,16 @@ impl ReadResult {
     }
 }
 
-/// A snapshot of `x` with its measured residual.
+/// A snapshot of `x`, or of selected entries, with its residual.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SolutionState {
     pub system_version: SystemVersion,
     pub iteration: u64,
-    /// The true residual norm `‖b − A x‖₂`.
+    /// The measured `‖b − A x‖₂`, or an upper bound on it if `residual_is_bound`.
     pub residual_norm: f64,
     pub relative_residual: f64,
+    #[serde(default, skip_serializing_if = "crate::protocol::json::is_default")]
+    pub residual_is_bound: bool,
     pub converged: bool,
     /// The accuracy of `x`; `None` while the initial solve from scratch is still running.
     pub accuracy: Option<Accuracy>,

@@ -22,7 +22,7 @@ use weir_solver::{Accuracy, CancelToken, Error, Options, Solver};
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::idempotency::IdempotencyTable;
-use crate::policy::publish_interval::{SincePublished, UpdateEvery};
+use crate::policy::publish_interval::{MeasurementBudget, SincePublished, UpdateEvery};
 use crate::policy::reports::Reports;
 use crate::policy::scheduling::{self, Lane, QuantumBudget};
 use crate::protocol::frame::SystemReplaced;
@@ -55,6 +55,7 @@ pub struct Solve {
     update_every: UpdateEvery,
     since_publish: SincePublished,
     time_since_publish: Duration,
+    measurement_budget: MeasurementBudget,
     flops: u64,
     last_published: Option<LastPublished>,
     stage: Stage,
@@ -109,6 +110,7 @@ impl Solve {
             update_every,
             since_publish: SincePublished::default(),
             time_since_publish: Duration::ZERO,
+            measurement_budget: MeasurementBudget::default(),
             flops: 0,
             last_published: None,
             stage: Stage::Setup,
@@ -556,6 +558,58 @@ mod tests {
         assert_eq!((solve.lane(), solve.solver().is_settled()), (next, false));
         run(&mut solve, vec![], next);
         assert!(solve.solver().iteration() > before, "the next lane takes the step");
+    }
+
+    /// Applies local changes to a heat step with `side`² unknowns, and checks each published state
+    /// against a copy of `x` and `b`. Returns the mean charged time per change, and the number of
+    /// states whose residual was measured.
+    fn local_change_cost(side: usize, changes: u32) -> (Duration, u32) {
+        let system = gallery::heat_step(side, 0.05, 1).unwrap();
+        let (matrix, mut b) = system.clone().into_parts();
+        let analysis = Analysis::new(&system);
+        let solver = Solver::with_analysis(system, analysis, None, Options::default(), Mode::Live);
+        let mut solve = Solve::new(solver.unwrap(), PartialXLimit::AtMost(4), UpdateEvery::Auto);
+        let clock = Clock::simulated(&Timeline::default(), Timestamp { unix_microseconds: 0 });
+        let (mut x, mut product) = (vec![0.0; b.len()], vec![0.0; b.len()]);
+        let (mut elapsed, mut measured) = (Duration::ZERO, 0);
+        // The first changes adapt the thresholds to their size, which takes O(n).
+        const WARM_UP: u32 = 20;
+        for change in 0..WARM_UP + changes {
+            let row = change as usize * 7_919 % b.len();
+            let mut update = Update::default();
+            update.edit_rhs(row, Change::Add(0.5), None);
+            b[row] += 0.5;
+            let (mut updates, mut last) = (vec![SourcedUpdate::new(update, None)], None);
+            while !updates.is_empty() || solve.has_work() {
+                let input =
+                    QuantumInput { updates: std::mem::take(&mut updates), ..Default::default() };
+                let report = run_quantum(&clock, &mut solve, input, Lane::Short);
+                elapsed += report.elapsed * u32::from(change >= WARM_UP);
+                for report in report.reports {
+                    let Report::State(state) = report else { continue };
+                    let entries = state.changes.indices.iter().zip(&state.changes.values);
+                    entries.for_each(|(&index, &value)| x[index as usize] = value);
+                    measured += u32::from(change >= WARM_UP && !state.residual_is_bound);
+                    last = Some(state);
+                }
+            }
+            assert!(x == solve.solver_mut().x(), "the published changes reproduce x");
+            if change % 16 == 0 {
+                weir_solver::advanced::Rows::from_matrix(&matrix).product(&x, &mut product);
+                let squares = b.iter().zip(&product).map(|(b, product)| (b - product).powi(2));
+                let (found, claimed) = (squares.sum::<f64>().sqrt(), last.unwrap().residual_norm);
+                assert!(found <= claimed * 1.001 && claimed <= solve.solver().residual_threshold());
+            }
+        }
+        (elapsed / changes, measured)
+    }
+
+    #[test]
+    fn local_change_costs_the_same_at_any_size() {
+        let (small, _) = local_change_cost(100, 300);
+        let (large, measured) = local_change_cost(500, 300);
+        assert!(large <= 2 * small, "{large:?} with 25 times the unknowns, against {small:?}");
+        assert!((1..=3).contains(&measured), "{measured} of 300 states were measured");
     }
 
     #[test]

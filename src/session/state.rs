@@ -156,6 +156,8 @@ struct Progress {
     iteration: u64,
     settled_version: Option<SystemVersion>,
     rate: Option<f64>,
+    /// Whether the last published residual norm is an upper bound.
+    residual_is_bound: bool,
     states_below_threshold: u64,
     flops: u64,
 }
@@ -297,7 +299,7 @@ impl State {
             Input::Updates { updates, span, reply_to } => self.on_updates(updates, span, reply_to),
             Input::Feed(request) => self.on_feed(request),
             Input::Query { query, reply_to } => self.on_query(query, reply_to),
-            Input::Read { min_version, reply_to } => self.on_read(min_version, reply_to),
+            Input::Read { request, reply_to } => self.on_read(request, reply_to),
             Input::QuantumDone(result) => self.on_quantum_done(result),
             Input::QuantumPublished { outcome, end_reason, elapsed } => {
                 self.on_quantum_published(outcome, end_reason, elapsed)

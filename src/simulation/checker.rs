@@ -144,7 +144,11 @@ impl ReferenceModel {
             );
             return Some((Invariant::AcknowledgedUpdatesSurvive, detail));
         }
-        if (found - state.residual_norm).abs() > slack + RELATIVE_SLACK * found {
+        let is_false = match state.residual_is_bound {
+            true => found > state.residual_norm + rounding,
+            false => (found - state.residual_norm).abs() > slack + RELATIVE_SLACK * found,
+        };
+        if is_false {
             let detail = format!(
                 "the true residual is {found:.3e}, but {:.3e} was reported",
                 state.residual_norm
@@ -322,6 +326,7 @@ mod tests {
             iteration: 1,
             residual_norm,
             relative_residual: 0.0,
+            residual_is_bound: false,
             converged: true,
             accuracy: Some(Accuracy::from_bound(ErrorBound {
                 kind: BoundKind::Proven,
@@ -353,6 +358,10 @@ mod tests {
         let near: Vec<f64> = new.iter().map(|x| x * (1.0 + 1e-10)).collect();
         let (residual, _) = after.residual(&near);
         assert_eq!(after.check(&state(near.clone(), residual, 1e-6)), None);
+        let bounded =
+            |bound| SolutionState { residual_is_bound: true, ..state(near.clone(), bound, 1e-6) };
+        assert_eq!(after.check(&bounded(100.0 * residual)), None);
+        assert_eq!(violated(after.check(&bounded(residual / 2.0))), Invariant::ResidualsAreTrue);
         let wrong_bound = violated(after.check(&state(near, residual, 1e-14)));
         assert_eq!(wrong_bound, Invariant::SolutionsAreCorrect);
     }

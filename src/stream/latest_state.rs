@@ -94,6 +94,7 @@ fn split_off_snapshot(frame: &Frame, update: &IterationUpdate, x: &Arc<Vec<f64>>
         iteration: update.iteration,
         residual_norm: update.residual_norm,
         relative_residual: update.relative_residual,
+        residual_is_bound: update.live.is_some_and(|live| live.residual_is_bound),
         converged: update.live.is_some_and(|live| live.converged),
         unknowns: x.len() as u32,
         indices: None,

@@ -18,6 +18,7 @@ pub struct StreamPosition {
     flops: u64,
     /// Absolute and relative residual norm of the last iteration update.
     residual: Option<(f64, f64)>,
+    residual_is_bound: bool,
 }
 
 impl StreamPosition {
@@ -37,6 +38,7 @@ impl StreamPosition {
         if let Some(update) = latest_first().find_map(|frame| frame.update()) {
             (self.iterations, self.flops) = (update.iteration, update.performance.flops);
             self.residual = Some((update.residual_norm, update.relative_residual));
+            self.residual_is_bound = update.live.is_some_and(|live| live.residual_is_bound);
         }
     }
 
@@ -50,7 +52,8 @@ impl StreamPosition {
         reason: EndReason,
         timestamp: Timestamp,
     ) -> Frame {
-        let Self { next, name, system_version, iterations, flops, residual } = self;
+        let Self { next, name, system_version, iterations, flops, residual, residual_is_bound } =
+            self;
         let (detail, (residual_norm, relative_residual)) = (reason.description(), residual.unzip());
         let end_frame = End {
             reason,
@@ -58,6 +61,7 @@ impl StreamPosition {
             iterations,
             residual_norm,
             relative_residual,
+            residual_is_bound,
             elapsed_ms: 0.0,
             flops,
         };

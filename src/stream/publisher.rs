@@ -324,6 +324,7 @@ mod tests {
             detail: String::new(),
             iterations: 0,
             residual_norm: None,
+            residual_is_bound: false,
             relative_residual: None,
             elapsed_ms: 0.0,
             flops: 0,

@@ -397,6 +397,7 @@ impl Access {
                 reason: EndReason::AccessEnded,
                 detail: problem.detail,
                 iterations: status.as_ref().map_or(0, |status| status.iteration),
+                residual_is_bound: status.as_ref().is_some_and(|status| status.residual_is_bound),
                 residual_norm: status.as_ref().and_then(|status| status.residual_norm),
                 relative_residual: status.as_ref().and_then(|status| status.relative_residual),
                 elapsed_ms: status.as_ref().map_or(0.0, |status| status.elapsed_ms),

@@ -79,7 +79,7 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
         operation
             .named("getSolution", Tag::Sessions, "Get the solution")
             .description(
-                "Returns `x`, its measured residual and whether it is `settled`. With `settled`, \
+                "Returns `x`, its residual and whether it is `settled`. With `settled`, \
                  `at_least` or `wait_ms`, the request waits until the system is solved, it turns \
                  out to be unsolvable without another update, or the timeout expires.",
             )
@@ -204,6 +204,9 @@ fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseB
             .insert_header(("weir-residual-norm", state.residual_norm.to_string()))
             .insert_header(("weir-relative-residual", state.relative_residual.to_string()))
             .insert_header(("weir-converged", state.converged.to_string()));
+        if state.residual_is_bound {
+            response.insert_header(("weir-residual-is-bound", "true"));
+        }
         if let Some(accuracy) = &state.accuracy {
             let Accuracy {
                 error_bound,
@@ -255,6 +258,7 @@ fn document(result: &ReadResult, settled: bool, indices: Option<Vec<u32>>) -> So
         residual: state.as_ref().map(|state| Residual {
             residual_norm: state.residual_norm,
             relative_residual: state.relative_residual,
+            residual_is_bound: state.residual_is_bound,
             converged: state.converged,
         }),
         accuracy: state.as_ref().and_then(|state| state.accuracy.clone()).map(Into::into),

@@ -124,7 +124,9 @@ impl Summary {
     ) -> Result<Self, Problem> {
         let (status, state) = (&result.status, solution(result)?);
         selection.check(status.unknowns)?;
-        let SolutionState { residual_norm, relative_residual, converged, .. } = *state;
+        let SolutionState {
+            residual_norm, relative_residual, residual_is_bound, converged, ..
+        } = *state;
         let mut notes = Vec::from_iter(warnings.iter().take(MAX_NOTES).map(describe_warning));
         if let Some(accuracy) = &state.accuracy {
             notes.extend(accuracy.accuracy_warning.clone());
@@ -137,7 +139,7 @@ impl Summary {
             unknowns: status.unknowns,
             method: status.method,
             iteration: status.iteration,
-            residual: Residual { residual_norm, relative_residual, converged },
+            residual: Residual { residual_norm, relative_residual, residual_is_bound, converged },
             error_bound: state.accuracy.as_ref().map_or(ErrorBound::NONE, |it| it.error_bound),
             entries: selection.entries(&state.x),
             resource: pages::uri(status.session_id),

@@ -162,17 +162,14 @@ impl Node {
         min_version: Option<SystemVersion>,
         indices: Option<Vec<u32>>,
     ) -> Result<ReadResult, NodeError> {
-        let ReadResult { status, mut state } = loop {
+        let request = ReadSolution { min_version, indices: indices.map(Arc::from) };
+        let ReadResult { status, state } = loop {
             let handle = self.find_consistent(Permission::Read, session).await?;
-            match handle.solution.send(ReadSolution { min_version }).await? {
+            match handle.solution.send(request.clone()).await? {
                 Err(SolutionError::Evicted) => {}
                 result => break self.check_lease(&handle).and(result.map_err(Into::into))?,
             }
         };
-        if let Some((state, indices)) = state.as_mut().zip(indices) {
-            let selected = indices.into_iter().filter_map(|index| state.x.get(index as usize));
-            state.x = Arc::new(selected.copied().collect());
-        }
         Ok(ReadResult { status: self.with_node_status(status), state })
     }
 

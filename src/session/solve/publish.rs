@@ -1,15 +1,15 @@
-//! The reports that a solve produces for subscribers: its states, with their measured residuals,
+//! The reports that a solve produces for subscribers: its states, with their residuals,
 //! and its setups.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use weir_solver::advanced::{Preparation, Progress, Selection, SolverExt, Work};
+use weir_solver::advanced::{Preparation, Progress, Selection, SolverExt, TrackedBounds, Work};
 
 use super::Solve;
 use super::report::{LastPublished, LiveReport, QuantumReport, Report, StateReport};
 use crate::ids::{SessionId, SystemVersion};
-use crate::policy::publish_interval::SincePublished;
+use crate::policy::publish_interval::{MeasurementBudget, SincePublished};
 use crate::runtime::environment::FaultInjector;
 use crate::runtime::event::PublishedState;
 use crate::runtime::stopwatch::Stopwatch;
@@ -81,12 +81,22 @@ impl Solve {
         }
     }
 
-    /// Returns the cost of publishing a state: one pass over `x` to find the changed entries, plus
-    /// measuring the residual unless the method already did.
+    /// Returns the full cost of publishing a state: one pass over `x` to find the changed entries,
+    /// plus measuring the residual unless the method already did.
     pub(super) fn publish_work(&self, progress: Option<Progress>) -> Work {
         let is_measured = progress.is_some_and(|progress| progress.is_true_residual);
         let pass = Work { nonzeros: self.solver.order() as u64, flops: 0 };
         if is_measured { pass } else { pass + self.solver.publish_work() }
+    }
+
+    /// Returns the bounds to publish in place of a measurement, unless one is due or required.
+    fn bounds_to_publish(&mut self, cost: Work) -> Option<TrackedBounds> {
+        let is_due = self.measurement_budget.add_state(self.since_publish, cost);
+        let bounds = if is_due { None } else { self.solver.tracked_bounds() };
+        if bounds.is_none() {
+            self.measurement_budget = MeasurementBudget::default();
+        }
+        bounds
     }
 
     pub(super) fn publish(
@@ -96,16 +106,20 @@ impl Solve {
         reports: &mut Vec<Report>,
     ) {
         let measured = progress.filter(|progress| progress.is_true_residual);
-        let work = self.publish_work(progress);
+        let full_work = self.publish_work(progress);
+        let bounds = self.bounds_to_publish(full_work);
         let solver = &mut self.solver;
-        let residual_norm = measured.map_or_else(|| solver.residual_norm(), |it| it.residual_norm);
+        let known_norm = measured.map(|it| it.residual_norm).or(bounds.map(|it| it.residual_norm));
+        let residual_norm = known_norm.unwrap_or_else(|| solver.residual_norm());
         let live = solver.is_live().then(|| {
-            let error_bound = solver.error_bound();
+            let error_bound = bounds.map_or_else(|| solver.error_bound(), |it| it.error_bound);
             solver.take_run_ended();
             let (is_settled, settlement) = (solver.is_settled(), solver.settlement());
             LiveReport { work_stats: solver.take_work_stats(), error_bound, is_settled, settlement }
         });
         let changes = solver.take_changes(&mut self.changes);
+        let work =
+            bounds.map_or(full_work, |_| Work { nonzeros: changes.examined as u64, flops: 0 });
         self.notify_observer();
         self.flops += work.flops;
         stopwatch.lap(work);
@@ -114,6 +128,7 @@ impl Solve {
         reports.push(Report::State(StateReport {
             iteration: self.solver.iteration(),
             residual_norm,
+            residual_is_bound: bounds.is_some(),
             changes,
             iteration_time: elapsed / iterations,
             flops: self.flops,

@@ -50,12 +50,13 @@ pub enum Report {
     Stuck(Error),
 }
 
-/// An iterate with its measured residual.
+/// An iterate with its residual.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StateReport {
     pub iteration: u64,
-    /// The true residual norm `‖b − A x‖₂`.
+    /// The measured `‖b − A x‖₂`, or an upper bound on it if `residual_is_bound`.
     pub residual_norm: f64,
+    pub residual_is_bound: bool,
     pub changes: ChangedEntries,
     /// Mean time per iteration since the last published state.
     pub iteration_time: Duration,

@@ -62,7 +62,7 @@ impl Corrections {
 }
 
 impl State {
-    /// Sends a quantum's residuals to the drift detector. Call this before its reports are
+    /// Sends a quantum's measured residuals to the drift detector. Call this before its reports are
     /// published.
     pub(super) fn observe(&mut self, report: &QuantumReport, growth_means_divergence: bool) {
         let starts_new_run =
@@ -72,7 +72,7 @@ impl State {
         }
         let states: Vec<Observation> = (report.reports.iter())
             .filter_map(|report| match report {
-                Report::State(state) => Some(Observation {
+                Report::State(state) => (!state.residual_is_bound).then_some(Observation {
                     iteration: state.iteration,
                     residual_norm: state.residual_norm,
                 }),

@@ -147,6 +147,7 @@ impl State {
             settled: settlement.map(|settlement| SystemVersion(settlement.version)),
         });
         self.progress.rate = observed.rate.or(self.progress.rate);
+        self.progress.residual_is_bound = state.residual_is_bound;
         self.progress.states_below_threshold = observed.states_below_threshold;
         let is_settled = match &state.live {
             Some(live) => {

@@ -6,6 +6,7 @@
 use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
+use weir_solver::Accuracy;
 use weir_solver::advanced::SolverExt;
 
 use crate::ids::SystemVersion;
@@ -13,7 +14,7 @@ use crate::protocol::frame::EndReason;
 use crate::protocol::status::{SessionState, SessionStatus};
 use crate::runtime::moment::Moment;
 use crate::session::effect::{Effect, ReadReply};
-use crate::session::messages::{ReadResult, SolutionError, SolutionState};
+use crate::session::messages::{ReadResult, ReadSolution, SolutionError, SolutionState};
 use crate::session::state::State;
 use crate::session::state::lifecycle::{Lifecycle, WorkerTask};
 use crate::session::state::summary::milliseconds;
@@ -25,9 +26,7 @@ const MAX_WAITING_READERS: usize = 256;
 /// A client's request for `x` that is waiting until the solver returns from a worker or a given
 /// system version is solved.
 pub struct PendingRead {
-    /// The system version that `x` must solve before the read is served; `None` accepts the current
-    /// `x`.
-    min_version: Option<SystemVersion>,
+    request: ReadSolution,
     reply_to: oneshot::Sender<ReadReply>,
 }
 
@@ -53,17 +52,32 @@ impl XCache {
 }
 
 impl State {
+    /// Returns all of `x` with its measured residual. O(nnz).
     pub(super) fn current_state(&mut self) -> Option<SolutionState> {
+        self.selected_state(None)
+    }
+
+    /// Returns the entries of `x` at `indices`, or all of it. Selected entries come with an upper
+    /// bound on the residual if that avoids a measurement.
+    fn selected_state(&mut self, indices: Option<&[u32]>) -> Option<SolutionState> {
         let solve = self.lifecycle.solve_mut()?;
-        let (residual_norm, accuracy) = solve.residual_and_accuracy();
+        let bounds = indices.and_then(|_| solve.solver_mut().tracked_bounds());
+        let (residual_norm, accuracy) = match bounds {
+            Some(bounds) => (bounds.residual_norm, Some(Accuracy::from_bound(bounds.error_bound))),
+            None => solve.residual_and_accuracy(),
+        };
         Some(SolutionState {
             system_version: solve.system_version(),
             iteration: solve.solver().iteration(),
             residual_norm,
             relative_residual: self.summary.relative(residual_norm),
+            residual_is_bound: bounds.is_some(),
             converged: solve.solver().is_settled(),
             accuracy,
-            x: self.x_cache.get_or_insert_with(|| solve.solver_mut().x()),
+            x: match indices {
+                Some(indices) => Arc::new(solve.solver_mut().select_x(indices)),
+                None => self.x_cache.get_or_insert_with(|| solve.solver_mut().x()),
+            },
         })
     }
 
@@ -115,10 +129,10 @@ impl State {
         }
     }
 
-    fn read(&mut self) -> ReadResult {
+    fn read(&mut self, indices: Option<&[u32]>) -> ReadResult {
         let state = match &self.lifecycle {
-            Lifecycle::Ended { solution, .. } => solution.clone(),
-            _ => self.current_state(),
+            Lifecycle::Ended { solution, .. } => solution.as_ref().map(|it| select(it, indices)),
+            _ => self.selected_state(indices),
         };
         ReadResult { status: self.status(), state }
     }
@@ -131,47 +145,44 @@ impl State {
 
     /// Replies to every waiting reader that can now be served.
     pub(super) fn serve_readers(&mut self) {
-        let (served, waiting) = std::mem::take(&mut self.readers)
+        let (served, waiting): (Vec<_>, _) = std::mem::take(&mut self.readers)
             .into_iter()
-            .partition(|reader| self.can_serve_read(reader.min_version));
+            .partition(|reader| self.can_serve_read(reader.request.min_version));
         self.readers = waiting;
-        if !served.is_empty() {
-            let result = self.read();
-            self.reply_to_readers(served, &Ok(result));
+        // Readers of all of `x` share one result, whose error bound takes O(n).
+        let mut whole = None;
+        for PendingRead { request, reply_to } in served {
+            let result = match request.indices.as_deref() {
+                None => whole.get_or_insert_with(|| self.read(None)).clone(),
+                indices => self.read(indices),
+            };
+            self.effects.push(Effect::ReplyToRead(reply_to, Box::new(Ok(result))));
         }
     }
 
     /// Replies to all waiting readers with the final state of an ended session.
     pub(super) fn serve_remaining_readers(&mut self, state: Option<SolutionState>) {
-        let reply = match self.is_evicted() {
-            true => Err(SolutionError::Evicted),
-            false => Ok(ReadResult { status: self.status(), state }),
-        };
-        let readers = std::mem::take(&mut self.readers);
-        self.reply_to_readers(readers, &reply);
-    }
-
-    fn reply_to_readers(&mut self, readers: Vec<PendingRead>, reply: &ReadReply) {
-        let pending = readers.into_iter();
-        self.effects.extend(
-            pending.map(|reader| Effect::ReplyToRead(reader.reply_to, Box::new(reply.clone()))),
-        );
+        for PendingRead { request, reply_to } in std::mem::take(&mut self.readers) {
+            let state = state.as_ref().map(|state| select(state, request.indices.as_deref()));
+            let reply = match self.is_evicted() {
+                true => Err(SolutionError::Evicted),
+                false => Ok(ReadResult { status: self.status(), state }),
+            };
+            self.effects.push(Effect::ReplyToRead(reply_to, Box::new(reply)));
+        }
     }
 
     /// Serves a read now if possible, and otherwise queues it. Rejects it if the session was
     /// evicted or too many readers are waiting.
-    pub(super) fn on_read(
-        &mut self,
-        min_version: Option<SystemVersion>,
-        reply_to: oneshot::Sender<ReadReply>,
-    ) {
+    pub(super) fn on_read(&mut self, request: ReadSolution, reply_to: oneshot::Sender<ReadReply>) {
+        let min_version = request.min_version;
         self.record_activity();
         if self.is_evicted() {
             let evicted = Err(SolutionError::Evicted);
             return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(evicted)));
         }
         if self.can_serve_read(min_version) {
-            let result = self.read();
+            let result = self.read(request.indices.as_deref());
             return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(Ok(result))));
         }
         if self.readers.len() >= MAX_WAITING_READERS {
@@ -180,13 +191,13 @@ impl State {
         // Readers of a version can wait a long time, so they must not use up the slots for reads of
         // the current state.
         let is_same_kind =
-            |reader: &&PendingRead| reader.min_version.is_some() == min_version.is_some();
+            |reader: &&PendingRead| reader.request.min_version.is_some() == min_version.is_some();
         let waiting = self.readers.iter().filter(is_same_kind).count();
         if waiting >= MAX_WAITING_READERS {
             let full = Err(SolutionError::TooManyReaders { waiting });
             return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(full)));
         }
-        self.readers.push(PendingRead { min_version, reply_to });
+        self.readers.push(PendingRead { request, reply_to });
     }
 
     /// Returns the session's status at the time `now`.
@@ -240,6 +251,7 @@ impl State {
             iteration: self.progress.iteration,
             residual_norm,
             relative_residual: residual_norm.map(|norm| self.summary.relative(norm)),
+            residual_is_bound: self.progress.residual_is_bound,
             convergence_rate: self.progress.rate,
             residual_trend: None,
             tolerance: self.summary.tolerance,
@@ -248,4 +260,11 @@ impl State {
             memory_usage_mb: self.memory_usage_mb(),
         }
     }
+}
+
+/// Restricts a state that has all of `x` to the entries at `indices`.
+fn select(state: &SolutionState, indices: Option<&[u32]>) -> SolutionState {
+    let Some(indices) = indices else { return state.clone() };
+    let selected = indices.iter().filter_map(|&index| state.x.get(index as usize));
+    SolutionState { x: Arc::new(selected.copied().collect()), ..state.clone() }
 }

@@ -98,7 +98,7 @@ impl Summary {
         convergence_rate: Option<f64>,
         memory_usage_mb: f64,
     ) -> IterationUpdate {
-        let ChangedEntries { indices, values, is_truncated, largest } = state.changes;
+        let ChangedEntries { indices, values, is_truncated, largest, examined: _ } = state.changes;
         IterationUpdate {
             iteration: state.iteration,
             x_partial: XPartial { indices, values, truncated: is_truncated, largest },
@@ -112,17 +112,18 @@ impl Summary {
                 memory_usage_mb,
                 flops: state.flops,
             },
-            live: state.live.map(live_status),
+            live: state.live.map(|live| live_status(live, state.residual_is_bound)),
             verification: Default::default(),
             swarm_consensus: Default::default(),
         }
     }
 }
 
-fn live_status(live: LiveReport) -> LiveStatus {
+fn live_status(live: LiveReport, residual_is_bound: bool) -> LiveStatus {
     let LiveReport { work_stats, error_bound, is_settled, settlement } = live;
     LiveStatus {
         converged: is_settled,
+        residual_is_bound,
         settled: settlement.map(|settlement| SettledVersion {
             version: SystemVersion(settlement.version),
             residual_norm: settlement.residual_norm,
@@ -143,6 +144,7 @@ pub fn to_solution(state: &SolutionState) -> Solution {
         iteration: state.iteration,
         residual_norm: state.residual_norm,
         relative_residual: state.relative_residual,
+        residual_is_bound: state.residual_is_bound,
         converged: state.converged,
         unknowns: state.x.len() as u32,
         indices: None,

@@ -160,6 +160,7 @@ impl State {
             iterations: self.progress.iteration,
             residual_norm,
             relative_residual: residual_norm.map(|norm| self.summary.relative(norm)),
+            residual_is_bound: solution.is_none() && self.progress.residual_is_bound,
             elapsed_ms: milliseconds(self.uptime()),
             flops: self.progress.flops,
         }));

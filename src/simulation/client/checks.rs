@@ -134,6 +134,7 @@ fn solution_state(frame: &Frame, solution: &Solution) -> SolutionState {
         iteration,
         residual_norm,
         relative_residual,
+        residual_is_bound: solution.residual_is_bound,
         converged,
         accuracy: accuracy.map(|accuracy| Accuracy::from_bound(accuracy.error_bound)),
         x,

@@ -311,3 +311,34 @@ fn wildcard_accept_header_gets_a_stream() {
         assert_eq!(response.header("content-type"), Some("application/x-ndjson"), "{accept}");
     }
 }
+
+#[test]
+fn selected_entries_after_a_local_change_carry_a_labeled_residual_bound() {
+    let server = TestServer::start();
+    let system = gallery::heat_step(200, 0.05, 1).unwrap();
+    let body = crate::http::systems::request_for(&system, "hybrid", json!({ "live": true }));
+    let created = post_json(server.address, "/api/v1/sessions?wait_ms=30000", &body);
+    let session = created.header("location").unwrap();
+    let read =
+        |query: &str| get(server.address, &format!("{session}/solution?settled=1{query}")).json();
+    let mut b = vec![1.0; system.order()];
+    let mut reads = (0..50).map(|step| {
+        b[700 * step] += 0.5;
+        let update = json!({ "delta_costs": { "indices": [700 * step], "values": [0.5] } });
+        post_json(server.address, &format!("{session}/costs"), &update.to_string()).json();
+        read("&indices=701,0")
+    });
+    let selected =
+        reads.find(|read| read["residual_is_bound"] == true).expect("a read has a bound");
+    let whole = read("");
+    assert_eq!(selected["x"], json!([whole["x"][701], whole["x"][0]]));
+    assert_eq!(whole["residual_is_bound"], json!(null));
+    assert_eq!(selected["error_bound"]["kind"], "proven");
+    let x: Vec<f64> = serde_json::from_value(whole["x"].clone()).unwrap();
+    let mut product = vec![0.0; x.len()];
+    system.rows().product(&x, &mut product);
+    let norm = b.iter().zip(product).map(|(b, product)| (b - product).powi(2)).sum::<f64>().sqrt();
+    assert!(norm <= selected["residual_norm"].as_f64().unwrap());
+    assert!(selected["relative_residual"].as_f64().unwrap() <= 1e-8);
+    assert!((whole["residual_norm"].as_f64().unwrap() / norm - 1.0).abs() < 1e-3);
+}

@@ -92,6 +92,7 @@ fn live_update() -> FrameBody {
     let FrameBody::IterationUpdate(update) = update(1) else { unreachable!() };
     FrameBody::IterationUpdate(Box::new(IterationUpdate {
         live: Some(LiveStatus {
+            residual_is_bound: true,
             converged: false,
             settled: Some(SettledVersion { version: SystemVersion(41), residual_norm: 2.5e-9 }),
             strategy: Some(StrategyStats {
@@ -194,6 +195,7 @@ fn bodies() -> Vec<FrameBody> {
         }),
         FrameBody::VerificationResult(Box::new(verification_result())),
         FrameBody::Solution(Solution {
+            residual_is_bound: false,
             accuracy: None,
             iteration: 55,
             residual_norm: 5.2e-9,
@@ -204,6 +206,7 @@ fn bodies() -> Vec<FrameBody> {
             x: Arc::new(vec![0.08333333333333333, 0.6666666666666666, -0.0, 1e300]),
         }),
         FrameBody::Snapshot(Solution {
+            residual_is_bound: false,
             accuracy: None,
             iteration: 7,
             residual_norm: 0.5,
@@ -222,6 +225,7 @@ fn bodies() -> Vec<FrameBody> {
             },
         },
         FrameBody::End(End {
+            residual_is_bound: false,
             reason: EndReason::Converged,
             detail: "residual norm 5.2e-9 meets the tolerance".into(),
             iterations: 55,
@@ -257,6 +261,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
         undetermined_omitted: 3,
     };
     let solution = |accuracy: Accuracy| Solution {
+        residual_is_bound: false,
         iteration: 2,
         residual_norm: f64::INFINITY,
         relative_residual: f64::INFINITY,
@@ -274,6 +279,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             skipped: 2,
 
             live: Some(LiveStatus {
+                residual_is_bound: false,
                 converged: false,
                 settled: None,
                 strategy: None,
@@ -329,6 +335,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             },
         },
         FrameBody::End(End {
+            residual_is_bound: false,
             reason: EndReason::Diverged,
             detail: "the residual overflowed".into(),
             iterations: 55,
@@ -449,6 +456,7 @@ fn encode(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> Vec<u8> 
 
 fn solution(entries: u32) -> FrameBody {
     FrameBody::Solution(Solution {
+        residual_is_bound: false,
         accuracy: None,
         iteration: 1,
         residual_norm: 0.0,
