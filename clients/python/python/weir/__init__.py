@@ -15,6 +15,7 @@ The computation runs in this process, without holding the GIL, and Ctrl-C interr
 """
 
 from weir._api import live, solve
+from weir._certificates import Certificate
 from weir._directory import SessionInfo
 from weir._errors import (
     AuthenticationError,
@@ -32,6 +33,7 @@ from weir._errors import (
     WeirError,
     WeirWarning,
 )
+from weir._feeds import Feed
 from weir._live import Entries, Live, Verification
 from weir._remote import RemoteLive
 from weir._scipy import Factorization, SingularMatrix, factorized, splu, spsolve
@@ -41,9 +43,11 @@ from weir._states import State
 
 __all__ = [
     "AuthenticationError",
+    "Certificate",
     "Closed",
     "Entries",
     "Factorization",
+    "Feed",
     "InvalidOption",
     "InvalidSystem",
     "Live",

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote
 
-from weir._arrays import as_compressed, as_vector
+from weir._arrays import Vector, as_compressed, as_vector
 from weir._client import Client
 from weir._errors import PermissionDenied, SessionGone, SessionNotFound, ended_error, warn
 from weir._local_copy import LocalCopy
@@ -52,11 +52,13 @@ class SessionInfo:
     unknowns: int | None
 
 
-def create_private(server: Client, A: Any, b: Any, options: dict[str, Any]) -> RemoteLive:
+def create_private(server: Client, A: Any, b: Any, x0: Vector | None, options: dict[str, Any]) -> RemoteLive:
     """Create an unnamed session, which is deleted with the returned object."""
-    session = Session.private(server, LocalCopy(A, b), options)
+    session = Session.private(server, LocalCopy(A, b), x0, options)
     try:
         session.execute(lambda *_: None)
+        if "feeds" in options:
+            session.share()
         system = RemoteLive(session)
         weakref.finalize(system, session.abandon)
     except BaseException:
@@ -65,11 +67,11 @@ def create_private(server: Client, A: Any, b: Any, options: dict[str, Any]) -> R
     return system
 
 
-def create_named(server: Client, name: str, A: Any, b: Any, options: dict[str, Any]) -> RemoteLive:
+def create_named(server: Client, name: str, A: Any, b: Any, x0: Vector | None, options: dict[str, Any]) -> RemoteLive:
     """Create a persistent session, or return the one that an equal request has created."""
     matrix = as_compressed(A)
     options = options | {"session_id": name, "persistent": True}
-    request = encode_system(matrix, as_vector(b, matrix.shape[0]), options)
+    request = encode_system(matrix, as_vector(b, matrix.shape[0]), x0, options)
     status = server.retry(lambda: json.loads(server.request("POST", "sessions", *request, "application/json").read()))
     return _from_status(server, status)
 

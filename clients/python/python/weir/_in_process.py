@@ -14,7 +14,7 @@ from weir import _native, _notebook
 from weir._arrays import Array, Vector
 from weir._client import reset_after_fork
 from weir._errors import Closed, SolveError, warn
-from weir._live import Entries, Snapshot, Verification
+from weir._live import INACCURATE, Entries, Snapshot, Verification, warn_about_block
 from weir._solve import LIMIT_HINTS, Solution, Undetermined, accuracy_warnings
 from weir._states import State
 from weir._updates import Coords
@@ -22,8 +22,6 @@ from weir._updates import Coords
 T = TypeVar("T")
 
 PROBE_ROWS = 100
-INACCURATE = 1e-3
-"""The relative error bound from which a block solve warns."""
 
 
 def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> Solution:
@@ -186,10 +184,7 @@ class InProcessBackend:
     def solve(self, B: Vector, transposed: bool) -> Vector:
         with self.lock:
             X, is_iterative, error = self._open_solver().solve_block(B.ravel(order="F"), transposed)
-        if is_iterative:
-            warn("the factorization does not fit in memory, so an iterative method is used")
-        if error >= INACCURATE:
-            warn("A is ill-conditioned: the solution may have fewer than three correct digits")
+        warn_about_block(is_iterative=is_iterative, is_inaccurate=error >= INACCURATE)
         return X.reshape(B.shape, order="F")
 
     def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:
@@ -282,6 +277,7 @@ def _state(solver: _native.Solver, indices: Array | None) -> State:
         iteration=status.iterations,
         residual_norm=status.residual_norm,
         relative_residual=status.relative_residual,
+        residual_is_bound=False,
         converged=unsolvable_reason is None,
         error_bound=status.error_bound,
         error_bound_kind=status.error_bound_kind,

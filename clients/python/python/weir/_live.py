@@ -13,12 +13,14 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 import numpy as np
 from scipy import sparse
 from weir._arrays import Array, Vector, as_compressed, as_floats, as_indices, as_vector
-from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded
+from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded, warn
 from weir._solve import Undetermined, as_finite_float
 from weir._states import State
 from weir._updates import Coords
 
 MAX_PROBES = 100
+INACCURATE = 1e-3
+"""The relative error bound from which a block solve warns."""
 
 LiveT = TypeVar("LiveT", bound="Live")
 
@@ -411,7 +413,8 @@ class Live:
 
         Notes
         -----
-        The first call factorizes ``A``, and the factorization is reused until ``A`` changes.
+        In this process, the first call factorizes ``A``, and the factorization is reused until ``A`` changes. A server
+        factorizes it for every call, and accepts up to 4,096 right-hand sides that fit in its body size limit.
 
         Examples
         --------
@@ -553,6 +556,14 @@ class Live:
             return self._backend.render_status()
         except (Closed, SessionEnded):
             return escape(repr(self))
+
+
+def warn_about_block(*, is_iterative: bool, is_inaccurate: bool) -> None:
+    """Issue the warnings about the result of a block solve."""
+    if is_iterative:
+        warn("the factorization does not fit in memory, so an iterative method is used")
+    if is_inaccurate:
+        warn("A is ill-conditioned: the solution may have fewer than three correct digits")
 
 
 def _resolve_pair(index: tuple[Any, ...], size: int) -> Coords:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import io
 import math
-from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol, cast
@@ -11,12 +11,15 @@ from typing import Any, Protocol, cast
 import numpy as np
 from weir import _notebook
 from weir._arrays import Array, Vector, is_explicit
-from weir._errors import SolveError, error_from_problem, warn
-from weir._live import Entries, Live, Snapshot, Verification
-from weir._session import Session, raise_if_ended
-from weir._solve import Undetermined, parse_undetermined, solution_warnings
+from weir._certificates import Certificate, request_certificate
+from weir._errors import InvalidSystem, SolveError, error_from_problem, warn
+from weir._live import INACCURATE, Entries, Live, Snapshot, Verification, warn_about_block
+from weir._npy import npz
+from weir._reports import Signer, send_report
+from weir._session import NPZ, Session, raise_if_ended
+from weir._solve import Undetermined, as_finite_float, parse_undetermined, solution_warnings
 from weir._states import Subscription, latest_problem
-from weir._updates import Coords
+from weir._updates import Coords, last_per_group, merge_duplicates, sum_per_group
 
 WAIT_MS = 25_000
 """Duration of one long poll. Proxies close connections that have been idle for a minute."""
@@ -65,6 +68,60 @@ class RemoteLive(Live):
         """The name of the session, or its ID if it has none. Other clients can pass it to :meth:`Server.open`."""
         return self._session.share()
 
+    def report(
+        self, agent: str, index: Any, value: Any, *, confidence: float = 1.0, sign: Signer | None = None
+    ) -> None:
+        """Report an agent's values for entries of ``b``. The server sets each entry to the aggregate of all agents.
+
+        Parameters
+        ----------
+        agent : str
+            The name of the agent.
+        index, value
+            Entries of ``b`` and their values, as in :meth:`set`. They replace the agent's earlier values for them.
+        confidence : float, optional
+            The weight of the values in the ``"weighted_average"``, in [0, 1]. Default is 1.
+        sign : callable, optional
+            A function that returns the 64-byte Ed25519 signature of a message. The server must know the agent's public
+            key, from its agent list or from :meth:`Server.register_agent`.
+
+        Notes
+        -----
+        The system becomes shared. Until every agent has withdrawn, an update of a reported entry is rejected. Unlike
+        an update, a report that the server loses in a failover is not replayed, so agents should report periodically.
+        """
+        if isinstance(index, tuple):
+            raise IndexError("expected entries of b, found a tuple; agents cannot report entries of A")
+        coords, values = self._resolve_entries(index, value)
+        if self._dtype is not np.float64:
+            raise InvalidSystem("agents can only report to a real system", "invalid_system")
+        (indices,), values = merge_duplicates(coords, values, self._session.size, last_per_group)
+        send_report(self._session, agent, indices, values, as_finite_float("confidence", confidence), sign=sign)
+
+    def withdraw(self, agent: str, *, sign: Signer | None = None) -> None:
+        """Remove all values that `agent` has reported. An entry that is no longer reported keeps its value."""
+        send_report(self._session, agent, np.empty(0, np.int64), np.empty(0), 1.0, sign=sign, withdraw=True)
+
+    def certificate(self, nonce: str | None = None) -> Certificate:
+        """Wait for the solution, and have the server's validators verify and sign it.
+
+        Parameters
+        ----------
+        nonce : str, optional
+            A value for the validators to sign with the solution. By default it is random.
+
+        Returns
+        -------
+        Certificate
+
+        Raises
+        ------
+        ServerError
+            If the system was not opened with ``certified=True``, the server has no validators, or too few signed.
+        """
+        self._backend.read()
+        return request_certificate(self._session, nonce)
+
     def delete(self) -> None:
         """Delete the session for all clients, and close this object. Its name can then be used again.
 
@@ -110,10 +167,10 @@ class RemoteBackend:
         return size
 
     def add(self, coords: Coords, values: Vector) -> None:
-        self._session.add(*_merge_duplicates(coords, values, self.size, _sum_per_group))
+        self._session.add(*merge_duplicates(coords, values, self.size, sum_per_group))
 
     def set(self, coords: Coords, values: Vector) -> None:
-        self._session.set(*_merge_duplicates(coords, values, self.size, _last_per_group))
+        self._session.set(*merge_duplicates(coords, values, self.size, last_per_group))
 
     def update(self, A: Any, b: Vector | None) -> int:
         return self._session.update(A, b)
@@ -134,6 +191,19 @@ class RemoteBackend:
 
     def residual_norm(self) -> float:
         return self._read().residual_norm
+
+    def solve(self, B: Vector, transposed: bool) -> Vector:
+        def request(session: str, version: int) -> bytes | bytearray:
+            target = f"sessions/{session}/solve?transposed={int(transposed)}&at_least={version}"
+            return self._session.server.request("POST", target, npz({"b": B}), NPZ, NPZ).read()
+
+        with np.load(io.BytesIO(self._session.execute(request))) as result:
+            X: Vector = result["x"]
+            bounds, sizes = result["error_bounds"], np.abs(X).max(axis=0)
+            # The exact solution may be smaller than the computed one by the bound.
+            is_inaccurate = (bounds > 0) & (bounds >= INACCURATE * (sizes - bounds))
+            warn_about_block(is_iterative=bool(result["iterative"]), is_inaccurate=bool(is_inaccurate.any()))
+        return X
 
     def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:
         query: dict[str, Any] = {"accuracy": {"absolute": accuracy} if is_absolute else accuracy}
@@ -260,27 +330,3 @@ class RemoteBackend:
 
 def _or_default(value: float | None, default: float) -> float:
     return default if value is None else value
-
-
-def _merge_duplicates(
-    coords: Coords, values: Vector, size: int, merge: Callable[[Array, Vector, int], Vector]
-) -> tuple[Coords, Vector]:
-    """Remove duplicate coordinates, combining their values with `merge`."""
-    # The copies prevent the caller from modifying an update that may have to be resent.
-    coords, values = tuple(part.copy() for part in coords), values.copy()
-    if len(values) < 2:
-        return coords, values
-    keys, groups = np.unique(coords[0] if len(coords) == 1 else coords[0] * size + coords[1], return_inverse=True)
-    if len(keys) == len(values):
-        return coords, values
-    return (keys,) if len(coords) == 1 else (keys // size, keys % size), merge(groups, values, len(keys))
-
-
-def _sum_per_group(groups: Array, values: Vector, count: int) -> Vector:
-    return np.bincount(groups, values, count).astype(np.float64, copy=False)
-
-
-def _last_per_group(groups: Array, values: Vector, count: int) -> Vector:
-    last = np.empty(count)
-    last[groups] = values
-    return last

@@ -15,7 +15,8 @@ from weir import _native
 from weir._arrays import Array, Vector, as_compressed, as_floats, is_complex
 from weir._complex import RealForm, join, split
 from weir._errors import InvalidOption, InvalidSystem, SolveError, warn
-from weir._in_process import INACCURATE, solve_in_process
+from weir._in_process import solve_in_process
+from weir._live import INACCURATE
 
 DIRECT = {"method": "direct", "tolerance": 1e-14}
 """The options with which a nearly singular matrix is diagnosed and solved."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from weir._arrays import is_complex
@@ -9,8 +11,10 @@ from weir._client import DEFAULT_RETRY_TIMEOUT, Client, Key
 from weir._complex import open_system, solve_system
 from weir._directory import SessionInfo, create_named, create_private, delete_session, list_sessions, open_existing
 from weir._errors import InvalidOption, PermissionDenied, QuotaExceeded, ServerBusy, ServerError
+from weir._feeds import Feed
 from weir._http import ConnectionLost
 from weir._remote import RemoteLive
+from weir._reports import Aggregation
 from weir._solve import (
     Method,
     Preconditioner,
@@ -33,6 +37,7 @@ class Server(Client):
         A: Any,
         b: Any,
         *,
+        x0: Any = None,
         method: Method = "hybrid",
         preconditioner: Preconditioner | None = None,
         tolerance: float = 1e-8,
@@ -48,14 +53,18 @@ class Server(Client):
         options = build_options(
             method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, max_memory
         )
-        return solve_system(lambda A, b, _: solve_once(self, A, b, options), A, b, None)
+        return solve_system(lambda A, b, x0: solve_once(self, A, b, x0, options), A, b, x0)
 
     def live(
         self,
         A: Any,
         b: Any,
         *,
+        x0: Any = None,
         name: str | None = None,
+        feeds: str | Iterable[str] = (),
+        aggregation: Aggregation | None = None,
+        certified: bool = False,
         method: Method = "hybrid",
         preconditioner: Preconditioner | None = None,
         tolerance: float = 1e-8,
@@ -76,6 +85,12 @@ class Server(Client):
             returned, with all of its updates. A name has up to 64 letters, digits, ``_``, ``.`` and ``-``, and begins
             with a letter or digit. It requires a server with a store. By default the system is deleted when it is
             closed.
+        feeds : str or iterable of str, optional
+            Names of up to 8 feeds whose later updates the system applies; see :meth:`feed`. The system is then shared.
+        aggregation : {"weighted_average", "sum", "median", "trimmed_mean", "last"}, optional
+            How the values of :meth:`RemoteLive.report` are combined. Default is ``"weighted_average"``.
+        certified : bool, optional
+            Whether the server's validators follow the system, which :meth:`RemoteLive.certificate` requires.
 
         Raises
         ------
@@ -87,12 +102,26 @@ class Server(Client):
         reject_unknown_options(self.live, unknown_options)
         options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-        if name is None:
-            return open_system(lambda A, b, _: create_private(self, A, b, options), A, b, None)
-        if is_complex(A) or is_complex(b):
-            detail = "name: a complex system cannot be shared, because the server stores only its real form"
-            raise InvalidOption(detail, "invalid_request", "omit the name")
-        return create_named(self, name, A, b, options)
+        followed = [feeds] if isinstance(feeds, str) else list(feeds)
+        if (name is not None or followed or aggregation or certified) and (is_complex(A) or is_complex(b)):
+            detail = "a complex system cannot be shared or certified, because the server stores only its real form"
+            raise InvalidOption(detail, "invalid_request", "omit name, feeds, aggregation and certified")
+        shared = {"feeds": followed, "cost_aggregation": aggregation, "swarm_enabled": bool(certified)}
+        options |= {option: value for option, value in shared.items() if value}
+        create = partial(create_private, self) if name is None else partial(create_named, self, name)
+        return open_system(lambda A, b, x0: create(A, b, x0, options), A, b, x0)
+
+    def feed(self, name: str) -> Feed:
+        """Return a publisher for the feed `name`, whose updates reach every system that has it in its `feeds`.
+
+        A name has up to 64 letters, digits, ``_``, ``.`` and ``-``. The feed is created on first use.
+        """
+        return Feed(self, name)
+
+    def register_agent(self, agent: str, public_key: bytes) -> None:
+        """Register the 32-byte Ed25519 key with which the server verifies the signed reports of `agent`."""
+        registration = {"node_id": agent, "public_key": bytes(public_key).hex()}
+        self.retry(lambda: self.request_json("POST", "swarm/join", registration))
 
     def open(self, name: str) -> RemoteLive:
         """Open a live system that already exists on this server, to read and update it.

@@ -91,18 +91,22 @@ class Session:
         self.end: SessionEnded | None = None
         self._is_owner = False
         self._options: dict[str, Any] = {}
+        self._x0: Vector | None = None
         self._copy: LocalCopy | None = None
         self._copy_version = 0
         """The version that has the values of the local copy, once the pending updates are applied to it."""
         self._sequence = 0
+        self.report_time = 0
+        """The timestamp of this client's latest agent report, in microseconds."""
         self._init_process_state()
         reset_after_fork(self)
 
     @classmethod
-    def private(cls, server: Client, copy: LocalCopy, options: dict[str, Any]) -> Session:
+    def private(cls, server: Client, copy: LocalCopy, x0: Vector | None, options: dict[str, Any]) -> Session:
         """Return a private session, which is opened on first use and deleted when it is closed."""
         session = cls(server, None, None, len(copy.b))
         session.is_shared, session._is_owner, session._copy, session._options = False, True, copy, options
+        session._x0 = x0
         return session
 
     def reset(self) -> None:
@@ -304,10 +308,11 @@ class Session:
         """Open a private session from the local copy, which includes all updates."""
         if not self._copy:
             self._end("unknown_session")
-        request = encode_system(self._copy.matrix.array, self._copy.b, self._options | {"live": True})
+        request = encode_system(self._copy.matrix.array, self._copy.b, self._x0, self._options | {"live": True})
         self._forget_updates()
         self._copy_version = 0
         self.name = self._id = self.server.open_session(*request)
+        self._x0 = None  # The guess does not apply to a later system that is reopened.
 
     def _send(self, session: str, update: Update) -> None:
         """Send an update and append it to the replay log."""

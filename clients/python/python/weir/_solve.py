@@ -205,11 +205,13 @@ def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, o
         raise TypeError(f"unknown option {name} for weir.{function.__name__}; {hint}")
 
 
-def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], str]:
+def encode_system(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> tuple[list[Buffer], str]:
     """Encode a system as a multipart form, and return the body and its content type. `A` must be CSR or CSC."""
     matrix = npz(sparse_arrays(A))
     boundary = uuid.uuid4().hex
     parts: dict[str, list[Buffer]] = {"matrix": matrix, "vector": npy(b), "options": [json.dumps(options).encode()]}
+    if x0 is not None:
+        parts["initial_guess"] = npy(x0)
     body: list[Buffer] = []
     for name, content in parts.items():
         body.append(f'--{boundary}\r\ncontent-disposition: form-data; name="{name}"\r\n\r\n'.encode())
@@ -228,13 +230,13 @@ _LOST_SOLVES = {
 """The cause and the hint for each reason for which the server ends a solve that is then retried."""
 
 
-def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> Solution:
+def solve_once(server: Client, A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> Solution:
     """Solve a validated system on `server`."""
     # The stream only reports progress. Fetching x separately in binary is faster.
     stream_options: dict[str, Any] = {"follow": "progress"}
     if server.address().key:
         stream_options["linger_ms"] = LINGER_MS
-    body, content_type = encode_system(A, b, stream_options | options)
+    body, content_type = encode_system(A, b, x0, stream_options | options)
 
     def attempt() -> Solution:
         response = server.request("POST", "solve-stream", body, content_type, "application/x-ndjson")

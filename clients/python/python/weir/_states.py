@@ -37,9 +37,11 @@ class State:
     iteration : int
         Total number of iterations of all methods since the system was opened.
     residual_norm : float
-        The measured residual norm ``norm(b - A @ x)``.
+        The measured residual norm ``norm(b - A @ x)``, or an upper bound on it if `residual_is_bound`.
     relative_residual : float
         `residual_norm` divided by ``norm(b)``.
+    residual_is_bound : bool
+        Whether the server skipped the measurement after a local change, and reports an upper bound instead.
     converged : bool
         Whether ``x`` solves this version of the system.
     error_bound : float
@@ -58,6 +60,7 @@ class State:
     iteration: int
     residual_norm: float
     relative_residual: float
+    residual_is_bound: bool
     converged: bool
     error_bound: float
     error_bound_kind: BoundKind
@@ -79,6 +82,7 @@ def parse_state(frame: dict[str, Any], x: Vector) -> State:
         iteration=frame["iteration"],
         residual_norm=frame["residual_norm"],
         relative_residual=frame["relative_residual"],
+        residual_is_bound=frame.get("residual_is_bound", False),
         converged=frame.get("converged", False),
         error_bound=bound.get("absolute", math.inf),
         error_bound_kind=bound["kind"],

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+import numpy as np
 from weir._arrays import Array, Vector
 from weir._npy import sparse_arrays
 
@@ -85,3 +86,27 @@ def _split(*groups: dict[str, Array]) -> list[Update]:
             updates[-1] |= {name: array[start:end] for name, array in group.items()}
             start, room = end, room - (end - start)
     return [Update(arrays) for arrays in updates]
+
+
+def merge_duplicates(
+    coords: Coords, values: Vector, size: int, merge: Callable[[Array, Vector, int], Vector]
+) -> tuple[Coords, Vector]:
+    """Remove duplicate coordinates, combining their values with `merge`."""
+    # The copies prevent the caller from modifying an update that may have to be resent.
+    coords, values = tuple(part.copy() for part in coords), values.copy()
+    if len(values) < 2:
+        return coords, values
+    keys, groups = np.unique(coords[0] if len(coords) == 1 else coords[0] * size + coords[1], return_inverse=True)
+    if len(keys) == len(values):
+        return coords, values
+    return (keys,) if len(coords) == 1 else (keys // size, keys % size), merge(groups, values, len(keys))
+
+
+def sum_per_group(groups: Array, values: Vector, count: int) -> Vector:
+    return np.bincount(groups, values, count).astype(np.float64, copy=False)
+
+
+def last_per_group(groups: Array, values: Vector, count: int) -> Vector:
+    last = np.empty(count)
+    last[groups] = values
+    return last

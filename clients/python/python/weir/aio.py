@@ -28,9 +28,10 @@ import weir
 from weir import _native
 from weir._arrays import Vector
 from weir._client import Client, reset_after_fork
+from weir._reports import Signer
 from weir._states import State
 
-__all__ = ["Live", "RemoteLive", "Server", "connect", "live", "solve"]
+__all__ = ["Feed", "Live", "RemoteLive", "Server", "connect", "live", "solve"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -170,6 +171,21 @@ class RemoteLive(Live):
         """See :attr:`weir.RemoteLive.session_id`."""
         return await _threads.run(self._server, lambda: self._system.session_id)
 
+    async def report(
+        self, agent: str, index: Any, value: Any, *, confidence: float = 1.0, sign: Signer | None = None
+    ) -> None:
+        """See :meth:`weir.RemoteLive.report`."""
+        report = partial(self._system.report, agent, index, value, confidence=confidence, sign=sign)
+        await _threads.run(self._server, report)
+
+    async def withdraw(self, agent: str, *, sign: Signer | None = None) -> None:
+        """See :meth:`weir.RemoteLive.withdraw`."""
+        await _threads.run(self._server, partial(self._system.withdraw, agent, sign=sign))
+
+    async def certificate(self, nonce: str | None = None) -> weir.Certificate:
+        """See :meth:`weir.RemoteLive.certificate`."""
+        return await _threads.run(self._server, partial(self._system.certificate, nonce))
+
     async def delete(self) -> None:
         """See :meth:`weir.RemoteLive.delete`."""
         await _threads.run(self._server, self._system.delete)
@@ -214,6 +230,13 @@ def _async_function(function: Callable[P, T], server: Client | None) -> Callable
     return wrapper
 
 
+class Feed:
+    """Asynchronous version of :class:`weir.Feed`."""
+
+    def __init__(self, feed: weir.Feed, server: Client) -> None:
+        self.add, self.set = _async_function(feed.add, server), _async_function(feed.set, server)
+
+
 class Server:
     """Asynchronous version of :class:`weir.Server`, as returned by :func:`connect`.
 
@@ -225,6 +248,11 @@ class Server:
         self.solve = _async_function(server.solve, server)
         self.live = _async_opener(server.live, RemoteLive)
         self.open = _async_opener(server.open, RemoteLive)
+        self.register_agent = _async_function(server.register_agent, server)
+
+    def feed(self, name: str) -> Feed:
+        """See :meth:`weir.Server.feed`."""
+        return Feed(self._server.feed(name), self._server)
 
     async def sessions(self) -> list[weir.SessionInfo]:
         """See :meth:`weir.Server.sessions`."""

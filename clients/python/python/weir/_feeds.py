@@ -1,0 +1,85 @@
+"""Feeds: ordered logs of updates that many sessions follow."""
+
+from __future__ import annotations
+
+import threading
+import uuid
+from collections.abc import Callable
+from typing import Any
+
+import numpy as np
+from weir._arrays import Array, Vector, as_floats, is_explicit
+from weir._client import Client, reset_after_fork
+from weir._errors import InvalidSystem
+from weir._session import UNKNOWN_SIZE
+from weir._updates import Coords, last_per_group, merge_duplicates, sum_per_group
+
+
+class Feed:
+    """A publisher for a named log of updates, as returned by :meth:`Server.feed`.
+
+    Every system that was opened with this name in its `feeds` applies each later update exactly once, in order. A
+    system for which an update is invalid skips it. Instances are thread-safe.
+    """
+
+    def __init__(self, server: Client, name: str) -> None:
+        self._server, self.name = server, name
+        self.reset()
+        reset_after_fork(self)
+
+    def reset(self) -> None:
+        """Start a new sequence of idempotency keys. Also called after a fork."""
+        self._lock, self._source, self._sequence = threading.Lock(), uuid.uuid4().hex, 0
+
+    def __repr__(self) -> str:
+        return f"<weir.Feed {self.name!r}>"
+
+    def add(self, index: Any, value: Any) -> None:
+        """Publish an update that adds values to entries of ``b`` or ``A``.
+
+        Parameters
+        ----------
+        index : int, array_like of int, or tuple (i, j) of these
+            Entries of ``b``, or of ``A`` for a pair. A feed has no size, so indices must be non-negative integers.
+        value : float or array_like
+            Values to add: one per selected entry, or an array that broadcasts to the selection.
+
+        Raises
+        ------
+        IndexError
+            If an index is not a non-negative integer. Nothing is sent.
+        InvalidSystem
+            If `value` is not finite and real or has the wrong shape, or there are more than 32,768 entries.
+        """
+        coords, values = _resolve(index, value, sum_per_group)
+        names = ("rows", "cols") if len(coords) == 2 else ("indices",)
+        delta = {name: part.tolist() for name, part in zip(names, coords, strict=True)} | {"values": values.tolist()}
+        self._publish({"delta_matrix" if len(coords) == 2 else "delta_costs": delta})
+
+    def set(self, index: Any, value: Any) -> None:
+        """Publish an update that sets entries of ``b`` or ``A``. See :meth:`add` for the parameters."""
+        coords, values = _resolve(index, value, last_per_group)
+        names = ("row", "col", "new_value") if len(coords) == 2 else ("index", "new_value")
+        items = zip(*(part.tolist() for part in (*coords, values)), strict=True)
+        edits = [dict(zip(names, item, strict=True)) for item in items]
+        self._publish({"matrix_updates" if len(coords) == 2 else "rhs_updates": edits})
+
+    def _publish(self, edits: dict[str, Any]) -> None:
+        with self._lock:
+            self._sequence += 1
+            update = {"feed": self.name, "source_node": self._source, "sequence": self._sequence, **edits}
+            self._server.retry(lambda: self._server.request_json("POST", "swarm/costs", update))
+
+
+def _resolve(index: Any, value: Any, merge: Callable[[Array, Vector, int], Vector]) -> tuple[Coords, Vector]:
+    """Convert an index and its values to distinct entries, without knowing the size of the system."""
+    parts = index if isinstance(index, tuple) else (index,)
+    if (isinstance(index, tuple) and len(index) != 2) or not all(is_explicit(part, UNKNOWN_SIZE) for part in parts):
+        raise IndexError(f"expected non-negative integers or a pair (row, column) of them, found {index!r}")
+    values = as_floats(value, "value")
+    try:
+        coords = np.broadcast_arrays(*(np.array(part, np.int64, ndmin=1) for part in parts))
+        values = np.broadcast_to(values, coords[0].shape)
+    except ValueError as error:
+        raise InvalidSystem(f"the shapes of the index and the values do not match: {error}", "invalid_system") from None
+    return merge_duplicates(tuple(part.ravel() for part in coords), values.ravel(), UNKNOWN_SIZE, merge)

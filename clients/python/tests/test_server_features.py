@@ -1,0 +1,125 @@
+"""Feeds, agent reports and certificates, against a real server."""
+
+import asyncio
+import json
+import os
+import runpy
+import socket
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import numpy as np
+import pytest
+import weir
+from helpers import find_binary
+from nacl.signing import SigningKey
+from weir import aio
+
+A, b = np.array([[4.0, 1], [1, 3]]), np.array([1.0, 2])
+
+
+def signer(key: SigningKey) -> Callable[[bytes], bytes]:
+    return lambda message: key.sign(message).signature
+
+
+def test_feed_updates_reach_every_follower_once(server: weir.Server) -> None:
+    followers = {scale: server.live(scale * A, b, feeds="prices") for scale in (1, 2)}
+    other = server.live(A, b, feeds=["weather"])
+    before = [system.x for system in (*followers.values(), other)]
+    feed = server.feed("prices")
+    feed.add([0, 0, 1], [1, 2, 5])
+    feed.set([1, 1], [9, 6])
+    feed.add((1, [0, 1]), 0.5)
+    server.feed("prices").set((0, 1), -1)
+    for scale, system in followers.items():
+        expected = scale * A + [[0, -1 - scale], [0.5, 0.5]]
+        np.testing.assert_allclose(system.x, np.linalg.solve(expected, [4, 6]), atol=1e-7)
+    np.testing.assert_array_equal(other.x, before[-1])
+
+
+def test_invalid_feed_updates_are_rejected(server: weir.Server) -> None:
+    feed = server.feed("prices")
+    for index in (-1, slice(None), 0.5, (0, 0, 0)):
+        with pytest.raises(IndexError):
+            feed.add(index, 1)
+    for value in (np.nan, [1, 2, 3]):
+        with pytest.raises(weir.InvalidSystem):
+            feed.set([0, 1], value)
+    with pytest.raises(weir.WeirError, match="feed"):
+        server.feed("not a name").add(0, 1)
+    with pytest.raises(weir.InvalidOption):
+        server.live(1j * A, b, feeds="prices")
+
+
+def test_reports_are_aggregated_until_they_are_withdrawn(server: weir.Server) -> None:
+    system = server.live(np.eye(2), b, aggregation="median")
+    assert system.x.tolist() == [1, 2]
+    for agent, value in {"north": 4.25, "south": 4.5, "faulty": 1e6}.items():
+        system.report(agent, 0, value)
+    np.testing.assert_allclose(system.x, [4.5, 2])
+    with pytest.raises(weir.ServerError) as error:
+        system.set(0, 1)
+    assert error.value.reason == "reported_costs"
+    system.withdraw("faulty")
+    np.testing.assert_allclose(system.x, [4.375, 2])
+    system.withdraw("north")
+    system.withdraw("south")
+    system.update(b=[7, 2])
+    np.testing.assert_allclose(system.x, [7, 2])
+
+
+def test_signed_reports_are_verified_and_weighted(server: weir.Server) -> None:
+    key, system = SigningKey.generate(), server.live(np.eye(2), b)
+    server.register_agent("north", bytes(key.verify_key))
+    system.report("south", [0, 1], 0)
+    for step in range(20):
+        system.report("north", [1, 0], [step, 5], confidence=0.25, sign=signer(key))
+    with pytest.raises(weir.WeirError, match="signature"):
+        system.report("north", 0, 100, sign=signer(SigningKey.generate()))
+    np.testing.assert_allclose(system.x, [1, 3.8])
+    system.withdraw("north", sign=signer(key))
+    np.testing.assert_allclose(system.x, [0, 0], atol=1e-7)
+
+
+@pytest.fixture
+def validator_url(redis: str, tmp_path: Path) -> Iterator[str]:
+    """The URL of a server that is the only validator in `tmp_path / "validators.json"`."""
+    subprocess.run([find_binary(), "keygen", "node.key", "--add", "validators.json"], cwd=tmp_path, check=True)
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    flags = f"--bind {address} --store {redis} --validators validators.json --key node.key --parent {os.getpid()}"
+    with subprocess.Popen([find_binary(), "serve", *flags.split()], cwd=tmp_path, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        yield f"http://{address}"
+        process.kill()
+
+
+def test_a_certificate_covers_the_latest_update_and_passes_an_independent_check(
+    validator_url: str, tmp_path: Path
+) -> None:
+    server = weir.connect(validator_url)
+    system = server.live(A, b, certified=True)
+    system.add(0, 1)
+    certificate = system.certificate("k8Zq1")
+    assert (certificate.version, certificate.nonce, certificate.validators) == (1, "k8Zq1", ("node",))
+    assert np.linalg.norm([2, 2] - A @ certificate.x) <= certificate.residual_norm_bound < 1e-7
+    find_problem = runpy.run_path(str(Path(__file__).parents[2] / "check_certificate.py"))["find_problem"]
+    validators = json.loads((tmp_path / "validators.json").read_text())
+    assert find_problem(json.loads(certificate.json), validators, certificate.x.tolist()) is None
+    assert system.certificate().nonce != system.certificate().nonce
+    with pytest.raises(weir.ServerError) as error:
+        server.live(A, b).certificate()
+    assert error.value.reason == "not_certified"
+
+
+def test_feeds_and_reports_work_with_asyncio(server: weir.Server) -> None:
+    async def main() -> np.ndarray:
+        client = await aio.connect(server.url)
+        async with client.live(np.eye(2), b, feeds="prices", aggregation="sum") as system:
+            await client.feed("prices").add(1, 3)
+            await system.report("north", 0, 2)
+            await system.report("south", 0, 4)
+            return await system.x()
+
+    np.testing.assert_allclose(asyncio.run(main()), [6, 5])
