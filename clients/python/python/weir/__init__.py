@@ -5,19 +5,17 @@
 ``live``         Open a live system, whose solution is updated incrementally.
 ``spsolve``      Drop-in replacement for ``scipy.sparse.linalg.spsolve``.
 ``factorized``   Drop-in replacement for ``scipy.sparse.linalg.factorized``.
+``splu``         Drop-in replacement for ``scipy.sparse.linalg.splu``.
 ``connect``      Use a shared server. ``Server.open`` gives access to its named live systems.
 ``weir.aio``     ``solve``, ``live`` and ``connect`` for ``asyncio``.
 ===============  ==================================================================================
 
-The computation runs in the ``weir`` server, which is installed with this package. By default, a private server starts
-on first use and exits with the Python process. These environment variables change that:
-
-- ``WEIR_URL`` selects a running server, and ``WEIR_KEY`` is its API key or token.
-- ``WEIR_BINARY`` is the path of the executable to start. The private server inherits the environment, so settings such
-  as ``WEIR_MAX_MEMORY`` apply to it.
+The computation runs in this process, without holding the GIL, and Ctrl-C interrupts it. ``connect`` returns a
+``Server``, whose methods ``solve`` and ``live`` run it on a server instead.
 """
 
 from weir._api import live, solve
+from weir._certificates import Certificate
 from weir._directory import SessionInfo
 from weir._errors import (
     AuthenticationError,
@@ -35,27 +33,34 @@ from weir._errors import (
     WeirError,
     WeirWarning,
 )
+from weir._feeds import Feed
 from weir._live import Entries, Live, Verification
-from weir._scipy import factorized, spsolve
+from weir._remote import RemoteLive
+from weir._scipy import Factorization, SingularMatrix, factorized, splu, spsolve
 from weir._server import Server, connect
 from weir._solve import Solution, Undetermined
 from weir._states import State
 
 __all__ = [
     "AuthenticationError",
+    "Certificate",
     "Closed",
     "Entries",
+    "Factorization",
+    "Feed",
     "InvalidOption",
     "InvalidSystem",
     "Live",
     "PermissionDenied",
     "QuotaExceeded",
+    "RemoteLive",
     "Server",
     "ServerError",
     "SessionEnded",
     "SessionExists",
     "SessionInfo",
     "SessionNotFound",
+    "SingularMatrix",
     "Solution",
     "SolveError",
     "State",
@@ -68,5 +73,6 @@ __all__ = [
     "factorized",
     "live",
     "solve",
+    "splu",
     "spsolve",
 ]

@@ -14,9 +14,9 @@ from functools import partial
 from typing import Any, Literal
 
 import numpy as np
-from weir._arrays import Array, Vector
+from weir._arrays import Array, Vector, as_floats
 from weir._client import Client
-from weir._errors import InvalidOption, SessionGone, SolveError, error_from_problem, warn
+from weir._errors import InvalidOption, InvalidSystem, SessionGone, SolveError, error_from_problem, warn
 from weir._http import Buffer, ConnectionLost, Response
 from weir._npy import npy, npz, sparse_arrays
 
@@ -82,7 +82,7 @@ class Solution:
     iterations : int
         Total number of iterations of all methods that were tried.
     elapsed : float
-        Seconds from the start of the session to the solution.
+        Seconds from the start of the solve to the solution.
     undetermined : tuple of Undetermined
         Groups of unknowns that a singular matrix leaves undetermined. If there are any, `x` is not unique.
     warnings : tuple of str
@@ -135,6 +135,17 @@ def describe_method(method: str, preconditioner: str) -> str:
     return method if preconditioner == "none" else f"{method} with {preconditioner}"
 
 
+def as_initial_guess(x0: Any, rows: int, dtype: type = np.float64) -> Vector | None:
+    """Convert `x0` to a vector of `dtype`, unless it is None."""
+    if x0 is None:
+        return None
+    guess = as_floats(x0, "x0", dtype=dtype)
+    if guess.shape not in ((rows,), (rows, 1)):
+        detail = f"A has {rows:,} rows, so x0 must have shape ({rows},); found {guess.shape}"
+        raise InvalidSystem(detail, "invalid_system")
+    return guess.reshape(rows)
+
+
 def build_options(
     method: Method,
     preconditioner: Preconditioner | None,
@@ -176,11 +187,15 @@ def as_finite_float(name: str, value: Any) -> float:
 
 def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, object]) -> None:
     """Raise a :class:`TypeError` with a suggestion if `options`, the unknown keywords of `function`, is not empty."""
+    if not options:
+        return
     parameters = inspect.signature(function).parameters.values()
     known = [parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY]
     for name in options:
         if name == "time_budget":
-            raise TypeError(f"weir.{function.__name__} has no time_budget; omit it (only weir.solve takes that option)")
+            raise TypeError(f"{function.__name__} has no time_budget; omit it (only solve takes that option)")
+        if name == "name" and function.__name__ == "live":
+            raise TypeError("only a system on a server has a name; call weir.connect(url).live(A, b, name=...)")
         matches = (
             [SCIPY_OPTION_NAMES[name]]
             if name in SCIPY_OPTION_NAMES
@@ -190,11 +205,13 @@ def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, o
         raise TypeError(f"unknown option {name} for weir.{function.__name__}; {hint}")
 
 
-def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], str]:
+def encode_system(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> tuple[list[Buffer], str]:
     """Encode a system as a multipart form, and return the body and its content type. `A` must be CSR or CSC."""
     matrix = npz(sparse_arrays(A))
     boundary = uuid.uuid4().hex
     parts: dict[str, list[Buffer]] = {"matrix": matrix, "vector": npy(b), "options": [json.dumps(options).encode()]}
+    if x0 is not None:
+        parts["initial_guess"] = npy(x0)
     body: list[Buffer] = []
     for name, content in parts.items():
         body.append(f'--{boundary}\r\ncontent-disposition: form-data; name="{name}"\r\n\r\n'.encode())
@@ -202,10 +219,10 @@ def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buff
     return [*body, f"--{boundary}--\r\n".encode()], f"multipart/form-data; boundary={boundary}"
 
 
-_RETRY_HINT = "call weir.solve again, or pass a larger retry_timeout to weir.connect"
+_RETRY_HINT = "repeat the call, or pass a larger retry_timeout to weir.connect"
 
 _LOST_SOLVES = {
-    "draining": ("the server is shutting down", "call weir.solve again after it has restarted, or use another server"),
+    "draining": ("the server is shutting down", "repeat the call after it has restarted, or use another server"),
     "expired": ("it reached the server's time limit", "ask the server's operator to increase --max-session-duration"),
     "deleted": ("its session was deleted", _RETRY_HINT),
     "lost": ("its session was lost or became unreachable", _RETRY_HINT),
@@ -213,13 +230,13 @@ _LOST_SOLVES = {
 """The cause and the hint for each reason for which the server ends a solve that is then retried."""
 
 
-def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> Solution:
+def solve_once(server: Client, A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> Solution:
     """Solve a validated system on `server`."""
     # The stream only reports progress. Fetching x separately in binary is faster.
     stream_options: dict[str, Any] = {"follow": "progress"}
     if server.address().key:
         stream_options["linger_ms"] = LINGER_MS
-    body, content_type = encode_system(A, b, stream_options | options)
+    body, content_type = encode_system(A, b, x0, stream_options | options)
 
     def attempt() -> Solution:
         response = server.request("POST", "solve-stream", body, content_type, "application/x-ndjson")
@@ -284,7 +301,7 @@ class _SolveSummary:
             If the solve did not converge.
         """
         if self.end is None:
-            hint = "check the server's log and the timeouts of any proxy, then call weir.solve again"
+            hint = "check the server's log and the timeouts of any proxy, then repeat the call"
             raise ConnectionLost("the server's response ended before the solve had finished", hint)
         reason, session = self.end["reason"], self.end["session_id"]
         if reason in _LOST_SOLVES:
@@ -332,9 +349,13 @@ def parse_undetermined(state: dict[str, Any]) -> tuple[Undetermined, ...]:
 
 def solution_warnings(state: dict[str, Any]) -> list[str]:
     """Return the warnings about uniqueness and accuracy for the server's solution document."""
-    undetermined = parse_undetermined(state)
+    return accuracy_warnings(parse_undetermined(state), state.get("accuracy_warning"))
+
+
+def accuracy_warnings(undetermined: Sequence[Undetermined], accuracy_warning: str | None) -> list[str]:
+    """Return the warnings about the uniqueness and the accuracy of a solution."""
     messages = [_non_uniqueness_warning(undetermined)] if undetermined else []
-    return messages + ([state["accuracy_warning"]] if "accuracy_warning" in state else [])
+    return messages + ([accuracy_warning] if accuracy_warning else [])
 
 
 def _non_uniqueness_warning(undetermined: Sequence[Undetermined]) -> str:

@@ -1,0 +1,337 @@
+"""Benchmarks the loop of a Python program: change A or b, then read the solution into NumPy.
+
+    apt-get install libsuitesparse-dev
+    pip install ./clients/python pypardiso pandapower
+    python benches/loop.py [--list] [PATTERN ...]
+
+Each row compares weir with the fastest alternative, which reuses whatever it can: a factorization,
+a symbolic analysis or the previous x. "From scratch" is the fastest solver that reuses nothing,
+weir's included. All solvers run interleaved on the same A and b, and every answer is checked.
+
+Times are mean CPU times per step, so they include work that is amortized over many steps. The first
+quarter of each solver's steps is a warm-up.
+"""
+
+from __future__ import annotations
+
+import os
+
+# Idle BLAS threads spin, which counts as CPU time.
+os.environ.update(MKL_NUM_THREADS="1", OMP_NUM_THREADS="1", OPENBLAS_NUM_THREADS="1")
+
+import argparse
+import itertools
+import math
+import sys
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from fnmatch import fnmatch
+from functools import partial
+from statistics import geometric_mean, mean
+
+import numpy as np
+from peers import systems
+from peers.in_process import TOLERANCE, Cholmod, Klu, Krylov, Pardiso, SuperLU
+from scipy import sparse
+from scipy.sparse import linalg
+
+import weir
+
+MAX_STEPS = 1_000
+MIN_STEPS = {"weir": 8}
+"""Steps to take even after the time limit. Other solvers take two."""
+ENTRY_ACCURACY = 1e-6
+LIVE_OPTIONS = {"tolerance": TOLERANCE}
+
+
+@dataclass
+class Step:
+    """The system after a change. If the change is sparse, `amounts` were added in `rows`."""
+
+    A: sparse.csr_array
+    b: np.ndarray
+    changes_matrix: bool = False
+    rows: np.ndarray | None = None
+    amounts: np.ndarray | None = None
+
+
+Solver = Callable[[Step], np.ndarray]
+
+
+def has_small_residual(step: Step, x: np.ndarray) -> bool:
+    norms = partial(np.linalg.norm, axis=0)
+    return bool(np.all(norms(step.b - step.A @ x) <= 10 * TOLERANCE * norms(step.b)))
+
+
+@dataclass
+class Task:
+    steps: Iterator[Step]
+    weir: Solver
+    alternatives: dict[str, Solver]
+    from_scratch: dict[str, Solver] = field(default_factory=dict)
+    is_correct: Callable[[Step, np.ndarray], bool] = has_small_residual
+
+
+# Solvers
+
+
+def live(A: sparse.csr_array, b: np.ndarray, read: Callable = lambda system, step: system.x) -> Solver:
+    system = weir.live(A, b, **LIVE_OPTIONS)
+    system.x
+
+    def solve(step: Step) -> np.ndarray:
+        if step.rows is None:
+            system.update(step.A if step.changes_matrix else None, step.b)
+        else:
+            system.add((step.rows, step.rows) if step.changes_matrix else step.rows, step.amounts)
+        return read(system, step)
+
+    return solve
+
+
+def reusing(peer: type, A: sparse.csr_array, b: np.ndarray) -> Solver:
+    solver = peer(A)
+    x = solver.solve(A, b, None) if peer is Krylov else None
+
+    def iterate(step: Step) -> np.ndarray:
+        nonlocal x
+        x = solver.solve(step.A, step.b, x)
+        return x
+
+    def substitute(step: Step) -> np.ndarray:
+        if step.changes_matrix and peer is Cholmod:
+            solver.increase_diagonal(step.rows, step.amounts)
+        elif step.changes_matrix:
+            solver.refactorize(step.A)
+        return solver.solve(step.b)
+
+    return iterate if peer is Krylov else substitute
+
+
+PEER_NAMES = {SuperLU: "splu", Klu: "KLU", Pardiso: "PARDISO", Cholmod: "CHOLMOD", Krylov: "Krylov"}
+DIRECT = (SuperLU, Klu, Pardiso)
+
+
+def alternatives(peers: tuple[type, ...], A: sparse.csr_array, b: np.ndarray) -> dict[str, Solver]:
+    return {PEER_NAMES[peer]: reusing(peer, A, b) for peer in peers}
+
+
+def from_scratch(peers: tuple[type, ...], A: sparse.csr_array) -> dict[str, Solver]:
+    solvers: dict[str, Solver] = {"weir.solve": lambda step: weir.solve(step.A, step.b).x}
+    if SuperLU in peers:
+        solvers["spsolve"] = lambda step: linalg.spsolve(step.A, step.b)
+    if Krylov in peers:
+        krylov = Krylov(A)
+        solvers["cold Krylov"] = lambda step: krylov.solve(step.A, step.b, None)
+    return solvers
+
+
+# Tasks
+
+
+def sparse_changes(A: sparse.csr_array, b: np.ndarray, target: str, count: int) -> Iterator[Step]:
+    """Changes entries of b by about 1% of the largest, or raises diagonal entries by up to 1%."""
+    rng, scale = np.random.default_rng(count), 0.01 * abs(b).max()
+    diagonal = np.flatnonzero(A.tocoo().row == A.indices)
+    while True:
+        rows = rng.choice(len(b), count, replace=False)
+        if target == "b":
+            amounts = scale * rng.standard_normal(count)
+            b[rows] += amounts
+        else:
+            amounts = 0.01 * abs(A.data[diagonal[rows]]) * rng.random(count)
+            A.data[diagonal[rows]] += amounts
+        yield Step(A, b, target == "A", rows, amounts)
+
+
+def live_task(A: sparse.csr_array, b: np.ndarray, steps: Iterator[Step], peers: tuple[type, ...]) -> Task:
+    return Task(steps, live(A, b), alternatives(peers, A, b), from_scratch(peers, A))
+
+
+def edits(system: Callable[[], systems.System], peers: tuple[type, ...], target: str, count: int) -> Task:
+    A, b = system()
+    return live_task(A, b, sparse_changes(A, b, target, count), peers)
+
+
+def new_loads() -> Task:
+    A, b = systems.power_grid()
+    rng = np.random.default_rng(1)
+    steps = (Step(A, b * rng.uniform(0.9, 1.1, len(b))) for _ in itertools.count())
+    return live_task(A, b, steps, (*DIRECT, Cholmod))
+
+
+def right_hand_sides(count: int) -> Task:
+    A, b = systems.power_grid()
+    rng, peers, factor = np.random.default_rng(1), (*DIRECT, Cholmod), weir.splu(A)
+    steps = (Step(A, (b * rng.uniform(0.9, 1.1, (count, len(b)))).T.squeeze()) for _ in itertools.count())
+    cold: dict[str, Solver] = {"spsolve": lambda step: linalg.spsolve(step.A, step.b)}
+    return Task(steps, lambda step: factor.solve(step.b), alternatives(peers, A, b), cold)
+
+
+def newton_steps() -> Task:
+    iterates = systems.newton_systems()
+    steps = itertools.cycle([Step(A, b, changes_matrix=True) for A, b in iterates])
+    return live_task(*iterates[-1], steps, DIRECT)
+
+
+def cold_solves(system: Callable[[], systems.System]) -> Task:
+    solvers: dict[str, Solver] = {"spsolve": lambda step: linalg.spsolve(step.A, step.b)}
+    return Task(itertools.repeat(Step(*system())), lambda step: weir.spsolve(step.A, step.b), solvers)
+
+
+def heat_equation(side: int) -> Task:
+    A, b = systems.heat_step(side, 10)
+
+    def steps(temperatures: np.ndarray) -> Iterator[Step]:
+        solver = Pardiso(A)
+        while True:
+            temperatures = solver.solve(temperatures)
+            yield Step(A, temperatures)
+
+    return live_task(A, b, steps(b), (*DIRECT, Cholmod, Krylov))
+
+
+def local_changes(side: int) -> Task:
+    """Changes one entry of b in a short heat step, and reads the same entry of x."""
+    A, b = systems.heat_step(side, 0.1)
+    peers = (Krylov,) if side > 300 else (*DIRECT, Cholmod, Krylov)
+
+    def is_correct(step: Step, x: np.ndarray) -> bool:
+        if len(x) > 1:
+            return has_small_residual(step, x)
+        # The influence of a cell falls by a factor of 10 per cell, so a window determines the entry.
+        row, offsets = step.rows[0], np.arange(-9, 10)
+        window = (row + side * offsets[:, None] + offsets).ravel()
+        window = window[(window >= 0) & (window < len(b))]
+        cells = A[window].tocoo()
+        local = np.searchsorted(window, cells.col).clip(max=len(window) - 1)
+        values = cells.data * (window[local] == cells.col)
+        block = sparse.csr_array((values, (cells.row, local)), (len(window),) * 2)
+        expected = linalg.spsolve(block, b[window])[window == row]
+        return bool(abs(x - expected) <= 2 * ENTRY_ACCURACY * abs(expected))
+
+    solver = live(A, b, lambda system, step: system.entries(step.rows, accuracy=ENTRY_ACCURACY).values)
+    steps = sparse_changes(A, b, "b", 1)
+    return Task(steps, solver, alternatives(peers, A, b), from_scratch(peers, A), is_correct)
+
+
+# The peers that are left out of a system take minutes or exhaust the memory.
+EDITED_SYSTEMS = {
+    "grid": (systems.power_grid, (*DIRECT, Cholmod), (1, 100)),
+    "dominant-10k": (partial(systems.dominant, 10_000), (Krylov,), (1, 100)),
+    "pagerank-65k": (partial(systems.page_rank, 16), (Krylov,), (1, 100)),
+    "resistors-50k": (partial(systems.resistors, 50_000), (Krylov,), (1,)),
+    "poisson2d-90k": (partial(systems.poisson, 300), (*DIRECT, Cholmod), (1, 100)),
+    "convection-250k": (partial(systems.convection, 500), (Pardiso,), (1,)),
+    "poisson2d-1m": (partial(systems.poisson, 1_000), (Pardiso, Cholmod), (1,)),
+}
+TASKS: dict[str, Callable[[], Task]] = {
+    **{
+        f"{name}/{count}-of-{target}": partial(edits, system, peers, target, count)
+        for name, (system, peers, counts) in EDITED_SYSTEMS.items()
+        for target in "bA"
+        for count in counts
+    },
+    "grid/new-b": new_loads,
+    "grid/splu-1": partial(right_hand_sides, 1),
+    "grid/splu-128": partial(right_hand_sides, 128),
+    "jacobian/newton": newton_steps,
+    "jacobian/cold": partial(cold_solves, lambda: systems.newton_systems()[0]),
+    "heat-10k/step": partial(heat_equation, 100),
+    "heat-90k/step": partial(heat_equation, 300),
+    "heat-10k/local": partial(local_changes, 100),
+    "heat-1m/local": partial(local_changes, 1_000),
+    "tiny/spsolve": partial(cold_solves, partial(systems.dominant, 30)),
+}
+AIMS = [
+    # weir's time in a row, another time, and the largest acceptable ratio of the two.
+    ("grid/1-of-b", ("grid/1-of-b", "splu"), 1 / 4),
+    ("grid/1-of-A", ("grid/1-of-b", "splu"), 1 / 4),
+    ("grid/splu-128", ("grid/splu-128", "splu"), 1 / 2),
+    ("jacobian/newton", ("jacobian/newton", "spsolve"), 1 / 5),
+    ("jacobian/newton", ("jacobian/newton", "KLU"), 2),
+    ("heat-1m/local", ("heat-10k/local", "weir"), 2),
+    ("tiny/spsolve", ("tiny/spsolve", "spsolve"), 2),
+]
+
+
+# Measurement
+
+
+def measure(task: Task, seconds: float) -> dict[str, float]:
+    """Returns each solver's time per step in milliseconds, or infinity if a peer's answer is wrong."""
+    active = {"weir": task.weir, **task.alternatives, **task.from_scratch}
+    samples: dict[str, list[float]] = {name: [] for name in active}
+    for step in itertools.islice(task.steps, MAX_STEPS):
+        for name, solve in list(active.items()):
+            started = time.process_time()
+            x = solve(step)
+            samples[name].append(time.process_time() - started)
+            if not task.is_correct(step, x):
+                if name.startswith("weir"):
+                    raise SystemExit(f"{name} returned a wrong answer in step {len(samples[name])}")
+                print(f"{name} returned a wrong answer and is excluded", file=sys.stderr)
+                samples[name] = [math.inf] * 2
+            if sum(samples[name]) > seconds and len(samples[name]) >= MIN_STEPS.get(name, 2):
+                del active[name]
+        if not active:
+            break
+    return {name: 1e3 * mean(times[math.ceil(len(times) / 4) :]) for name, times in samples.items()}
+
+
+def digits(value: float) -> str:
+    return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
+
+
+def fastest(times: dict[str, float], solvers: dict[str, Solver]) -> str:
+    name = min(solvers, key=times.__getitem__, default=None)
+    return f"{name} {digits(times[name])}" if name else ""
+
+
+def report(names: list[str], seconds: float, verbose: bool) -> None:
+    print("| task | weir (ms) | fastest alternative (ms) | speedup | from scratch (ms) |\n|---|---|---|---|---|")
+    results, speedups = {}, {}
+    for name in names:
+        task = TASKS[name]()
+        times = results[name] = measure(task, seconds)
+        speedups[name] = min(times[peer] for peer in task.alternatives) / times["weir"]
+        cells = digits(times["weir"]), fastest(times, task.alternatives), digits(speedups[name])
+        print(f"| `{name}` | {' | '.join(cells)} | {fastest(times, task.from_scratch)} |", flush=True)
+        if verbose:
+            print(", ".join(f"{solver} {digits(ms)}" for solver, ms in times.items()), file=sys.stderr)
+        del task
+    if large := [speedup for name, speedup in speedups.items() if name != "tiny/spsolve"]:
+        print(f"\nGeometric mean of the speedups from 1,000 unknowns up: {geometric_mean(large):.3g} (aim: 3)")
+    print("\n| weir in | compared with | ratio of times | aim |\n|---|---|---|---|")
+    for name, (other, solver), limit in AIMS:
+        if name in results and other in results:
+            ratio = results[name]["weir"] / results[other][solver]
+            verdict = "met" if ratio <= limit else "missed"
+            print(f"| `{name}` | {solver} in `{other}` | {digits(ratio)} | at most {limit}: {verdict} |")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("patterns", nargs="*", metavar="PATTERN", help="tasks to run, such as grid or '*/1-of-A'")
+    parser.add_argument("--list", action="store_true", help="list the selected tasks instead of running them")
+    parser.add_argument("--seconds", type=float, default=0.4, help="CPU time per solver and task (default: 0.4)")
+    parser.add_argument("--update-tolerance", type=float, help="weir's update tolerance; 0 disables it")
+    parser.add_argument("--verbose", action="store_true", help="print the time of every solver")
+    arguments = parser.parse_args()
+    if arguments.update_tolerance is not None:
+        LIVE_OPTIONS["update_tolerance"] = arguments.update_tolerance
+    names = []
+    for pattern in arguments.patterns or ["*"]:
+        matches = [name for name in TASKS if fnmatch(name, pattern) or name.startswith(f"{pattern}/")]
+        if not matches:
+            parser.error(f"no task matches {pattern}; see --list")
+        names += [name for name in matches if name not in names]
+    if arguments.list:
+        print("\n".join(names))
+    else:
+        report(names, arguments.seconds, arguments.verbose)
+
+
+if __name__ == "__main__":
+    main()
