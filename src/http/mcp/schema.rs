@@ -16,8 +16,8 @@ pub fn input<T: JsonSchema>() -> Map<String, Value> {
 /// Gives only the names and types of two levels of fields. The rest would double the size of the
 /// list of tools, which an agent reads in every conversation.
 pub fn output<T: JsonSchema>() -> Map<String, Value> {
-    const OMITTED: [&str; 6] =
-        ["description", "required", "minimum", "maximum", "maxLength", "pattern"];
+    const OMITTED: [&str; 7] =
+        ["description", "required", "minimum", "maximum", "maxLength", "pattern", "enum"];
     let mut schema = generate::<T>(SchemaSettings::draft2020_12().for_serialize(), &OMITTED);
     for field in fields(&mut schema) {
         hide_variants(field);

@@ -49,7 +49,7 @@ fn openapi_examples_are_accepted() {
             tried += 1;
         }
     }
-    assert_eq!(tried, 14, "every media type of every request body has an example");
+    assert_eq!(tried, 15, "every media type of every request body has an example");
 }
 
 /// Returns the media type's example, or else the first example of its schema.
