@@ -5,6 +5,8 @@ from typing import Any, Literal, NoReturn, TypeVar, final
 
 import numpy as np
 
+__all__ = ["Cancellation", "Factorization", "Solver", "Status", "panic"]
+
 _T = TypeVar("_T")
 _Array = np.ndarray[Any, Any]
 _Vector = np.ndarray[Any, np.dtype[np.float64]]
