@@ -6,7 +6,7 @@ use std::sync::Arc;
 use weir::http::router::OPENAPI_DOCUMENT;
 use weir::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
 use weir::policy::correction::{Cause, DriftKind};
-use weir::policy::verification::{Claim, Verdict};
+use weir::policy::verification::Verdict;
 use weir::protocol::certification::SwarmConsensus;
 use weir::protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionApplied, CorrectionCause,
@@ -24,6 +24,7 @@ use weir::protocol::timestamp::Timestamp;
 use weir::protocol::verification::VerificationResult;
 use weir::protocol::warning::Warning;
 use weir::swarm::message::{CallId, Message, Response};
+use weir_solver::advanced::Claim;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Correction, LinearSystem, MatrixArrays, RowProbe, Strategy};
 use weir_solver::{
