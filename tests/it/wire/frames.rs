@@ -6,7 +6,7 @@ use std::sync::Arc;
 use weir::http::router::OPENAPI_DOCUMENT;
 use weir::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
 use weir::policy::correction::{Cause, DriftKind};
-use weir::policy::verification::{Claim, Verdict};
+use weir::policy::verification::Verdict;
 use weir::protocol::certification::SwarmConsensus;
 use weir::protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionApplied, CorrectionCause,
@@ -24,6 +24,7 @@ use weir::protocol::timestamp::Timestamp;
 use weir::protocol::verification::VerificationResult;
 use weir::protocol::warning::Warning;
 use weir::swarm::message::{CallId, Message, Response};
+use weir_solver::advanced::Claim;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Correction, LinearSystem, MatrixArrays, RowProbe, Strategy};
 use weir_solver::{
@@ -92,6 +93,7 @@ fn live_update() -> FrameBody {
     let FrameBody::IterationUpdate(update) = update(1) else { unreachable!() };
     FrameBody::IterationUpdate(Box::new(IterationUpdate {
         live: Some(LiveStatus {
+            residual_is_bound: true,
             converged: false,
             settled: Some(SettledVersion { version: SystemVersion(41), residual_norm: 2.5e-9 }),
             strategy: Some(StrategyStats {
@@ -194,6 +196,7 @@ fn bodies() -> Vec<FrameBody> {
         }),
         FrameBody::VerificationResult(Box::new(verification_result())),
         FrameBody::Solution(Solution {
+            residual_is_bound: false,
             accuracy: None,
             iteration: 55,
             residual_norm: 5.2e-9,
@@ -204,6 +207,7 @@ fn bodies() -> Vec<FrameBody> {
             x: Arc::new(vec![0.08333333333333333, 0.6666666666666666, -0.0, 1e300]),
         }),
         FrameBody::Snapshot(Solution {
+            residual_is_bound: false,
             accuracy: None,
             iteration: 7,
             residual_norm: 0.5,
@@ -222,6 +226,7 @@ fn bodies() -> Vec<FrameBody> {
             },
         },
         FrameBody::End(End {
+            residual_is_bound: false,
             reason: EndReason::Converged,
             detail: "residual norm 5.2e-9 meets the tolerance".into(),
             iterations: 55,
@@ -257,6 +262,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
         undetermined_omitted: 3,
     };
     let solution = |accuracy: Accuracy| Solution {
+        residual_is_bound: false,
         iteration: 2,
         residual_norm: f64::INFINITY,
         relative_residual: f64::INFINITY,
@@ -274,6 +280,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             skipped: 2,
 
             live: Some(LiveStatus {
+                residual_is_bound: false,
                 converged: false,
                 settled: None,
                 strategy: None,
@@ -329,6 +336,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             },
         },
         FrameBody::End(End {
+            residual_is_bound: false,
             reason: EndReason::Diverged,
             detail: "the residual overflowed".into(),
             iterations: 55,
@@ -449,6 +457,7 @@ fn encode(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> Vec<u8> 
 
 fn solution(entries: u32) -> FrameBody {
     FrameBody::Solution(Solution {
+        residual_is_bound: false,
         accuracy: None,
         iteration: 1,
         residual_norm: 0.0,
