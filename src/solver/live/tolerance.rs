@@ -105,13 +105,14 @@ impl Tolerance {
     }
 
     /// Sets the per-row residual limit that the update tolerance imposes. It is disabled if it is
-    /// below twice `attainable`, the lowest limit reachable in working precision. Returns whether
-    /// the row threshold has changed.
-    pub fn set_update_limit(&mut self, limit: f64, attainable: f64) -> bool {
+    /// below twice `attainable`, the lowest limit reachable in working precision. Unless
+    /// `may_rise`, a lower limit stays in force. Returns whether the row threshold has changed.
+    pub fn set_update_limit(&mut self, limit: f64, attainable: f64, may_rise: bool) -> bool {
         let before = self.row_threshold();
+        let lowest = if may_rise { limit / MAX_UPDATE_GROWTH } else { 0.0 };
         if limit < 2.0 * attainable {
             self.update_cap = f64::INFINITY;
-        } else if !(attainable.max(limit / MAX_UPDATE_GROWTH)..=limit).contains(&self.update_cap) {
+        } else if !(attainable.max(lowest)..=limit).contains(&self.update_cap) {
             self.update_cap = limit / 2.0;
         }
         self.row_threshold() != before

@@ -171,12 +171,22 @@ fn local_changes_and_reads_of_a_large_system_make_no_pass_over_it() {
     let mut passes = vec![];
     for step in 0..200 {
         let row = step * 7_919 % solver.order();
-        solver.apply(&Update::new().add_rhs(row, 0.5)).unwrap();
+        solver.apply(&Update::new().add_rhs(row, [0.005, 0.5][step % 2])).unwrap();
         let (.., touched) = settle(&mut solver);
-        assert!(step < 2 || touched < 5_000, "step {step}: {touched}");
+        assert!(step < 4 || touched < 5_000, "step {step}: {touched}");
         assert_eq!(solver.entry(row).unwrap().1.kind, BoundKind::Proven);
         let Phase::Live(live) = solver.phases.get() else { panic!("the solver is live") };
-        passes.push(live.state().system().measurements());
+        passes.push((live.state().system().measurements(), live.state().row_threshold()));
     }
-    assert!(passes[199] - passes[2] <= 1, "{passes:?}");
+    passes.dedup();
+    assert!(passes.len() <= 6, "{passes:?}");
+}
+
+#[test]
+fn update_before_the_first_solution_leaves_no_small_component_unsolved() {
+    let a = Matrix::from_triplets(2, [(0, 0, 2.0), (1, 1, 2.0)]);
+    let mut solver = Solver::new(a, [1e9, 1.0], Options::default()).unwrap();
+    solver.apply(&Update::new().add_rhs(0, 1e9)).unwrap();
+    solver.settle().unwrap();
+    assert_eq!(solver.x(), [1e9, 0.5]);
 }

@@ -449,7 +449,10 @@ impl ColdFallback {
     /// [`set_initial_version`](Self::set_initial_version) is called.
     pub fn after_solve(solve: &mut ColdSolve) -> Self {
         let Some(outcome) = solve.outcome().cloned() else {
-            return Self { is_required: solve.needs_special_handling(), ..Self::default() };
+            // Only a cold solve tests each component against its own part of `x`.
+            let has_components = solve.analysis().components.count > 1;
+            let is_required = has_components || solve.needs_special_handling();
+            return Self { is_required, ..Self::default() };
         };
         let is_solved = matches!(outcome, Outcome::Converged { .. });
         let result = ColdResult::from_solve(solve, 0, is_solved);

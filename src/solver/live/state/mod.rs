@@ -98,6 +98,8 @@ pub struct LiveState {
     /// An upper bound on `‖b − A x‖∞`.
     residual_max_bound: f64,
     rows: RowStats,
+    /// The number of residual measurements when the row threshold last changed.
+    measurements_at_threshold: u64,
     /// An earlier version that `x` is known to solve. Cleared or replaced when `x` changes.
     last_settlement: Option<Settlement>,
     /// The number of iterative runs whose result replaced `x`.
@@ -176,6 +178,7 @@ impl LiveState {
             residual_norm_bound: f64::INFINITY,
             residual_max_bound: f64::INFINITY,
             rows: RowStats::new(system.matrix()),
+            measurements_at_threshold: 0,
             class_tracker: ClassTracker::new(&parts.analysis),
             update_tolerance,
             watchdog: Watchdog::new(f64::INFINITY),
@@ -512,6 +515,11 @@ impl LiveState {
         let measurement = if self.system.is_fresh() { 0 } else { product };
         let nonzeros = self.system.order() as u64 + measurement;
         Work { nonzeros, flops: 2 * nonzeros }
+    }
+
+    #[cfg(test)]
+    pub fn row_threshold(&self) -> f64 {
+        self.tolerance.row_threshold()
     }
 
     /// Returns `‖r‖₂` of the tracked residual. O(n).

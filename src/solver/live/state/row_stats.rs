@@ -10,6 +10,9 @@ use crate::sparse::{convergence, floating};
 /// The largest order for which the cost of a cold solve is negligible.
 const MAX_TRIVIAL_ORDER: usize = 200;
 
+/// The largest order for which a pass over all rows costs about as much as a local update.
+const MAX_CHEAP_PASS_ORDER: usize = 1 << 15;
+
 /// The range of the row norms of `A`, and its zero-sum rows.
 #[derive(Debug)]
 pub(super) struct RowStats {
@@ -201,8 +204,12 @@ impl LiveState {
     /// tolerance. O(1), or O(n) if they change.
     pub(super) fn update_thresholds(&mut self) {
         let (limit, attainable) = (self.update_tolerance.limit(), self.attainable_limit());
+        // A new threshold costs a pass over all rows. While updates stay local in a large system,
+        // that is far more than solving them too accurately.
+        let may_rise = self.order() <= MAX_CHEAP_PASS_ORDER
+            || self.system.measurements() != self.measurements_at_threshold;
         if self.tolerance.set_cap(self.row_cap())
-            | self.tolerance.set_update_limit(limit, attainable)
+            | self.tolerance.set_update_limit(limit, attainable, may_rise)
         {
             self.apply_row_threshold();
         }
@@ -210,6 +217,7 @@ impl LiveState {
 
     /// Passes a changed row threshold on to the system. O(n).
     pub(super) fn apply_row_threshold(&mut self) {
+        self.measurements_at_threshold = self.system.measurements();
         self.system
             .set_threshold(self.tolerance.row_threshold())
             .expect("a row threshold must be a positive normal number; please report this bug");
