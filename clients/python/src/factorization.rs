@@ -3,7 +3,7 @@
 use numpy::{PyArray1, PyReadonlyArray1};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use weir_solver::Orientation;
+use weir_solver::{BlockSolution, Orientation};
 
 use crate::{arrays, call, options};
 
@@ -35,8 +35,13 @@ impl Factorization {
         let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
         let columns = b.as_slice()?;
         let solution = call::run(b.py(), |cancel| self.0.solve(columns, orientation, cancel))?;
-        let inexact = solution.error_bounds.iter().filter(|bound| bound.absolute > 0.0);
-        let error = inexact.map(|it| it.relative.unwrap_or(f64::INFINITY)).fold(0.0, f64::max);
+        let error = largest_relative_error(&solution);
         Ok((PyArray1::from_vec(b.py(), solution.x), error))
     }
+}
+
+/// Returns the largest relative error bound of the columns that are not exact.
+pub fn largest_relative_error(solution: &BlockSolution) -> f64 {
+    let inexact = solution.error_bounds.iter().filter(|bound| bound.absolute > 0.0);
+    inexact.map(|it| it.relative.unwrap_or(f64::INFINITY)).fold(0.0, f64::max)
 }
