@@ -7,8 +7,8 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::entries::AccuracyTarget;
-use weir_solver::advanced::{Diagnosis, LinearSystem, Mode, SolverExt};
-use weir_solver::{CancelToken, Error, Freedom, Options, Orientation, Undetermined};
+use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
+use weir_solver::{CancelToken, Error, Freedom, Orientation, Undetermined};
 
 use crate::edits::{Editor, Edits};
 use crate::factorization::largest_relative_error;
@@ -28,9 +28,6 @@ type Reading<'py> = (Vector<'py>, f64, &'static str, bool, Vec<UndeterminedField
 pub struct Solver {
     solver: weir_solver::Solver,
     editor: Editor,
-    /// Whether the system has changed before it was solved from scratch, so that the next read
-    /// must begin that solve again.
-    needs_cold_solve: bool,
     /// Whether a call has panicked, and may have left the solver inconsistent.
     is_poisoned: bool,
 }
@@ -49,10 +46,14 @@ impl Solver {
             (arrays::matrix(a)?, arrays::vector(&b), x0.as_ref().map(arrays::vector));
         let options = options::from_dict(options)?;
         let mode = if is_live { Mode::Live } else { Mode::Once };
-        let solver = call::run(a.py(), |_| {
-            open(matrix.into_system(b).map_err(Diagnosis::System)?, x0, options, mode)
+        let mut solver = call::run(a.py(), |_| {
+            let system = matrix.into_system(b).map_err(Diagnosis::System)?;
+            let analysis = Analysis::new(&system);
+            weir_solver::Solver::with_analysis(system, analysis, x0, options, mode)
         })?;
-        Ok(Self { solver, editor: Editor::default(), needs_cold_solve: false, is_poisoned: false })
+        let start = now();
+        solver.set_clock(move || start.elapsed());
+        Ok(Self { solver, editor: Editor::default(), is_poisoned: false })
     }
 
     #[getter]
@@ -74,10 +75,7 @@ impl Solver {
         cols: Option<PyReadonlyArray1<'_, i64>>,
     ) -> PyResult<()> {
         let edits = to_edits(&values, &rows, cols.as_ref());
-        self.run(values.py(), |this, _| {
-            this.begin_update();
-            this.editor.add(&mut this.solver, &edits)
-        })
+        self.run(values.py(), |this, _| this.editor.add(&mut this.solver, &edits))
     }
 
     /// Sets entries of `A` or, without `cols`, of `b`.
@@ -89,10 +87,7 @@ impl Solver {
         cols: Option<PyReadonlyArray1<'_, i64>>,
     ) -> PyResult<()> {
         let edits = to_edits(&values, &rows, cols.as_ref());
-        self.run(values.py(), |this, _| {
-            this.begin_update();
-            this.editor.set(&mut this.solver, &edits)
-        })
+        self.run(values.py(), |this, _| this.editor.set(&mut this.solver, &edits))
     }
 
     /// Assigns `A`, `b` or both, of any size, and returns the number of entries that differed.
@@ -105,10 +100,8 @@ impl Solver {
         // `b` is copied, because another thread could change it after the solver has validated it.
         let (matrix, b) = (a.map(arrays::matrix).transpose()?, b.as_ref().map(arrays::vector));
         self.run(py, |this, _| {
-            this.begin_update();
-            let (has_matrix, order) = (matrix.is_some(), this.solver.order());
+            let has_matrix = matrix.is_some();
             let count = this.solver.replace_and_count(matrix, b.as_deref())?;
-            this.needs_cold_solve |= this.solver.order() != order;
             if has_matrix {
                 this.editor.clear();
             }
@@ -129,16 +122,13 @@ impl Solver {
 
     /// Solves, and then prepares for later updates and searches for a proof of the error bound.
     fn run_until_idle(&mut self, py: Python<'_>) -> PyResult<()> {
-        self.run(py, |this, cancel| {
-            this.run_until_settled(cancel)?;
-            this.solver.settle()
-        })
+        self.run(py, |this, _| this.solver.settle())
     }
 
     /// Solves, and returns `x` with its accuracy.
     fn read<'py>(&mut self, py: Python<'py>) -> PyResult<Reading<'py>> {
-        let (x, accuracy) = self.run(py, |this, cancel| {
-            this.run_until_settled(cancel)?;
+        let (x, accuracy) = self.run(py, |this, _| {
+            this.run_until_settled()?;
             Ok((this.solver.x(), this.solver.accuracy().expect("a settled solver has an accuracy")))
         })?;
         Ok((
@@ -209,7 +199,6 @@ impl Solver {
         let target = if is_absolute { AccuracyTarget::Absolute } else { AccuracyTarget::Relative };
         let failure_probability = confidence.map_or(0.0, |confidence| 1.0 - confidence);
         let found = self.run(py, |this, cancel| {
-            this.run_until_settled(cancel)?;
             // The idle work includes the proof, with which an entry is read in O(1).
             this.solver.settle()?;
             entries::read(&mut this.solver, &indices, target(accuracy), failure_probability, cancel)
@@ -225,8 +214,8 @@ impl Solver {
     /// Solves, and returns whether the distinct `rows` confirm the solution, and the faulty ones.
     fn verify(&mut self, rows: PyReadonlyArray1<'_, i64>) -> PyResult<(bool, Vec<usize>)> {
         let (py, rows) = (rows.py(), arrays::indices(&rows));
-        self.run(py, |this, cancel| {
-            this.run_until_settled(cancel)?;
+        self.run(py, |this, _| {
+            this.run_until_settled()?;
             Ok(entries::verify(&mut this.solver, &rows))
         })
     }
@@ -257,49 +246,14 @@ impl Solver {
         Ok(&mut self.solver)
     }
 
-    fn begin_update(&mut self) {
-        self.needs_cold_solve |= !self.solver.is_live() && self.solver.next().is_some();
-    }
-
-    /// Starts to solve the current system from scratch, from the current `x`. Unlike an incremental
-    /// solve, this resolves each connected component relative to its own scale.
-    fn restart(&mut self, cancel: &CancelToken) {
-        let system = LinearSystem::new(self.solver.matrix(), self.solver.rhs().to_vec())
-            .expect("a solver holds a valid system");
-        let (x, options) = (self.solver.x(), self.solver.options().clone());
-        // Updates can reach systems that cannot be opened. The live solver solves or diagnoses them.
-        if let Ok(mut solver) = open(system, Some(x), options, Mode::Live) {
-            solver.set_initial_version(self.solver.version());
-            solver.set_cancel_token(cancel.clone());
-            self.solver = solver;
-        }
-    }
-
     /// Runs until `x` is settled. Unlike `settle`, it leaves out setups that may never pay off,
     /// because here the caller would wait for them.
-    fn run_until_settled(&mut self, cancel: &CancelToken) -> Result<(), Error> {
-        if std::mem::take(&mut self.needs_cold_solve) {
-            self.restart(cancel);
-        }
+    fn run_until_settled(&mut self) -> Result<(), Error> {
         while !self.solver.is_settled() {
             self.solver.step(1)?;
         }
         Ok(())
     }
-}
-
-/// Creates a solver whose planner measures time.
-fn open(
-    system: LinearSystem,
-    x0: Option<Vec<f64>>,
-    options: Options,
-    mode: Mode,
-) -> Result<weir_solver::Solver, Error> {
-    let analysis = Analysis::new(&system);
-    let mut solver = weir_solver::Solver::with_analysis(system, analysis, x0, options, mode)?;
-    let start = now();
-    solver.set_clock(move || start.elapsed());
-    Ok(solver)
 }
 
 #[expect(clippy::disallowed_methods, reason = "the module never runs under virtual time")]

@@ -260,14 +260,15 @@ def test_states_follow_updates_by_another_thread_and_report_a_singular_system(ba
 
 
 def test_a_notebook_shows_size_method_and_residual(backend: Backend) -> None:
-    with backend.live(A, b) as system:
+    # The residual of a smaller system can be exactly zero, which the plot leaves out.
+    with backend.live(np.eye(30) + np.ones((30, 30)) / 7, np.sqrt(np.arange(30))) as system:
         for _ in range(5):
             system.add(0, 1)
             system.x  # noqa: B018
         page = ElementTree.fromstring(system._repr_html_())
         texts = " ".join(page.itertext())
-        assert "3 unknowns, 6 nonzeros, 5 updates" in texts and "solved" in texts and "direct" in texts
-        assert repr(system) == f"<weir.{type(system).__name__} of 3 unknowns, 5 updates>"
+        assert "30 unknowns, 900 nonzeros, 5 updates" in texts and "solved" in texts and "direct" in texts
+        assert repr(system) == f"<weir.{type(system).__name__} of 30 unknowns, 5 updates>"
         if backend is not weir:
             points = page.find(".//polyline").get("points").split()
             assert len(points) >= 2 and all(0 <= float(y) <= 80 for _, y in (point.split(",") for point in points))

@@ -28,9 +28,12 @@ fn change_matrix(a: &mut Dense, rng: &mut TestRng, is_symmetric: bool) {
     for row in (0..n).filter(|_| is_symmetric) {
         (0..row).for_each(|col| a[row][col] = a[col][row]);
     }
-    for i in 0..n {
-        let others = (0..n).filter(|j| *j != i).map(|j| if by_rows { a[i][j] } else { a[j][i] });
-        a[i][i] = 0.01 + others.map(f64::abs).sum::<f64>();
+    let others = |i: usize| {
+        let line = (0..n).filter(|j| *j != i).map(|j| if by_rows { a[i][j] } else { a[j][i] });
+        line.map(f64::abs).sum::<f64>()
+    };
+    for (i, sum) in Vec::from_iter((0..n).map(others)).into_iter().enumerate() {
+        a[i][i] = 0.01 + sum;
     }
 }
 
