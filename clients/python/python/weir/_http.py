@@ -69,7 +69,7 @@ class Address:
         parts = urlsplit(url if "://" in url else f"http://{url}")
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(
-                f"expected a server URL such as http://127.0.0.1:3000 in weir.connect or WEIR_URL, found {url!r}"
+                f"expected a server URL such as http://127.0.0.1:3000 in weir.connect, found {url!r}"
             )
         if key and not (key.isascii() and key.isprintable()):
             raise ValueError(
