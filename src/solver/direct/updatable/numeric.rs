@@ -9,6 +9,8 @@
 //! Source: Ng and Peyton, *Block sparse Cholesky algorithms on advanced uniprocessor computers*,
 //! SIAM J. Sci. Comput. 14 (1993), extended to two factors.
 
+use std::ops::Range;
+
 use super::elimination_tree::NONE;
 use super::error::FactorizationError;
 use super::placement::Placement;
@@ -31,8 +33,7 @@ pub(super) struct NumericFactor {
     pub upper: Vec<f64>,
     pub pivots: Vec<f64>,
     pub inverse_pivots: Vec<f64>,
-    /// Worst cancellation in any pivot: the maximum of `Σ|terms| / |pivot|`.
-    pub cancellation: f64,
+
     /// Whether `M` equals `L`. Back substitution then reads `L` too, which is already in the cache.
     pub is_symmetric: bool,
 }
@@ -56,8 +57,20 @@ struct Scratch {
     next: Vec<u32>,
     /// For each supernode, the number of rows below it whose contributions have been applied.
     rows_done: Vec<u32>,
-    lower_sums: Vec<f64>,
-    upper_sums: Vec<f64>,
+    sums: Vec<f64>,
+    /// The contributions to the column that is being updated.
+    terms: Vec<Term>,
+}
+
+/// The contribution of one factor column to a later one.
+#[derive(Clone, Copy)]
+struct Term {
+    /// The offset in `L` and `M` of the source's entries below the target row.
+    offset: usize,
+    /// The amount to subtract from the target's pivot.
+    pivot: f64,
+    /// The multiples of those entries to add to the target column in `L` and in `M`.
+    factors: [f64; 2],
 }
 
 impl NumericFactor {
@@ -81,7 +94,7 @@ impl NumericFactor {
             upper: huge_pages::zeros(structure.entries()),
             pivots: vec![0.0; n],
             inverse_pivots: vec![0.0; n],
-            cancellation: 1.0,
+
             is_symmetric: false,
         };
         let arrays = [&mut factor.lower[..], &mut factor.upper[..], &mut factor.pivots[..]];
@@ -94,24 +107,70 @@ impl NumericFactor {
             heads: vec![NONE; n],
             next: vec![NONE; n],
             rows_done: vec![0; n],
-            lower_sums: vec![0.0; n],
-            upper_sums: vec![0.0; n],
+            sums: vec![0.0; n],
+            terms: vec![],
         };
+        factor.is_symmetric = factor.lower == factor.upper;
+        factor.eliminate_dispatched(structure, &mut scratch, cancel)?;
+        if factor.is_symmetric {
+            factor.upper.copy_from_slice(&factor.lower);
+        }
+        Ok(factor)
+    }
+
+    /// Calls [`eliminate_all`](Self::eliminate_all), compiled for AVX if that is available.
+    fn eliminate_dispatched(
+        &mut self,
+        structure: &SymbolicFactor,
+        scratch: &mut Scratch,
+        cancel: &CancelToken,
+    ) -> Result<(), FactorizationError> {
+        #[cfg(target_arch = "x86_64")]
+        if is_x86_feature_detected!("avx") {
+            #[target_feature(enable = "avx")]
+            fn with_avx(
+                factor: &mut NumericFactor,
+                structure: &SymbolicFactor,
+                scratch: &mut Scratch,
+                cancel: &CancelToken,
+            ) -> Result<(), FactorizationError> {
+                factor.eliminate_all(structure, scratch, cancel)
+            }
+            // SAFETY: the CPU supports AVX.
+            return unsafe { with_avx(self, structure, scratch, cancel) };
+        }
+        self.eliminate_all(structure, scratch, cancel)
+    }
+
+    /// Factorizes in place. If `A` is symmetric, `upper` is left as it is.
+    #[inline(always)]
+    fn eliminate_all(
+        &mut self,
+        structure: &SymbolicFactor,
+        scratch: &mut Scratch,
+        cancel: &CancelToken,
+    ) -> Result<(), FactorizationError> {
         let mut first = 0;
-        while first < n {
+        while first < structure.count() {
             if cancel.is_cancelled() {
                 return Err(FactorizationError::Cancelled);
             }
             let last = structure.columns[first].last as usize;
-            factor.apply_descendants(structure, first, &mut scratch);
+            self.apply_descendants(structure, first, scratch);
             for column in first..=last {
-                factor.eliminate(structure, first, column, &mut scratch)?;
+                self.eliminate(structure, first, column, scratch)?;
             }
             scratch.enqueue(structure, last, 0);
             first = last + 1;
         }
-        factor.is_symmetric = factor.lower == factor.upper;
-        Ok(factor)
+        Ok(())
+    }
+
+    /// Returns the arrays that the elimination computes, with their index in [`Term::factors`].
+    #[inline(always)]
+    fn sides(&mut self) -> impl Iterator<Item = (&mut [f64], usize)> {
+        let count = if self.is_symmetric { 1 } else { 2 };
+        [&mut self.lower[..], &mut self.upper[..]].into_iter().zip(0..count)
     }
 
     /// Returns the values of `M` for reading.
@@ -121,6 +180,7 @@ impl NumericFactor {
 
     /// Subtracts the contributions of earlier supernodes from the supernode that starts at column
     /// `first`.
+    #[inline(always)]
     fn apply_descendants(
         &mut self,
         structure: &SymbolicFactor,
@@ -140,55 +200,111 @@ impl NumericFactor {
             let from = scratch.rows_done[source as usize] as usize;
             let reached = source_rows[from..].iter().take_while(|&&row| row as usize <= last);
             let to = from + reached.count();
-            for index in from..to {
-                self.subtract_supernode(structure, first, source as usize, index, scratch);
+            let columns = structure.supernode_start(source as usize)..source as usize + 1;
+            for rows in (from..to).map(|index| &source_rows[index..]) {
+                match columns.len() {
+                    1 => self.subtract_narrow::<1>(structure, first, columns.start, rows, scratch),
+                    2 => self.subtract_narrow::<2>(structure, first, columns.start, rows, scratch),
+                    _ => self.subtract_supernode(structure, first, columns.clone(), rows, scratch),
+                }
             }
             scratch.enqueue(structure, source as usize, to);
             source = next_source;
         }
     }
 
-    /// Subtracts the contribution of the supernode that ends at column `source` from one target
-    /// column. The target's index is entry `index` of the list of rows below that supernode.
+    /// Subtracts the contribution of the supernode with the columns `sources` from the column
+    /// `rows[0]`. `rows` is a suffix of the list of rows below that supernode.
+    #[inline(always)]
     fn subtract_supernode(
         &mut self,
         structure: &SymbolicFactor,
         first: usize,
-        source: usize,
-        index: usize,
+        sources: Range<usize>,
+        rows: &[u32],
         scratch: &mut Scratch,
     ) {
-        let source_rows = rows_below(structure, source);
-        let target = source_rows[index] as usize;
-        let rest = source_rows.len() - index - 1;
-        let (lower_sums, upper_sums) =
-            (&mut scratch.lower_sums[..rest], &mut scratch.upper_sums[..rest]);
-        lower_sums.fill(0.0);
-        upper_sums.fill(0.0);
-        for column in structure.supernode_start(source)..=source {
-            let Column { start, last, .. } = structure.columns[column];
-            let entry = (start + last) as usize - column + index;
-            let (col_lower, col_upper) = (self.lower[entry], self.upper[entry]);
-            let pivot = self.pivots[column];
-            let term = col_lower * (pivot * col_upper);
-            self.pivots[target] -= term;
-            scratch.magnitudes[target] += term.abs();
-            add_scaled(lower_sums, pivot * col_upper, &self.lower[entry + 1..][..rest]);
-            add_scaled(upper_sums, pivot * col_lower, &self.upper[entry + 1..][..rest]);
-        }
+        let (target, below) = (rows[0] as usize, &rows[1..]);
+        self.collect_terms(structure, sources, target, below.len(), scratch);
+        let Scratch { relative_indices, sums, terms, .. } = scratch;
         let start = structure.columns[target].start as usize;
         // Position `target − first` in the row list is the diagonal of the target column.
-        let offset = target - first + 1;
-        for ((row, lower), upper) in source_rows[index + 1..].iter().zip(lower_sums).zip(upper_sums)
-        {
-            let slot = start + scratch.relative_indices[*row as usize] as usize - offset;
-            self.lower[slot] -= *lower;
-            self.upper[slot] -= *upper;
+        let slot =
+            |row: u32| start + relative_indices[row as usize] as usize - (target - first + 1);
+        for (values, side) in self.sides() {
+            let sums = &mut sums[..below.len()];
+            sums.fill(0.0);
+            add_terms(sums, values, terms, side);
+            below.iter().zip(sums).for_each(|(&row, sum)| values[slot(row)] += *sum);
         }
+    }
+
+    /// Does the same for a supernode of `K` columns from `source` on, without a buffer. Most
+    /// supernodes of a network are this narrow.
+    #[inline(always)]
+    fn subtract_narrow<const K: usize>(
+        &mut self,
+        structure: &SymbolicFactor,
+        first: usize,
+        source: usize,
+        rows: &[u32],
+        scratch: &mut Scratch,
+    ) {
+        let (target, below) = (rows[0] as usize, &rows[1..]);
+        let terms: [_; K] = std::array::from_fn(|k| self.term(structure, source + k, below.len()));
+        self.pivots[target] -= terms.iter().map(|it| it.pivot).sum::<f64>();
+        scratch.magnitudes[target] += terms.iter().map(|it| it.pivot.abs()).sum::<f64>();
+        let start = structure.columns[target].start as usize;
+        let (lower, upper) = (&mut self.lower[..], &mut self.upper[..]);
+        for (index, &row) in below.iter().enumerate() {
+            let slot =
+                start + scratch.relative_indices[row as usize] as usize - (target - first + 1);
+            lower[slot] +=
+                terms.iter().map(|it| it.factors[0] * lower[it.offset + index]).sum::<f64>();
+            if !self.is_symmetric {
+                upper[slot] +=
+                    terms.iter().map(|it| it.factors[1] * upper[it.offset + index]).sum::<f64>();
+            }
+        }
+    }
+
+    /// Returns the contribution of column `source` to the column of its entry that has `rest`
+    /// entries below it.
+    #[inline(always)]
+    fn term(&self, structure: &SymbolicFactor, source: usize, rest: usize) -> Term {
+        let Column { start, len, .. } = structure.columns[source];
+        let offset = (start + len) as usize - rest;
+        let (lower, upper) = (self.lower[offset - 1], self.upper_values()[offset - 1]);
+        let pivot = self.pivots[source];
+        Term {
+            offset,
+            pivot: lower * (pivot * upper),
+            factors: [-(pivot * upper), -(pivot * lower)],
+        }
+    }
+
+    /// Subtracts the contribution of the columns `sources` from the pivot of `target`, and lists
+    /// their terms for the rest of that column. Each source has `rest` entries below row `target`.
+    #[inline(always)]
+    fn collect_terms(
+        &mut self,
+        structure: &SymbolicFactor,
+        sources: Range<usize>,
+        target: usize,
+        rest: usize,
+        scratch: &mut Scratch,
+    ) {
+        scratch.terms.clear();
+        scratch.terms.extend(sources.map(|source| self.term(structure, source, rest)));
+        let add = |(sum, size): (f64, f64), it: &Term| (sum + it.pivot, size + it.pivot.abs());
+        let (sum, magnitude) = scratch.terms.iter().fold((0.0, 0.0), add);
+        self.pivots[target] -= sum;
+        scratch.magnitudes[target] += magnitude;
     }
 
     /// Subtracts the earlier columns of the same supernode from `column`, then checks its pivot and
     /// divides by it.
+    #[inline(always)]
     fn eliminate(
         &mut self,
         structure: &SymbolicFactor,
@@ -198,19 +314,7 @@ impl NumericFactor {
     ) -> Result<(), FactorizationError> {
         let Column { start, len, .. } = structure.columns[column];
         let (start, len) = (start as usize, len as usize);
-        let (done_lower, col_lower) = self.lower.split_at_mut(start);
-        let (done_upper, col_upper) = self.upper.split_at_mut(start);
-        let (col_lower, col_upper) = (&mut col_lower[..len], &mut col_upper[..len]);
-        for earlier in first..column {
-            let entry = structure.columns[earlier].start as usize + column - earlier - 1;
-            let (lower, upper) = (done_lower[entry], done_upper[entry]);
-            let pivot = self.pivots[earlier];
-            let term = lower * (pivot * upper);
-            self.pivots[column] -= term;
-            scratch.magnitudes[column] += term.abs();
-            add_scaled(col_lower, -(pivot * upper), &done_lower[entry + 1..][..len]);
-            add_scaled(col_upper, -(pivot * lower), &done_upper[entry + 1..][..len]);
-        }
+        self.collect_terms(structure, first..column, column, len, scratch);
         let (pivot, magnitude) = (self.pivots[column], scratch.magnitudes[column]);
         let inverse = 1.0 / pivot;
         if !(pivot.abs() > MIN_RELATIVE_PIVOT * magnitude
@@ -220,10 +324,12 @@ impl NumericFactor {
             let row = structure.order[column] as usize;
             return Err(FactorizationError::VanishingPivot { row, pivot, magnitude });
         }
-        self.cancellation = self.cancellation.max(magnitude / pivot.abs());
         self.inverse_pivots[column] = inverse;
-        col_lower.iter_mut().for_each(|value| *value *= inverse);
-        col_upper.iter_mut().for_each(|value| *value *= inverse);
+        for (values, side) in self.sides() {
+            let (earlier, later) = values.split_at_mut(start);
+            add_terms(&mut later[..len], earlier, &scratch.terms, side);
+            later[..len].iter_mut().for_each(|value| *value *= inverse);
+        }
         Ok(())
     }
 }
@@ -231,6 +337,7 @@ impl NumericFactor {
 impl Scratch {
     /// Queues `supernode` on the next supernode that it updates: the one that contains entry
     /// `rows_done` of the list of rows below it. Does nothing if no rows remain.
+    #[inline(always)]
     fn enqueue(&mut self, structure: &SymbolicFactor, supernode: usize, rows_done: usize) {
         if let Some(&row) = rows_below(structure, supernode).get(rows_done) {
             let target = structure.columns[row as usize].last as usize;
@@ -245,9 +352,21 @@ fn rows_below(structure: &SymbolicFactor, last: usize) -> &[u32] {
     structure.row_indices(last)
 }
 
-/// Computes `sums += factor · values`.
-fn add_scaled(sums: &mut [f64], factor: f64, values: &[f64]) {
-    for (sum, value) in sums.iter_mut().zip(values) {
-        *sum += factor * value;
+/// Adds the columns of `terms` in `values` to `sums`, four terms per pass. There is no fused
+/// multiply-add, so the result does not depend on the instruction set.
+#[inline(always)]
+fn add_terms(sums: &mut [f64], values: &[f64], terms: &[Term], side: usize) {
+    let len = sums.len();
+    let column = |term: &Term| (&values[term.offset..][..len], term.factors[side]);
+    let mut groups = terms.chunks_exact(4);
+    for group in &mut groups {
+        let ((a, p), (b, q)) = (column(&group[0]), column(&group[1]));
+        let ((c, r), (d, s)) = (column(&group[2]), column(&group[3]));
+        for i in 0..len {
+            sums[i] += (p * a[i] + q * b[i]) + (r * c[i] + s * d[i]);
+        }
+    }
+    for (values, factor) in groups.remainder().iter().map(column) {
+        sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += factor * value);
     }
 }

@@ -47,6 +47,8 @@ pub struct EntryUpdateStats {
     /// Smallest ratio of a pivot's new magnitude to its old one during an in-place update of the
     /// factorization, or 1 if no pivot shrank. A small ratio means lost digits.
     pub min_pivot_ratio: f64,
+    /// The determinant of `A` after the update, divided by the one before.
+    pub determinant_ratio: f64,
 }
 
 /// The scalars that a rank-one update carries from one column to the next. `ratio` is the running
@@ -100,7 +102,11 @@ impl UpdatableFactor {
             return Err(FactorUpdateError::OutsideFill { row, col });
         }
         if delta == 0.0 {
-            return Ok(EntryUpdateStats { touched_entries: 0, min_pivot_ratio: 1.0 });
+            return Ok(EntryUpdateStats {
+                touched_entries: 0,
+                min_pivot_ratio: 1.0,
+                determinant_ratio: 1.0,
+            });
         }
         self.u[row_pos] = delta;
         self.v[col_pos] = 1.0;
@@ -123,6 +129,7 @@ impl UpdatableFactor {
         Ok(EntryUpdateStats {
             touched_entries: u64::from(self.structure.path_entries[first]),
             min_pivot_ratio: recurrence.min_pivot_ratio,
+            determinant_ratio: recurrence.ratio,
         })
     }
 

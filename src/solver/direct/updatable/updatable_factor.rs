@@ -120,7 +120,8 @@ impl UpdatableFactor {
     }
 
     /// Factorizes an updated `A` with the existing symbolic factor. Memory use temporarily rises to
-    /// the predicted peak.
+    /// the predicted peak. The new factor is not verified on a known solution, so the caller must
+    /// check the residuals of its solves.
     ///
     /// # Errors
     /// Fails like [`factorize_cancellable`](Self::factorize_cancellable), leaving the factor, `b`
@@ -132,12 +133,7 @@ impl UpdatableFactor {
         cancel: &CancelToken,
     ) -> Result<(), FactorizationError> {
         self.check_order(rhs.len())?;
-        let fresh = NumericFactor::compute(&self.structure, &mut self.placement, rows, cancel)?;
-        let previous = std::mem::replace(&mut self.factor, fresh);
-        if let Err(error) = self.check_on_known_solution(rows) {
-            self.factor = previous;
-            return Err(error);
-        }
+        self.factor = NumericFactor::compute(&self.structure, &mut self.placement, rows, cancel)?;
         self.estimated_error = 0.0;
         self.replace_rhs(rhs)
     }

@@ -15,7 +15,7 @@ use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, Work};
 
 /// Floating-point operations that take as long as touching one matrix entry.
-pub(super) const FLOPS_PER_ENTRY: f64 = 4.0;
+const FLOPS_PER_ENTRY: f64 = 4.0;
 
 /// The cost of the ordering and the symbolic analysis, in passes over `A`.
 pub(super) const PLAN_PASSES: u64 = 60;

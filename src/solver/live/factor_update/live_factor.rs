@@ -1,7 +1,7 @@
 //! A factorization that follows the live system: applies pending updates along elimination tree
 //! paths, solves, and checks the residual.
 
-use super::build::FLOPS_PER_ENTRY;
+use super::build::factorization_work;
 use super::{FactorUpdateGoal, entry_work, prepared};
 use crate::direct::updatable::{FactorUpdateError, FactorUpdateForecast, UpdatableFactor};
 use crate::live::report::{StrategyError, WorkEnd, WorkReport};
@@ -29,6 +29,9 @@ pub(super) struct LiveFactor {
     pub pending: ChangeLog,
     /// Whether this factor has settled the system at least once.
     pub has_solved: bool,
+    /// The sum of the absolute changes of `ln |det A|` since `‖A⁻¹‖` was estimated with this factor.
+    /// Infinite before the first estimate.
+    pub change_since_probe: f64,
 }
 
 /// Creates the log of pending updates for a factor. The log stops tracking entries of `A` once
@@ -36,7 +39,8 @@ pub(super) struct LiveFactor {
 /// cheaper.
 pub(super) fn new_change_log(forecast: &FactorUpdateForecast) -> ChangeLog {
     let path_entries = forecast.mean_path_entries;
-    let max_entries = (forecast.flops + 1e5) / (FLOPS_PER_ENTRY * CHANGE_PASSES * path_entries);
+    let refactorization = factorization_work(forecast).nonzeros as f64 + 25e3;
+    let max_entries = refactorization / (CHANGE_PASSES * path_entries);
     let max_rhs = 1.0 + forecast.entries as f64 / path_entries;
     ChangeLog::with_limits(max_entries as usize, max_rhs as usize)
 }
@@ -76,7 +80,10 @@ impl LiveFactor {
         while let Some(((row, col), old)) = self.pending.entries.pop_first() {
             let (row, col) = (row as usize, col as usize);
             match self.factor.update_entry(row, col, system.matrix().value(row, col) - old) {
-                Ok(result) => touched += (CHANGE_PASSES * result.touched_entries as f64) as u64,
+                Ok(result) => {
+                    touched += (CHANGE_PASSES * result.touched_entries as f64) as u64;
+                    self.change_since_probe += result.determinant_ratio.abs().ln().abs();
+                }
                 Err(error) => return CatchUp::Rejected(error, entry_work(touched)),
             }
             if touched >= max_entries {

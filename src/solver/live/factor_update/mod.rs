@@ -33,6 +33,10 @@ const MIN_RETRY_CHANGES: u64 = 64;
 /// even if `A` has fewer nonzeros.
 const MIN_RETRY_CAP: u64 = 1_024;
 
+/// `‖A⁻¹‖` is estimated again once updates have changed `ln |det A|` by this much. An update that
+/// makes `A` nearly singular shrinks the determinant by as much as the norm grows.
+const MAX_CHANGE_PER_PROBE: f64 = 0.5;
+
 /// How far the updatable factorization of `A` has been built: not at all, symbolically, completely,
 /// or postponed after a failure. It is `Unplanned` while a setup runs in the background.
 #[derive(Debug)]
@@ -109,14 +113,19 @@ impl FactorUpdate {
         }
     }
 
-    /// Estimates `‖A⁻¹‖` with one solve. Returns 0 without a factorization.
-    pub fn inverse_norm(&mut self, order: usize) -> f64 {
-        let Stage::Ready(ready) = &mut self.stage else { return 0.0 };
-        direct::estimate_inverse_norm(order, |r| {
+    /// Estimates `‖A⁻¹‖` with one solve. Returns `None` without a factorization, or if the previous
+    /// estimate still applies.
+    pub fn new_inverse_norm(&mut self, order: usize) -> Option<f64> {
+        let Stage::Ready(ready) = &mut self.stage else { return None };
+        if ready.change_since_probe < MAX_CHANGE_PER_PROBE {
+            return None;
+        }
+        ready.change_since_probe = 0.0;
+        Some(direct::estimate_inverse_norm(order, |r| {
             if ready.factor.solve_correction(r).is_err() {
                 r.fill(f64::INFINITY);
             }
-        })
+        }))
     }
 
     pub fn rhs_changed(&mut self, change: &RhsChange) {
@@ -394,7 +403,13 @@ impl FactorUpdate {
             FactorUpdateOutput::Plan(plan) => Stage::Planned(plan),
             FactorUpdateOutput::Factor(factor, forecast) => {
                 let pending = change_log.unwrap_or_else(|| new_change_log(&forecast));
-                Stage::Ready(Box::new(LiveFactor { factor, forecast, pending, has_solved: false }))
+                Stage::Ready(Box::new(LiveFactor {
+                    factor,
+                    forecast,
+                    pending,
+                    has_solved: false,
+                    change_since_probe: f64::INFINITY,
+                }))
             }
         };
         WorkReport { work: preparation.work, end: WorkEnd::Prepared(preparation) }

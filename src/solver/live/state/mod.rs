@@ -403,8 +403,9 @@ impl LiveState {
             // may have changed.
             self.last_settlement = None;
             self.update_tolerance.is_refined = result.0.end == WorkEnd::Settled;
-            let (order, matrix_version) = (self.system.order(), self.system.matrix().version());
-            self.norm_estimate.probe(matrix_version, || factor_update.inverse_norm(order));
+            if let Some(norm) = factor_update.new_inverse_norm(self.system.order()) {
+                self.norm_estimate.record_probe(norm);
+            }
         }
         if factor_update.is_ready() && !was_ready {
             // Avoid holding two factorizations of the same matrix.

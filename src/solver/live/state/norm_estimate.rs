@@ -26,15 +26,14 @@ pub(super) struct InverseNormEstimate {
     perturbation: f64,
     /// The number of changes to entries of `A` since the last solve from scratch.
     changes: usize,
-    /// The latest estimate of `‖A⁻¹‖` computed with a factorization, preceded by the matrix version
-    /// that it is for.
-    probed: Option<(u64, f64)>,
+    /// The latest estimate of `‖A⁻¹‖` computed with a factorization, or 0.
+    probed: f64,
 }
 
 impl InverseNormEstimate {
     /// Starts tracking `‖A⁻¹‖` from the `estimate` of a solve from scratch, which is 0 if unknown.
     pub fn new(estimate: f64) -> Self {
-        Self { observed: estimate, perturbation: 0.0, changes: 0, probed: None }
+        Self { observed: estimate, perturbation: 0.0, changes: 0, probed: 0.0 }
     }
 
     /// Records that `count` entries of `A` have changed, by `perturbation` in total.
@@ -50,7 +49,7 @@ impl InverseNormEstimate {
     }
 
     fn inverse_norm(&self) -> f64 {
-        self.observed.max(self.probed.map_or(0.0, |(_, norm)| norm))
+        self.observed.max(self.probed)
     }
 
     pub fn changes(&self) -> usize {
@@ -66,13 +65,10 @@ impl InverseNormEstimate {
         self.observed = self.observed.max(estimate);
     }
 
-    /// Records an estimate of `‖A⁻¹‖` from `inverse_norm`, which is called at most once per matrix
-    /// version. Needed because the updates alone may never excite the direction that `A⁻¹`
-    /// amplifies most.
-    pub fn probe(&mut self, matrix_version: u64, inverse_norm: impl FnOnce() -> f64) {
-        if self.probed.is_none_or(|(version, _)| version != matrix_version) {
-            self.probed = Some((matrix_version, inverse_norm()));
-        }
+    /// Records an estimate of `‖A⁻¹‖` from a factorization. Needed because the updates alone may
+    /// never excite the direction that `A⁻¹` amplifies most.
+    pub fn record_probe(&mut self, inverse_norm: f64) {
+        self.probed = inverse_norm;
     }
 
     /// Estimates the maximum error of `x` from an upper bound on the true residual norm. Returns

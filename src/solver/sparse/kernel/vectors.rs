@@ -68,16 +68,12 @@ fn scaled_square(part: &[f64], scale: f64) -> f64 {
 /// Returns `maxᵢ |xᵢ|`, or NaN if any entry is NaN.
 pub(crate) fn max_abs(x: &[f64]) -> f64 {
     // With the sign bit cleared, bit patterns are ordered like magnitudes, with NaN above infinity.
-    let bits = |value: &f64| value.to_bits() & !(1 << 63);
-    let mut lanes = [0_u64; 4];
-    let (groups, rest) = x.as_chunks::<4>();
-    for group in groups {
-        for (lane, value) in lanes.iter_mut().zip(group) {
-            *lane = bits(value).max(*lane);
-        }
-    }
-    let largest = lanes.into_iter().chain(rest.iter().map(bits)).max();
-    f64::from_bits(largest.unwrap_or(0))
+    let bits = |value: &f64| (value.to_bits() & !(1 << 63)) as i64;
+    let largest = pulp::Arch::new().dispatch(
+        #[inline(always)]
+        || x.iter().map(bits).fold(0, i64::max),
+    );
+    f64::from_bits(largest as u64)
 }
 
 /// Computes `y += a x`.
