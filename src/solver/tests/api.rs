@@ -352,3 +352,27 @@ proptest! {
         prop_assert!(solver.is_settled() && solver.error_bound().absolute < 1e-5);
     }
 }
+
+#[test]
+fn small_update_next_to_a_large_row_is_resolved_without_a_correction_solve() {
+    // Row 0 has a norm of about 1,000, but its terms are as small as those of the other rows.
+    let n = 2_000;
+    let diagonal = (0..n).map(|row| (row, row, 4.0));
+    let ring = (1..n).flat_map(|row| [(row, row % (n - 1) + 1, -1.0), (0, row, -0.5)]);
+    let entries: Vec<(usize, usize, f64)> = diagonal.chain(ring).collect();
+    let mut b = vec![1e-3; n];
+    b[0] = 4.0;
+    let a = Matrix::from_triplets(n, entries.iter().copied());
+    let options = Options { max_memory_bytes: 1 << 10, ..Options::default() };
+    let mut solver = Solver::new(a, b.clone(), options).unwrap();
+    solver.settle().unwrap();
+    for row in 1..50 {
+        b[row] += 1e-5;
+        solver.apply(&Update::new().set_rhs(row, b[row])).unwrap();
+        solver.settle().unwrap();
+        assert!(solver.take_work_stats().strategy.is_some(), "row {row}");
+        let (x, mut residual) = (solver.x(), b.clone());
+        entries.iter().for_each(|&(row, col, a)| residual[row] -= a * x[col]);
+        assert!(residual.iter().all(|r| r.abs() <= 1e-11), "row {row}");
+    }
+}

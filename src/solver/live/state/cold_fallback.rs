@@ -262,13 +262,13 @@ impl LiveState {
         let (last, count) = self.fallback.corrections;
         self.fallback.corrections = (version, if last == version { count + 1 } else { 1 });
         let needs_more = self.fallback.corrections.1 < MAX_CORRECTIONS
-            && before > self.attainable_limit()
+            && before > self.worst_case_floor()
             && self.update_tolerance.limit() < after
             && after < 1e-3 * before;
         self.update_tolerance.is_refined = is_current && !needs_more;
         self.norm_estimate.observe(solve.inverse_norm_estimate());
         self.record_norm(self.system.residual_norm());
-        let residual_norm = after + self.attainable_limit();
+        let residual_norm = after + self.worst_case_floor();
         let is_solved = !needs_more && (residual_norm <= residual_threshold || has_cold_result);
         self.last_settlement = is_solved.then(|| Settlement {
             version,

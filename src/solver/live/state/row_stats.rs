@@ -117,14 +117,7 @@ impl LiveState {
     }
 
     fn check_rows(&mut self, may_be_ungrounded: bool) {
-        // In a floating component, a row and all of its neighbors sum to zero.
-        let is_surrounded = |row: usize| {
-            let is_zero_sum =
-                |(col, a): (u32, f64)| a == 0.0 || self.rows.is_zero_sum(col as usize);
-            self.rows.is_zero_sum(row) && self.system.matrix().row(row).all(is_zero_sum)
-        };
-        let may_float = may_be_ungrounded && (0..self.order()).any(is_surrounded);
-        if self.has_badly_scaled_rows() || (may_float && self.has_floating_component()) {
+        if self.has_badly_scaled_rows() || (may_be_ungrounded && self.has_floating_component()) {
             self.request_cold_solve();
         }
     }
@@ -145,11 +138,34 @@ impl LiveState {
         self.has_badly_scaled_rows() || self.has_floating_component()
     }
 
+    /// Returns whether `A` has an empty row, or a connected component whose rows all sum to zero.
+    /// Visits only the rows that sum to zero.
     fn has_floating_component(&self) -> bool {
-        let matrix = self.system.matrix().to_matrix();
-        let rows = crate::sparse::system::Rows::from_matrix(&matrix);
-        let is_empty = |row: usize| rows.row(row).1.iter().all(|value| *value == 0.0);
-        (0..rows.count()).any(is_empty) || !floating::components(rows, false).is_empty()
+        let matrix = self.system.matrix();
+        let mut is_visited = vec![false; self.order()];
+        for start in (0..self.order()).filter(|row| self.rows.is_zero_sum(*row)) {
+            if matrix.row(start).all(|(_, value)| value == 0.0) {
+                return true;
+            }
+            if std::mem::replace(&mut is_visited[start], true) {
+                continue;
+            }
+            let (mut stack, mut is_grounded) = (vec![start], false);
+            while let Some(row) = stack.pop() {
+                let neighbors = matrix.row(row).chain(matrix.column(row));
+                for next in neighbors.filter(|(_, a)| *a != 0.0).map(|(next, _)| next as usize) {
+                    if !self.rows.is_zero_sum(next) {
+                        is_grounded = true;
+                    } else if !std::mem::replace(&mut is_visited[next], true) {
+                        stack.push(next);
+                    }
+                }
+            }
+            if !is_grounded {
+                return true;
+            }
+        }
+        false
     }
 
     /// Recomputes the range of the row norms of `A` and the set of rows that sum to zero. O(nnz).

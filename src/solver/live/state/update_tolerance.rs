@@ -19,10 +19,13 @@ use crate::analysis::Analysis;
 use crate::live::factor_update::FactorUpdate;
 use crate::live::system::AppliedUpdate;
 use crate::sparse::system::Rows;
-use crate::sparse::{convergence, floating};
+use crate::sparse::{convergence, floating, kernel};
 
 /// The smallest attainable residual norm, as a multiple of its rounding error.
 const NORM_MARGIN: f64 = 8.0;
+
+/// The number of small updates for which a measurement of the rounding floor stays in use.
+const FLOOR_LIFETIME: u32 = 32;
 
 /// A limit on every row's residual, set to a fraction of the size of the unresolved updates, so
 /// that even an update that is tiny compared with `b` shows in `x`.
@@ -37,6 +40,8 @@ pub(super) struct UpdateTolerance {
     /// The residual limit imposed by only those updates that arrived during the current run of the
     /// iterative method.
     limit_after_run: f64,
+    /// The lowest attainable limit for a recent `x`, and for how many more updates it applies.
+    measured_floor: Option<(f64, u32)>,
     /// Whether `x` is as accurate as working precision allows, so that every limit counts as met.
     pub is_refined: bool,
 }
@@ -51,6 +56,7 @@ impl UpdateTolerance {
             components: if has_components { floating::component_roots(rows) } else { vec![] },
             limit: f64::INFINITY,
             limit_after_run: f64::INFINITY,
+            measured_floor: None,
             is_refined: false,
         }
     }
@@ -115,10 +121,35 @@ impl LiveState {
             true => limit,
             false => tolerance.limit_after_run.min(limit),
         };
+        self.refresh_floor(limit, was_settled);
+    }
+
+    /// Measures the rounding floor if its worst-case value would force refinement on an update with
+    /// this `limit`. The worst case is far too high if few rows, or few entries of `x`, are large.
+    /// O(1), or one pass over `A`.
+    fn refresh_floor(&mut self, limit: f64, was_settled: bool) {
+        let is_small = limit < 2.0 * self.worst_case_floor();
+        self.update_tolerance.measured_floor = match self.update_tolerance.measured_floor {
+            // A large update may change the magnitude of `x` anywhere.
+            _ if !is_small => None,
+            Some((floor, uses @ 1..)) => Some((floor, uses - 1)),
+            Some(_) | None => was_settled.then(|| {
+                let sizes = self.system.term_sizes();
+                let floor = convergence::ROUNDING_MARGIN * kernel::max_abs(&sizes)
+                    + NORM_MARGIN * kernel::norm2(&sizes);
+                (f64::EPSILON * floor, FLOOR_LIFETIME)
+            }),
+        };
     }
 
     /// Returns the lowest residual limit that the strategies can reach in working precision. O(1).
     pub(super) fn attainable_limit(&self) -> f64 {
+        let measured = self.update_tolerance.measured_floor;
+        self.worst_case_floor().min(measured.map_or(f64::INFINITY, |(floor, _)| floor))
+    }
+
+    /// Returns the lowest attainable limit if every row had the largest rounding error. O(1).
+    pub(super) fn worst_case_floor(&self) -> f64 {
         (convergence::ROUNDING_MARGIN + NORM_MARGIN * (self.system.order() as f64).sqrt())
             * self.rounding_error()
     }

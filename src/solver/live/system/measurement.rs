@@ -94,7 +94,7 @@ impl LiveSystem {
         self.measurement_slacks(&x)
     }
 
-    pub(super) fn measure_at(&mut self, x: &[f64]) -> Measurement {
+    fn measure_at(&mut self, x: &[f64]) -> Measurement {
         let mut residual = huge_pages::zeros(self.order());
         let norm = self.matrix.residual(x, &self.rhs, &mut residual);
         self.rhs_max_bound = kernel::max_abs(&self.rhs);
@@ -125,19 +125,21 @@ impl LiveSystem {
     }
 
     /// Stores a finite `x` together with its freshly measured residual and that residual's norm.
-    pub(crate) fn set_measured(&mut self, x: &[f64], measured: &[f64], norm: f64) {
+    /// Returns the ∞-norm of the change of `x`.
+    pub(crate) fn set_measured(&mut self, x: &[f64], measured: &[f64], norm: f64) -> f64 {
         let Self { nodes, active, threshold, .. } = self;
         assert!(x.len() == nodes.len() && measured.len() == nodes.len());
-        let (mut x_max, mut argmax) = (0.0, 0);
+        // Magnitudes are ordered like their bits, which are faster to compare.
+        let (x_max, mut distance) = (kernel::max_abs(x), 0);
         active.rebuild(nodes.len(), |row| {
-            let (x, node) = (x[row], &mut nodes[row]);
-            (node.x, node.r) = (x, measured[row]);
-            if x.abs() > x_max {
-                (x_max, argmax) = (x.abs(), row);
-            }
+            let node = &mut nodes[row];
+            distance = (x[row] - node.x).abs().to_bits().max(distance);
+            (node.x, node.r) = (x[row], measured[row]);
             node.is_active(*threshold)
         });
+        let argmax = x.iter().position(|x| x.abs() == x_max).unwrap_or(0);
         self.record_measurement(MeasuredNorms { norm, x_max, argmax });
+        f64::from_bits(distance)
     }
 
     fn record_measurement(&mut self, norms: MeasuredNorms) {

@@ -235,7 +235,7 @@ impl LiveSystem {
             self.sliced = SlicedCopy::NONE;
             self.read_values();
         }
-        self.measure_at(&self.copy_x());
+        self.write_x(&self.copy_x());
         previous
     }
 
@@ -427,13 +427,10 @@ impl LiveSystem {
 
     /// Overwrites `x` without validation and measures `r`. Returns the ∞-norm of the change of `x`.
     pub(super) fn write_x(&mut self, x: &[f64]) -> f64 {
-        let distance = self.nodes.iter_mut().zip(x).fold(0.0, |distance, (node, x)| {
-            let distance = max_abs_step(distance, x - node.x);
-            node.x = *x;
-            distance
-        });
-        self.measure_at(x);
-        distance
+        let mut residual = huge_pages::zeros(self.order());
+        let norm = self.matrix.residual(x, &self.rhs, &mut residual);
+        self.rhs_max_bound = kernel::max_abs(&self.rhs);
+        self.set_measured(x, &residual, norm)
     }
 
     /// Records an intermediate magnitude in the residual of a row. Returns the largest since the
@@ -486,6 +483,9 @@ fn check_threshold(value: f64) -> Result<(), LiveSystemError> {
 fn check_x(order: usize, x: &[f64]) -> Result<(), LiveSystemError> {
     if x.len() != order {
         return Err(LiveSystemError::Length { field: "x", expected: order, found: x.len() });
+    }
+    if kernel::max_abs(x).is_finite() {
+        return Ok(());
     }
     match x.iter().position(|value| !value.is_finite()) {
         Some(row) => Err(LiveSystemError::NotFinite { row, value: x[row] }),

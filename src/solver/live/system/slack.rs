@@ -46,6 +46,15 @@ impl LiveSystem {
         slacks
     }
 
+    /// Returns `|A| |x| + |b|`, the magnitude of the terms of each row's residual. O(nnz + n).
+    pub(crate) fn term_sizes(&self) -> Vec<f64> {
+        let x = self.copy_x();
+        let size = |(row, b): (usize, &f64)| {
+            self.matrix.row(row).fold(b.abs(), |sum, (col, a)| sum + (a * x[col as usize]).abs())
+        };
+        self.rhs().iter().enumerate().map(size).collect()
+    }
+
     /// Returns whether the componentwise backward error is near the unit roundoff. The residual must
     /// be fresh. O(nnz + n) at most.
     pub(crate) fn is_backward_stable(&self) -> bool {
