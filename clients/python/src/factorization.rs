@@ -15,7 +15,7 @@ pub struct Factorization(weir_solver::Factorization);
 impl Factorization {
     #[new]
     fn new(a: &Bound<'_, PyAny>, options: &Bound<'_, PyDict>) -> PyResult<Self> {
-        let (matrix, options) = (arrays::matrix(a)?, options::from_dict(options)?);
+        let (matrix, options) = (arrays::matrix(a)?, options::from_dict(options, a)?);
         call::run(a.py(), |cancel| weir_solver::Factorization::new(matrix, &options, cancel))
             .map(Self)
     }

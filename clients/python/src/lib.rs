@@ -8,6 +8,7 @@ mod entries;
 mod error;
 mod factorization;
 mod interrupt;
+mod memory;
 mod options;
 mod solver;
 mod status;

@@ -7,10 +7,11 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use weir_solver::Options;
 
-use crate::error;
+use crate::{error, memory};
 
-/// Returns the options of the solver. It checks their ranges itself.
-pub fn from_dict(given: &Bound<'_, PyDict>) -> PyResult<Options> {
+/// Returns the options for solving with the SciPy matrix `a`. The solver checks their ranges.
+pub fn from_dict(given: &Bound<'_, PyDict>, a: &Bound<'_, PyAny>) -> PyResult<Options> {
+    let free_bytes = memory::limit(a.getattr("data")?.len()?).unwrap_or(u64::MAX);
     let default = Options::default();
     Ok(Options {
         method: name(given, "method")?.unwrap_or(default.method),
@@ -20,7 +21,9 @@ pub fn from_dict(given: &Bound<'_, PyDict>) -> PyResult<Options> {
         max_iterations: count(given, "max_iterations")?.unwrap_or(default.max_iterations),
         damping: float(given, "damping")?.unwrap_or(default.damping),
         restart: count(given, "restart")?.map_or(default.restart, |restart| restart as usize),
-        max_memory_bytes: count(given, "max_memory_bytes")?.unwrap_or(default.max_memory_bytes),
+        max_memory_bytes: count(given, "max_memory_bytes")?
+            .unwrap_or(default.max_memory_bytes)
+            .min(free_bytes),
         ..default
     })
 }

@@ -44,7 +44,7 @@ impl Solver {
     ) -> PyResult<Self> {
         let (matrix, b, x0) =
             (arrays::matrix(a)?, arrays::vector(&b), x0.as_ref().map(arrays::vector));
-        let options = options::from_dict(options)?;
+        let options = options::from_dict(options, a)?;
         let mode = if is_live { Mode::Live } else { Mode::Once };
         let mut solver = call::run(a.py(), |_| {
             let system = matrix.into_system(b).map_err(Diagnosis::System)?;
