@@ -9,7 +9,8 @@ a symbolic analysis or the previous x. "From scratch" is the fastest solver that
 weir's included. All solvers run interleaved on the same A and b, and every answer is checked.
 
 Times are mean CPU times per step, so they include work that is amortized over many steps. The first
-quarter of each solver's steps is a warm-up.
+half of each solver's steps is a warm-up. The alternatives are factorized before the first step, and
+weir factorizes once that has paid off, which is normally during the warm-up.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from scipy.sparse import linalg
 import weir
 
 MAX_STEPS = 1_000
-MIN_STEPS = {"weir": 8}
+MIN_STEPS = {"weir": 48}
 """Steps to take even after the time limit. Other solvers take two."""
 ENTRY_ACCURACY = 1e-6
 LIVE_OPTIONS = {"tolerance": TOLERANCE}
@@ -184,9 +185,12 @@ def heat_equation(side: int) -> Task:
     A, b = systems.heat_step(side, 10)
 
     def steps(temperatures: np.ndarray) -> Iterator[Step]:
-        solver = Pardiso(A)
-        while True:
-            temperatures = solver.solve(temperatures)
+        solver, cells = Pardiso(A), np.arange(len(b))
+        for step in itertools.count():
+            # Without a moving source, the temperatures decay to one mode, which any method solves at once.
+            row, col = side * (0.5 + 0.3 * np.array([np.sin(step / 5), np.cos(step / 5)]))
+            source = np.exp(-((cells // side - row) ** 2 + (cells % side - col) ** 2) / side)
+            temperatures = solver.solve(temperatures) + source
             yield Step(A, temperatures)
 
     return live_task(A, b, steps(b), (*DIRECT, Cholmod, Krylov))
@@ -277,7 +281,7 @@ def measure(task: Task, seconds: float) -> dict[str, float]:
                 del active[name]
         if not active:
             break
-    return {name: 1e3 * mean(times[math.ceil(len(times) / 4) :]) for name, times in samples.items()}
+    return {name: 1e3 * mean(times[math.ceil(len(times) / 2) :]) for name, times in samples.items()}
 
 
 def digits(value: float) -> str:
