@@ -1,8 +1,9 @@
 //! Conversion of NumPy arrays and SciPy matrices to the solver's input types.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 
-use numpy::{Element, PyArray1, PyArrayMethods, PyReadonlyArray1};
+use numpy::{Element, PyArray1, PyArrayMethods, PyReadonlyArray1, PyUntypedArrayMethods};
 use pyo3::exceptions::PyTypeError;
 use pyo3::intern;
 use pyo3::prelude::*;
@@ -21,23 +22,38 @@ pub fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
     };
     let pointers = a.getattr(intern!(py, "indptr"))?;
     let indices = a.getattr(intern!(py, "indices"))?;
-    let values = vector(&a.getattr(intern!(py, "data"))?.extract()?);
+    let values = vector(&a.getattr(intern!(py, "data"))?.extract()?)?;
     match (pointers.cast::<PyArray1<i32>>(), indices.cast::<PyArray1<i32>>()) {
         (Ok(pointers), Ok(indices)) => {
-            Ok(compressed(layout, n, &pointers.try_readonly()?, &indices.try_readonly()?, values))
+            compressed(layout, n, &pointers.try_readonly()?, &indices.try_readonly()?, values)
         }
-        _ => Ok(compressed(layout, n, &as_int64(&pointers)?, &as_int64(&indices)?, values)),
+        _ => compressed(layout, n, &as_int64(&pointers)?, &as_int64(&indices)?, values),
     }
 }
 
-/// Copies a one-dimensional array with any stride.
-pub fn vector(array: &PyReadonlyArray1<'_, f64>) -> Vec<f64> {
-    array.as_array().to_vec()
+/// Returns the elements of an array, which are copied unless they are contiguous and aligned.
+///
+/// Use this instead of `as_array`, which misreads an array whose stride is not a multiple of its
+/// item size, such as a field of a structured array.
+pub fn elements<'a, T: Element + Copy>(
+    array: &'a PyReadonlyArray1<'_, T>,
+) -> PyResult<Cow<'a, [T]>> {
+    if let Ok(elements) = array.as_slice() {
+        return Ok(Cow::Borrowed(elements));
+    }
+    let copy = PyArray1::<T>::zeros(array.py(), array.len(), false);
+    array.copy_to(&copy)?;
+    Ok(Cow::Owned(copy.to_vec()?))
+}
+
+/// Copies a one-dimensional array.
+pub fn vector(array: &PyReadonlyArray1<'_, f64>) -> PyResult<Vec<f64>> {
+    Ok(elements(array)?.into_owned())
 }
 
 /// Copies indices that are known to be non-negative.
-pub fn indices(array: &PyReadonlyArray1<'_, i64>) -> Vec<usize> {
-    array.as_array().iter().map(|&index| index as usize).collect()
+pub fn indices(array: &PyReadonlyArray1<'_, i64>) -> PyResult<Vec<usize>> {
+    Ok(elements(array)?.iter().map(|&index| index as usize).collect())
 }
 
 #[derive(Clone, Copy)]
@@ -52,14 +68,13 @@ fn compressed<I: Element + TryInto<u32> + Copy + Display>(
     pointers: &PyReadonlyArray1<'_, I>,
     indices: &PyReadonlyArray1<'_, I>,
     values: Vec<f64>,
-) -> Matrix {
-    let (pointers, indices) = (pointers.as_array().to_vec(), indices.as_array());
-    let indices = indices.as_standard_layout();
-    let indices = indices.as_slice().expect("the standard layout is contiguous").iter().copied();
-    match layout {
+) -> PyResult<Matrix> {
+    let (pointers, indices) = (elements(pointers)?, elements(indices)?);
+    let (pointers, indices) = (pointers.iter().copied(), indices.iter().copied());
+    Ok(match layout {
         Layout::Rows => Matrix::from_csr(n, pointers, indices, values),
         Layout::Columns => Matrix::from_csc(n, pointers, indices, values),
-    }
+    })
 }
 
 fn as_int64<'py>(array: &Bound<'py, PyAny>) -> PyResult<PyReadonlyArray1<'py, i64>> {

@@ -33,7 +33,7 @@ impl Factorization {
         transposed: bool,
     ) -> PyResult<(Bound<'py, PyArray1<f64>>, f64)> {
         let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
-        let columns = b.as_slice()?;
+        let columns = &*arrays::elements(&b)?;
         let solution = call::run(b.py(), |cancel| self.0.solve(columns, orientation, cancel))?;
         let error = largest_relative_error(&solution);
         Ok((PyArray1::from_vec(b.py(), solution.x), error))

@@ -42,8 +42,8 @@ impl Solver {
         options: &Bound<'_, PyDict>,
         is_live: bool,
     ) -> PyResult<Self> {
-        let (matrix, b, x0) =
-            (arrays::matrix(a)?, arrays::vector(&b), x0.as_ref().map(arrays::vector));
+        let (matrix, b) = (arrays::matrix(a)?, arrays::vector(&b)?);
+        let x0 = x0.as_ref().map(arrays::vector).transpose()?;
         let options = options::from_dict(options, a)?;
         let mode = if is_live { Mode::Live } else { Mode::Once };
         let mut solver = call::run(a.py(), |_| {
@@ -74,7 +74,7 @@ impl Solver {
         rows: PyReadonlyArray1<'_, i64>,
         cols: Option<PyReadonlyArray1<'_, i64>>,
     ) -> PyResult<()> {
-        let edits = to_edits(&values, &rows, cols.as_ref());
+        let edits = to_edits(&values, &rows, cols.as_ref())?;
         self.run(values.py(), |this, _| this.editor.add(&mut this.solver, &edits))
     }
 
@@ -86,7 +86,7 @@ impl Solver {
         rows: PyReadonlyArray1<'_, i64>,
         cols: Option<PyReadonlyArray1<'_, i64>>,
     ) -> PyResult<()> {
-        let edits = to_edits(&values, &rows, cols.as_ref());
+        let edits = to_edits(&values, &rows, cols.as_ref())?;
         self.run(values.py(), |this, _| this.editor.set(&mut this.solver, &edits))
     }
 
@@ -98,7 +98,8 @@ impl Solver {
         b: Option<PyReadonlyArray1<'_, f64>>,
     ) -> PyResult<usize> {
         // `b` is copied, because another thread could change it after the solver has validated it.
-        let (matrix, b) = (a.map(arrays::matrix).transpose()?, b.as_ref().map(arrays::vector));
+        let b = b.as_ref().map(arrays::vector).transpose()?;
+        let matrix = a.map(arrays::matrix).transpose()?;
         self.run(py, |this, _| {
             let has_matrix = matrix.is_some();
             let count = this.solver.replace_and_count(matrix, b.as_deref())?;
@@ -155,6 +156,10 @@ impl Solver {
         Ok(self.checked(py)?.take_work_stats().strategy.map(|strategy| strategy.as_str()))
     }
 
+    fn rhs<'py>(&mut self, py: Python<'py>) -> PyResult<Vector<'py>> {
+        Ok(PyArray1::from_slice(py, self.checked(py)?.rhs()))
+    }
+
     /// Returns the values, column indices and row pointers of `A`, and `b`.
     fn system<'py>(
         &mut self,
@@ -181,7 +186,7 @@ impl Solver {
         transposed: bool,
     ) -> PyResult<(Vector<'py>, bool, f64)> {
         let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
-        let columns = b.as_slice()?;
+        let columns = &*arrays::elements(&b)?;
         let solution = self.run(b.py(), |this, _| this.solver.solve_block(columns, orientation))?;
         let error = largest_relative_error(&solution);
         Ok((PyArray1::from_vec(b.py(), solution.x), solution.is_iterative, error))
@@ -195,7 +200,7 @@ impl Solver {
         is_absolute: bool,
         confidence: Option<f64>,
     ) -> PyResult<(Vector<'py>, Vector<'py>, Bound<'py, PyTuple>, Bound<'py, PyTuple>)> {
-        let (py, indices) = (indices.py(), arrays::indices(&indices));
+        let (py, indices) = (indices.py(), arrays::indices(&indices)?);
         let target = if is_absolute { AccuracyTarget::Absolute } else { AccuracyTarget::Relative };
         let failure_probability = confidence.map_or(0.0, |confidence| 1.0 - confidence);
         let found = self.run(py, |this, cancel| {
@@ -213,7 +218,7 @@ impl Solver {
 
     /// Solves, and returns whether the distinct `rows` confirm the solution, and the faulty ones.
     fn verify(&mut self, rows: PyReadonlyArray1<'_, i64>) -> PyResult<(bool, Vec<usize>)> {
-        let (py, rows) = (rows.py(), arrays::indices(&rows));
+        let (py, rows) = (rows.py(), arrays::indices(&rows)?);
         self.run(py, |this, _| {
             this.run_until_settled()?;
             Ok(entries::verify(&mut this.solver, &rows))
@@ -265,12 +270,12 @@ fn to_edits(
     values: &PyReadonlyArray1<'_, f64>,
     rows: &PyReadonlyArray1<'_, i64>,
     cols: Option<&PyReadonlyArray1<'_, i64>>,
-) -> Edits {
-    Edits {
-        rows: arrays::indices(rows),
-        cols: cols.map(arrays::indices),
-        values: arrays::vector(values),
-    }
+) -> PyResult<Edits> {
+    Ok(Edits {
+        rows: arrays::indices(rows)?,
+        cols: cols.map(arrays::indices).transpose()?,
+        values: arrays::vector(values)?,
+    })
 }
 
 fn undetermined_fields(part: Undetermined) -> UndeterminedFields {
