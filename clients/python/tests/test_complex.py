@@ -106,3 +106,19 @@ def test_a_rejected_update_changes_nothing(backend: Any) -> None:
 def test_a_complex_system_cannot_have_a_name(server: weir.Server) -> None:
     with pytest.raises(weir.InvalidOption, match="complex"):
         server.live([[1j]], [1], name="circuit")
+
+
+def test_a_complex_system_cannot_be_shared_later(server: weir.Server) -> None:
+    with server.live([[1j]], [1]) as system:
+        for share in (lambda: system.session_id, lambda: system.withdraw("agent"), system.certificate):
+            with pytest.raises(weir.InvalidSystem, match="complex"):
+                share()
+
+
+def test_update_counts_complex_entries(backend: Any) -> None:
+    with backend.live(1j * np.eye(3), np.ones(3)) as system:
+        system.set((2, 0), 1 + 1j)
+        A = np.array([[1 + 2j, 0, 1], [0, 2j, 0], [0, 0, 1j]])
+        assert system.update(sparse.csc_array(A)) == 4
+        assert system.update(A, [2 + 1j, 1 + 1j, 1]) == 2
+        assert system.update(A, [2 + 1j, 1 + 1j, 1]) == 0

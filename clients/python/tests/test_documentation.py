@@ -6,6 +6,7 @@ import pkgutil
 import subprocess
 import sys
 from pathlib import Path
+from typing import Literal, get_origin
 
 import pytest
 import weir
@@ -31,6 +32,8 @@ def test_doctests_pass(module: str) -> None:
 def test_public_api_is_documented() -> None:
     for name in weir.__all__:
         documented = [getattr(weir, name)]
+        if get_origin(documented[0]) is Literal:
+            continue
         if isinstance(documented[0], type):
             parts = vars(documented[0]).items()
             documented += [value for part, value in parts if not part.startswith("_") and callable(value)]

@@ -34,6 +34,10 @@ CALLS = {
     "one column": lambda m: m.spsolve(A, b[:, None]),
     "one sparse column": lambda m: m.spsolve(A, sparse.csc_array(b[:, None])),
     "one column of splu": lambda m: m.splu(A).solve(b[:, None]),
+    "lowercase trans": lambda m: [m.splu(A * (1 + 1j)).solve(b + 0j, trans) for trans in "nth"],
+    "float32 and int16": lambda m: m.spsolve(sparse.eye_array(2, dtype="f", format="csc"), b.astype(np.int16)),
+    "bool and float32": lambda m: m.spsolve(sparse.eye_array(2, dtype=bool, format="csc"), b.astype("f")),
+    "float32 and int32": lambda m: m.spsolve(sparse.eye_array(2, dtype="f", format="csc"), b.astype(np.int32)),
     "integers": lambda m: m.spsolve(A.astype(int), [1, 2]),
     "spsolve's keywords": lambda m: m.spsolve(A=A, b=b, permc_spec="NATURAL", use_umfpack=False),
     "splu's keywords": lambda m: m.splu(
@@ -46,6 +50,12 @@ CALLS = {
 @pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
 def test_calls_return_what_scipy_returns(call: Any) -> None:
     np.testing.assert_allclose(call(weir), call(linalg), rtol=1e-14, strict=True)
+
+
+def test_a_solution_that_is_not_unique_has_a_rank_warning() -> None:
+    with pytest.warns(linalg.MatrixRankWarning) as caught:
+        assert weir.spsolve([[1, 1], [1, 1]], [1, 1]).sum() == pytest.approx(1)
+    assert isinstance(caught[0].message, weir.WeirWarning)
 
 
 def random_array(rng: np.random.Generator, shape: tuple[int, ...], dtype: str) -> np.ndarray:
@@ -131,7 +141,7 @@ def test_an_invalid_system_names_what_is_wrong(message: str, call: Any) -> None:
 
 def test_invalid_options_are_rejected() -> None:
     with pytest.raises(weir.InvalidOption, match="trans"):
-        weir.splu(A).solve(b, "t")
+        weir.splu(A).solve(b, "X")
     with pytest.raises(weir.InvalidOption, match="max_memory"):
         weir.splu(A, max_memory=-1)
 

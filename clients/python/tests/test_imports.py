@@ -1,6 +1,8 @@
 """The modules of the package import each other without cycles."""
 
 import ast
+import subprocess
+import sys
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
@@ -38,3 +40,8 @@ def test_the_package_has_no_import_cycle() -> None:
 def test_a_cycle_is_detected(source: str) -> None:
     with pytest.raises(CycleError):
         check_acyclic({"weir.a": "from weir.b import B", "weir.b": source})
+
+
+def test_aio_is_imported_on_first_use() -> None:
+    program = "import sys, weir; assert 'weir.aio' not in sys.modules and weir.aio.solve and not hasattr(weir, 'io')"
+    subprocess.run([sys.executable, "-c", program], check=True)

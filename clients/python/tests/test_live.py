@@ -10,6 +10,7 @@ import weir
 from helpers import AcceptedEntries, Backend, ChangingGrid, get_json, only_session, wait_until
 from scipy import sparse
 from scipy.io import mmread
+from scipy.sparse.linalg import spsolve
 from sweep import sample_or_full
 
 A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])
@@ -130,17 +131,92 @@ def test_rejected_update_is_rolled_back(backend: Backend) -> None:
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b))
 
 
-def test_oversized_update_is_split(server: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weir._updates.MAX_EDITS", 4)
+def test_oversized_update_is_atomic(backend: Backend, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weir._session.MAX_EDITS", 4)
     steps = ChangingGrid(seed=4, side=5)
-    with server.live(steps.A, steps.b) as system:
-        total_changed = sum(steps.step() for _ in range(9))
-        assert 8 < system.update(steps.A, steps.b) <= total_changed
+    with backend.live(steps.A, steps.b) as system:
+        invalid = np.r_[steps.b[:-1], 1e40]
+        for change in (lambda: system.update(2 * steps.A, invalid), lambda: system.add(slice(None), invalid)):
+            with pytest.raises(weir.InvalidSystem):
+                change()
+        found_A, found_b = system.read_system()
+        assert (found_A.toarray() == steps.A).all() and (found_b == steps.b).all()
+        steps.A *= 2
+        assert system.update(steps.A) == np.count_nonzero(steps.A)
         steps.assert_solved_by(system.x)
         system.add(range(10), np.arange(10.0))
+        system.set(range(15, 25), 3.0)
         steps.b[:10] += range(10)
+        steps.b[15:] = 3
         steps.assert_solved_by(system.x)
-        assert get_json(server.url, "status")["sessions"][0]["system_version"] > 3 + 2
+        assert next(system.states()).version == 3
+
+
+def test_shared_system_accepts_an_oversized_update_but_no_oversized_edit(server: weir.Server) -> None:
+    n = 1_025
+    dense = np.ones((n, n)) + 1e5 * np.eye(n)
+    with server.live(dense, np.ones(n)) as owner:
+        system = server.open(owner.session_id)
+        with pytest.raises(weir.InvalidSystem, match="several calls"):
+            system.add((slice(None), slice(None)), 1.0)
+        assert system.update(2 * dense) == n * n > 2**20
+        assert (owner.read_system()[0].toarray() == 2 * dense).all()
+
+
+def test_update_accepts_a_much_denser_matrix(backend: Backend) -> None:
+    dense = np.ones((100, 100)) + 200 * np.eye(100)
+    with backend.live(sparse.eye_array(100), np.ones(100)) as system:
+        system.add(0, 1.0)
+        assert system.update(dense) == 10_000 and system.update(dense) == 0
+        np.testing.assert_allclose(system.x, np.linalg.solve(dense, np.r_[2, np.ones(99)]), rtol=1e-6)
+
+
+def test_entries_wait_for_the_solution(backend: Backend) -> None:
+    line = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(60, 60))
+    grid, load = sparse.kronsum(line, line, "csc"), np.ones(3_600)
+    expected = spsolve(grid, load)
+    with backend.live(grid, load) as system:
+        assert system.entries(1_830)[0] == pytest.approx(expected[1_830], rel=1e-3)
+        system.update(2 * grid)
+        np.testing.assert_allclose(system.entries(slice(700)), expected[:700] / 2, rtol=1e-3)
+
+
+def test_entries_of_an_unsolvable_system_raise(backend: Backend) -> None:
+    with backend.live([[1, 1], [1, 1]], [1, 2]) as system, pytest.raises(weir.SolveError) as raised:
+        system.entries(0)
+    assert raised.value.reason == "singular" and raised.value.x.shape == (2,)
+
+
+def test_entries_include_acknowledged_feed_updates(server: weir.Server) -> None:
+    with server.live(np.eye(2), [1, 1], feeds="loads") as system:
+        for value in range(2, 22):
+            server.feed("loads").set(1, value)
+            assert system.entries(1)[0] == pytest.approx(value, rel=1e-3)
+
+
+def test_entries_use_the_last_solution_if_updates_keep_overtaking_it(
+    server: weir.Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("weir._remote.RemoteBackend._final_entries", lambda *_: None)
+    with server.live(A, b) as system:
+        found = system.entries([2, 0, 2])
+    np.testing.assert_allclose(found, np.linalg.solve(A, b)[[2, 0, 2]])
+    assert found.error_bounds.max() < 1e-6
+
+
+def test_closing_a_server_closes_its_systems_and_connections(server: weir.Server) -> None:
+    with weir.connect(server.url) as client:
+        system, session = client.live(A, b), only_session(server.url)
+    assert get_json(server.url, f"status/{session}")["status"] == 404
+    assert not any(connection.is_usable() for connection in client._connections.values())
+    for use in (lambda: system.x, lambda: client.solve(A, b)):
+        with pytest.raises(weir.Closed):
+            use()
+
+
+def test_verifying_no_rows_succeeds(backend: Backend) -> None:
+    with backend.live(A, b) as system:
+        assert system.verify([]) == weir.Verification(True, 1.0, 0, 0, None)
 
 
 def test_x_is_read_only_and_cached_until_the_next_update(backend: Backend) -> None:

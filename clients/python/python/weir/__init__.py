@@ -14,6 +14,9 @@ The computation runs in this process, without holding the GIL, and Ctrl-C interr
 ``Server``, whose methods ``solve`` and ``live`` run it on a server instead.
 """
 
+import importlib as _importlib
+import typing as _typing
+
 from weir._api import live, solve
 from weir._certificates import Certificate
 from weir._directory import SessionInfo
@@ -34,14 +37,16 @@ from weir._errors import (
     WeirWarning,
 )
 from weir._feeds import Feed
-from weir._live import Entries, Live, Verification
+from weir._live import Entries, Live, Subscription, Verification
 from weir._remote import RemoteLive
+from weir._reports import Aggregation
 from weir._scipy import Factorization, SingularMatrix, factorized, splu, spsolve
 from weir._server import Server, connect
-from weir._solve import Solution, Undetermined
+from weir._solve import Method, Preconditioner, Solution, Undetermined
 from weir._states import State
 
 __all__ = [
+    "Aggregation",
     "AuthenticationError",
     "Certificate",
     "Closed",
@@ -51,7 +56,9 @@ __all__ = [
     "InvalidOption",
     "InvalidSystem",
     "Live",
+    "Method",
     "PermissionDenied",
+    "Preconditioner",
     "QuotaExceeded",
     "RemoteLive",
     "Server",
@@ -64,6 +71,7 @@ __all__ = [
     "Solution",
     "SolveError",
     "State",
+    "Subscription",
     "Undetermined",
     "UpdateLost",
     "Verification",
@@ -76,3 +84,12 @@ __all__ = [
     "splu",
     "spsolve",
 ]
+
+# A type checker would accept any attribute of a module that has `__getattr__`.
+if not _typing.TYPE_CHECKING:
+
+    def __getattr__(name):
+        """Import ``weir.aio`` on first use, because ``asyncio`` is slow to load."""
+        if name == "aio":
+            return _importlib.import_module("weir.aio")
+        raise AttributeError(f"module 'weir' has no attribute {name!r}")

@@ -30,6 +30,9 @@ def is_complex(values: Any) -> bool:
 def as_compressed(A: Any, dtype: type = np.float64) -> Any:
     """Convert `A` to a CSR or CSC matrix of `dtype`, without a copy if it already is one.
 
+    The indices of a real result may be invalid, because the solver checks them. Call :func:`check_structure` before
+    passing it to SciPy.
+
     Raises
     ------
     InvalidSystem
@@ -37,7 +40,7 @@ def as_compressed(A: Any, dtype: type = np.float64) -> Any:
     """
     array = _compressed(A, dtype)
     if not np.isfinite(array.data).all():
-        entries = array.tocoo()
+        entries = check_structure(array, "A").tocoo()
         _check_finite(entries.row, entries.col, entries.data)
     return array
 
@@ -50,9 +53,52 @@ def _compressed(A: Any, dtype: type = np.float64) -> Any:
         raise InvalidSystem(f"expected A to be a square matrix, found shape {A.shape}", "invalid_system")
     if A.dtype.kind == "c" and dtype is np.float64:
         raise InvalidSystem("A is complex, but the system is real", "invalid_system", COMPLEX_HINT)
+    is_compressed = A.format in ("csr", "csc")
+    if is_compressed and A.dtype == dtype == np.float64 and not _has_unused_storage(A):
+        return A
     # SciPy's format conversions support only the native byte order.
-    A = A.astype(dtype, copy=False)
-    return A if A.format in ("csr", "csc") else A.tocsr()
+    A = check_structure(A, "A").astype(dtype, copy=False)
+    if not is_compressed:
+        return A.tocsr()
+    return type(A)((A.data[: A.nnz], A.indices[: A.nnz], A.indptr), shape=A.shape) if _has_unused_storage(A) else A
+
+
+def _has_unused_storage(A: Any) -> bool:
+    return bool(len(A.indptr) and not A.indptr[-1] == len(A.data) == len(A.indices))
+
+
+def check_structure(array: Any, name: str) -> Any:
+    """Return a sparse array, or raise :class:`InvalidSystem` if it has invalid indices, which would crash SciPy."""
+
+    def require(condition: Any, expected: str) -> None:
+        if not condition:
+            raise InvalidSystem(f"{name} is not a valid {array.format.upper()} array: {expected}", "invalid_system")
+
+    def check_range(indices: Array, size: int) -> None:
+        is_in_range = not len(indices) or 0 <= indices.min() <= indices.max() < size
+        require(is_in_range, f"expected indices from 0 to {size - 1}")
+
+    rows, cols = (1, *array.shape)[-2:]
+    if array.format == "coo":
+        for indices, size in ((array.row, rows), (array.col, cols)):
+            require(len(indices) == len(array.data), "expected one row and one column for each value")
+            check_range(indices, size)
+    elif array.format in ("csr", "csc", "bsr"):
+        height, width = array.blocksize if array.format == "bsr" else (1, 1)
+        major, minor = (cols, rows) if array.format == "csc" else (rows // height, cols // width)
+        pointers, stored = array.indptr, min(len(array.indices), len(array.data))
+        require(pointers.shape == (major + 1,), f"expected indptr of length {major + 1}")
+        is_sorted = pointers[0] == 0 and pointers[-1] <= stored and (pointers[:-1] <= pointers[1:]).all()
+        require(is_sorted, f"expected indptr to start at 0, never decrease, and end at {stored} or less")
+        check_range(array.indices[: pointers[-1]], minor)
+    return array
+
+
+def as_dense(values: Any, name: str) -> Any:
+    """Convert a sparse array to a dense one, and return anything else unchanged."""
+    if isinstance(values, np.ndarray) or not sparse.issparse(values):
+        return values
+    return check_structure(values, name).toarray()
 
 
 def _check_finite(rows: Array, cols: Array, values: Vector) -> None:
@@ -70,10 +116,11 @@ def as_vector(b: Any, rows: int, dtype: type = np.float64) -> Vector:
     InvalidSystem
         If `b` has the wrong length, is not finite, or is complex although `dtype` is not.
     """
-    vector = as_floats(b.toarray() if sparse.issparse(b) else b, "b", dtype=dtype)
+    vector = as_floats(as_dense(b, "b"), "b", dtype=dtype)
     if vector.shape not in ((rows,), (rows, 1)):
         detail = f"A has {rows:,} rows, so b must have shape ({rows},); found {vector.shape}"
-        raise InvalidSystem(detail, "invalid_system")
+        hint = "for several right-hand sides, call weir.spsolve(A, B), weir.splu(A).solve(B) or Live.solve(B)"
+        raise InvalidSystem(detail, "invalid_system", hint if vector.ndim == 2 and len(vector) == rows else None)
     return vector.reshape(rows)
 
 
@@ -104,7 +151,7 @@ def as_floats(values: Any, name: str, dimensions: int | None = None, dtype: type
 def as_indices(indices: Any, size: int, name: str) -> Array:
     """Convert a NumPy-style index (integers, possibly negative, a slice or a mask) to non-negative int64 indices.
 
-    `name` identifies the index in error messages.
+    The result is a copy, so that another thread cannot make it invalid. `name` identifies the index in error messages.
 
     Raises
     ------
@@ -117,7 +164,7 @@ def as_indices(indices: Any, size: int, name: str) -> Array:
         return np.array([index % size])
     if isinstance(indices, slice):
         return np.arange(size)[indices]
-    array = np.asarray(indices)
+    array = np.array(indices)
     if array.ndim == 1 and 0 < len(array) <= _SHORT and array.dtype.kind == "i":
         items = array.tolist()
         if min(items) >= 0 and max(items) < size:
@@ -135,7 +182,7 @@ def as_indices(indices: Any, size: int, name: str) -> Array:
     invalid = (array >= size) | (array < -size)
     if invalid.any():
         raise IndexError(f"{name}: expected an index from {-size} to {size - 1}, found {array[invalid][0]}")
-    array = array.astype(np.int64)
+    array = array.astype(np.int64, copy=False)
     return np.where(array < 0, array + size, array)
 
 
@@ -152,7 +199,7 @@ class Matrix:
     """
 
     def __init__(self, A: Any) -> None:
-        self._array = as_compressed(A).copy()
+        self._array = check_structure(as_compressed(A), "A").copy()
         self._array.sum_duplicates()
         self.size: int = self._array.shape[0]
 
@@ -182,7 +229,7 @@ class Matrix:
 
         Takes O(nnz), and is fastest if `A` has the same format and sparsity pattern as before.
         """
-        new = _compressed(A)
+        new = check_structure(_compressed(A), "A")
         if new.shape != (self.size, self.size):
             raise InvalidSystem(
                 f"an update cannot resize the matrix: expected shape {(self.size, self.size)}, found {new.shape}",

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from weir._errors import (
     AuthenticationError,
+    Closed,
     QuotaExceeded,
     ServerBusy,
     ServerError,
@@ -46,6 +47,7 @@ class Client:
     """HTTP client for one server, with one connection per thread."""
 
     _is_disconnected = False
+    _is_closed = False
     _warned_of_rate_limit = False
 
     def __init__(
@@ -58,6 +60,8 @@ class Client:
         self._key_provider = key if callable(key) else None
         self._address = Address(url, key() if callable(key) else key, context)
         self._retry_timeout = retry_timeout
+        self.dependents: weakref.WeakSet[_Closable] = weakref.WeakSet()
+        """The sessions that `close` closes."""
         self.reset()
         reset_after_fork(self)
         _servers.add(self)
@@ -244,6 +248,8 @@ class Client:
         """
         thread, deadline, pause = threading.get_ident(), None, 0.0
         while True:
+            if self._is_closed:
+                raise Closed("the connection to the server is closed; open another one with weir.connect(url)")
             if self._is_disconnected:
                 hint = "finish all calls to weir, and join the threads that make them, before the program exits"
                 raise ServerError("the client has disconnected because Python is shutting down", "disconnected", hint)
@@ -284,9 +290,20 @@ class Client:
         except Empty:
             pass
 
+    def close(self) -> None:
+        """Close the live systems of this client, and then its connections. Later calls raise :class:`Closed`."""
+        for dependent in list(self.dependents):
+            dependent.close()
+        self._is_closed = True
+        self.disconnect()
+        for connection in list(self._connections.values()):
+            connection.interrupt()
+            connection.close()
+
     def disconnect(self) -> None:
         """Finish deleting abandoned sessions, if the server is reachable, and stop accepting operations."""
         if self._has_cleaner:
+            self._has_cleaner = False
             self._abandoned.put(None)
             try:
                 self._cleaner_done.get(timeout=CLEANUP_TIMEOUT)
@@ -304,6 +321,10 @@ class Client:
             self.request("DELETE", f"sessions/{session}").read()
         except (ConnectionLost, WeirError):
             pass  # The session has already ended, or will expire when it is idle.
+
+
+class _Closable(Protocol):
+    def close(self) -> None: ...
 
 
 class _ProcessLocal(Protocol):

@@ -165,7 +165,14 @@ class ComplexBackend:
         self._real.set(*self._form.entries(coords, values))
 
     def update(self, A: Any, b: Array | None) -> int:
-        return self._real.update(None if A is None else self._form.matrix(A), None if b is None else self._form.rhs(b))
+        A, b = None if A is None else self._form.matrix(A), None if b is None else self._form.rhs(b)
+        # The backend counts real entries, of which a complex one changes any number.
+        count = 0 if b is None else int(np.count_nonzero(join(b) != join(self._real.rhs())))
+        if A is not None:
+            differs = (A != self._real.matrix())[::2]
+            count += (differs[:, ::2] + differs[:, 1::2]).nnz
+        self._real.update(A, b)
+        return count
 
     def replace(self, A: Any, b: Array) -> None:
         with self.lock:
@@ -173,6 +180,12 @@ class ComplexBackend:
 
     def read_system(self) -> tuple[Any, Array]:
         return self._form.restore(*self._real.read_system())
+
+    def matrix(self) -> Any:
+        return self.read_system()[0]
+
+    def rhs(self) -> Array:
+        return self.read_system()[1]
 
     def read(self) -> Snapshot:
         with _complex_errors():

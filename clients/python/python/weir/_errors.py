@@ -3,12 +3,35 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 import warnings
 from pathlib import Path
 from typing import Any
 
 import numpy as np
+
+ARGUMENT_NAMES = {
+    "max_memory_bytes": "max_memory",
+    "time_budget_ms": "time_budget",
+    "options/session_id": "name",
+    "cost_aggregation": "aggregation",
+    "swarm_enabled": "certified",
+    "options/": "",
+}
+"""The options of the solver and the server, and the arguments of this package that set them."""
+
+
+def _with_argument_names(message: str) -> str:
+    """Replace the names of options in a message with those of the arguments."""
+    message = re.sub(
+        r"(?<=time_budget_ms: expected )an integer from 1 to (\d+), found (\d+)",
+        lambda match: f"at most {int(match[1]) / 1e3:g} seconds, found {int(match[2]) / 1e3:g}",
+        message,
+    )
+    for option, argument in ARGUMENT_NAMES.items():
+        message = message.replace(option, argument)
+    return message
 
 
 class WeirError(Exception):
@@ -24,6 +47,7 @@ class WeirError(Exception):
     """
 
     def __init__(self, message: str, reason: str = "", hint: str | None = None) -> None:
+        message, hint = _with_argument_names(message), hint and _with_argument_names(hint)
         super().__init__(message, reason, hint)
         self.reason = reason
         self.hint = hint
@@ -50,7 +74,7 @@ class SolveError(WeirError, np.linalg.LinAlgError):
         The best approximation found, if any. It does not solve the system.
     """
 
-    x: np.ndarray[Any, np.dtype[np.float64]] | None = None
+    x: np.ndarray[Any, Any] | None = None
 
 
 class ServerError(WeirError, ConnectionError):
@@ -222,10 +246,10 @@ def ended_error(name: str, reason: str) -> SessionEnded:
     return SessionEnded(f"session {name!r} has ended: {cause}", reason, hint)
 
 
-def warn(message: str) -> None:
+def warn(message: str, category: type[WeirWarning] = WeirWarning) -> None:
     """Issue a :class:`WeirWarning` that is attributed to the first caller outside this package."""
     package, level = str(Path(__file__).parent), 1
     frame = sys._getframe()
     while frame.f_back and frame.f_code.co_filename.startswith(package):
         frame, level = frame.f_back, level + 1
-    warnings.warn(message, WeirWarning, stacklevel=level)
+    warnings.warn(message, category, stacklevel=level)

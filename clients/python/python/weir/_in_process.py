@@ -13,7 +13,7 @@ from scipy import sparse
 from weir import _native, _notebook
 from weir._arrays import Array, Vector
 from weir._client import reset_after_fork
-from weir._errors import Closed, SolveError, warn
+from weir._errors import Closed, SolveError, WeirWarning, warn
 from weir._live import INACCURATE, Entries, Snapshot, Verification, warn_about_block
 from weir._solve import LIMIT_HINTS, Solution, Undetermined, accuracy_warnings
 from weir._states import State
@@ -24,8 +24,10 @@ T = TypeVar("T")
 PROBE_ROWS = 100
 
 
-def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> Solution:
-    """Solve a validated system once."""
+def solve_in_process(
+    A: Any, b: Vector, x0: Vector | None, options: dict[str, Any], if_singular: type[WeirWarning] = WeirWarning
+) -> Solution:
+    """Solve a validated system once. `if_singular` is the category of warnings about a solution that is not unique."""
     start = time.perf_counter()
     solver = _native.Solver(A, b, x0, options, is_live=False)
     if "time_budget_ms" in options:
@@ -38,7 +40,7 @@ def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, An
     snapshot, warnings = _read(solver)
     status = solver.status()
     for message in warnings:
-        warn(message)
+        warn(message, if_singular if snapshot.undetermined else WeirWarning)
     return Solution(
         x=snapshot.x,
         residual_norm=status.residual_norm,
@@ -151,6 +153,12 @@ class InProcessBackend:
         with self.lock:
             data, indices, pointers, b = self._open_solver().system()
         return sparse.csr_array((data, indices, pointers), shape=(len(b), len(b))), b
+
+    def matrix(self) -> Any:
+        return self.read_system()[0]
+
+    def rhs(self) -> Vector:
+        return self._open_solver().rhs()
 
     def read(self) -> Snapshot:
         with self.lock:

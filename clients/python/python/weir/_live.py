@@ -11,8 +11,7 @@ from types import TracebackType
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 import numpy as np
-from scipy import sparse
-from weir._arrays import Array, Vector, as_compressed, as_floats, as_indices, as_vector
+from weir._arrays import Array, Vector, as_compressed, as_dense, as_floats, as_indices, as_vector
 from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded, warn
 from weir._solve import Undetermined, as_finite_float
 from weir._states import State
@@ -29,7 +28,7 @@ LiveT = TypeVar("LiveT", bound="Live")
 class Entries:
     """Selected entries of a solution, as returned by :meth:`Live.entries`.
 
-    NumPy functions accept this object in place of its `values`.
+    NumPy functions accept this object in place of its `values`, and indexing it indexes them.
 
     Attributes
     ----------
@@ -46,7 +45,7 @@ class Entries:
     """
 
     indices: Array
-    values: Vector
+    values: Array
     error_bounds: Vector
     error_bound_kinds: tuple[str, ...]
     methods: tuple[str, ...]
@@ -56,6 +55,9 @@ class Entries:
 
     def __len__(self) -> int:
         return len(self.values)
+
+    def __getitem__(self, index: Any) -> Any:
+        return self.values[index]
 
 
 @dataclass(frozen=True)
@@ -97,11 +99,13 @@ class Snapshot(NamedTuple):
 
 
 class Subscription(Protocol):
-    """A source of states that another thread can stop."""
+    """A source of states that another thread can stop, as returned by :meth:`Live.follow`."""
 
-    def states(self) -> Generator[State]: ...
+    def states(self) -> Generator[State]:
+        """Iterate like :meth:`Live.states`."""
 
-    def stop(self) -> None: ...
+    def stop(self) -> None:
+        """End the iteration."""
 
 
 class Backend(Protocol):
@@ -136,6 +140,12 @@ class Backend(Protocol):
     def replace(self, A: Any, b: Vector) -> None: ...
 
     def read_system(self) -> tuple[Any, Vector]: ...
+
+    def matrix(self) -> Any:
+        """Return the current `A`, possibly from a cache. The caller holds the lock, and must not modify the result."""
+
+    def rhs(self) -> Vector:
+        """Like `matrix`, for `b`."""
 
     def read(self) -> Snapshot:
         """Return the solution of the current version, and warn once if it is inaccurate or not unique."""
@@ -218,7 +228,7 @@ class Live:
         -----
         An entry of ``A`` that cancels to within its rounding error becomes exactly 0, except in a shared system on a
         server. There, concurrent additions by several clients all take effect, and an entry is removed by setting it
-        to 0.
+        to 0. A shared system accepts at most 1,048,576 entries per call.
         """
         with self._backend.lock:
             self._backend.add(*self._resolve_entries(index, value))
@@ -269,11 +279,17 @@ class Live:
 
         Notes
         -----
-        The update is atomic. On a server, only the changed entries are sent, and more than 1,048,576 of them are split
-        into several updates. If another client has updated the system, it is downloaded first. An update that another
-        client makes during this call is overwritten only in the entries that this call sends.
+        The update is atomic. On a server, only the changed entries are sent. If another client has updated the system,
+        it is downloaded first. An update that another client makes during this call is overwritten only in the entries
+        that this call sends. If more than 1,048,576 entries differ, or the matrix has outgrown the server's limit for
+        edits, the whole system is sent, as by :meth:`replace`.
         """
-        matrix = None if A is None else as_compressed(A, self._dtype)
+        try:
+            matrix = None if A is None else as_compressed(A, self._dtype)
+        except InvalidSystem as error:
+            if b is None and _is_vector(A):
+                raise InvalidSystem(error.args[0], error.reason, "to assign only b, call update(b=...)") from None
+            raise
         with self._backend.lock:
             size = self._backend.size
             if (matrix is not None and matrix.shape[0] != size) or (b is not None and not _has_length(b, size)):
@@ -284,7 +300,9 @@ class Live:
                 raise InvalidSystem(
                     f"expected A of shape {(size, size)}, or a larger A together with b, found shape {matrix.shape}",
                     "invalid_system",
-                    "to remove unknowns, call replace(A, b)",
+                    "to remove unknowns, call replace(A, b)"
+                    if matrix.shape[0] < size
+                    else "to add unknowns, call update(A, b)",
                 )
             self.replace(matrix, b)
             return int(matrix.nnz + matrix.shape[0])
@@ -304,9 +322,11 @@ class Live:
 
         Raises
         ------
-        InvalidSystem, SolveError, ServerError
-            If the system is invalid, does not suit the requested method, or does not fit in a server's memory. Nothing
-            is changed.
+        InvalidSystem, ServerError
+            If the system is invalid, or does not fit in a server's memory. Nothing is changed.
+        SolveError
+            If the requested method does not suit `A`. Nothing is changed. In this process, a matrix of the same size
+            may instead be accepted, as by :meth:`update`, and the next read then raises this error.
 
         Examples
         --------
@@ -319,7 +339,7 @@ class Live:
         matrix = as_compressed(A, self._dtype)
         self._backend.replace(matrix, as_vector(b, matrix.shape[0], self._dtype))
 
-    def read_system(self) -> tuple[Any, Vector]:
+    def read_system(self) -> tuple[Any, Array]:
         """Return copies of the current ``A`` and ``b``. On a server, they include the updates of all clients.
 
         Returns
@@ -349,8 +369,8 @@ class Live:
         return coords if len(shape) == 1 else tuple(part.ravel() for part in coords), values.ravel()
 
     @property
-    def x(self) -> Vector:
-        """The current solution, as a read-only array.
+    def x(self) -> Array:
+        """The current solution, as a read-only array of type float64, or complex128 for a complex system.
 
         The first access after an update solves it and copies all of ``x``. To read a few entries of a large system,
         :meth:`entries` is faster. In a shared system on a server, each access is a request.
@@ -389,7 +409,7 @@ class Live:
         """Groups of unknowns that a singular matrix leaves undetermined. If there are any, :attr:`x` is not unique."""
         return self._backend.read().undetermined
 
-    def solve(self, B: Any, transposed: bool = False) -> Vector:
+    def solve(self, B: Any, transposed: bool = False) -> Array:
         """Solve for other right-hand sides with the current ``A``, without changing ``b`` or ``x``.
 
         Parameters
@@ -408,6 +428,8 @@ class Live:
         ------
         InvalidSystem
             If `B` has the wrong shape or is not finite.
+        InvalidOption
+            If `transposed` is not a bool.
         SolveError
             If ``A`` is singular.
 
@@ -423,7 +445,10 @@ class Live:
         array([[1., 0.],
                [1., 1.]])
         """
-        block = as_floats(B.toarray() if sparse.issparse(B) else B, "B", dtype=self._dtype)
+        if not isinstance(transposed, bool | np.bool_):
+            hint = 'for SciPy\'s trans="N", omit it; for trans="T", pass transposed=True'
+            raise InvalidOption(f"transposed: expected True or False, found {transposed!r}", "invalid_request", hint)
+        block = as_floats(as_dense(B, "B"), "B", dtype=self._dtype)
         size = self._backend.size
         if not _has_length(block, size):
             size = self._backend.current_size()
@@ -473,7 +498,7 @@ class Live:
         Subscription
             Its ``states()`` method behaves like :meth:`states`, and its ``stop()`` method ends the iteration.
         """
-        return self._backend.follow(None if indices is None else self._select(indices, "entry of x").copy())
+        return self._backend.follow(None if indices is None else self._select(indices, "entry of x"))
 
     def _select(self, indices: Any, name: str) -> Array:
         return as_indices(indices, self._backend.size_for(indices), name).ravel()
@@ -503,15 +528,15 @@ class Live:
         Returns
         -------
         Entries
-            The values and their error bounds.
+            The values and their error bounds, which include all earlier updates. A bound exceeds the accuracy if not
+            even the solved system can guarantee it, as for the relative accuracy of an entry that is 0.
 
         Raises
         ------
         InvalidOption
             If an accuracy or the confidence is out of range.
         SolveError
-            If the system is in this process and cannot be solved. A server does not wait for the full solution, and
-            reports the bounds that it has.
+            If the current system cannot be solved.
         """
         if absolute_accuracy is not None:
             accuracy = _check_range("absolute_accuracy", absolute_accuracy, 0, math.inf)
@@ -520,7 +545,7 @@ class Live:
         if confidence is not None and not 0.5 <= (confidence := as_finite_float("confidence", confidence)) < 1:
             detail = f"confidence: expected at least 0.5 and less than 1, found {confidence}"
             raise InvalidOption(detail, "invalid_request", "omit it for a proven bound")
-        selected = self._select(indices, "entry of x").copy()
+        selected = self._select(indices, "entry of x")
         return self._backend.entries(selected, accuracy, absolute_accuracy is not None, confidence)
 
     def verify(self, rows: Any = None, *, probes: int | None = None) -> Verification:
@@ -577,6 +602,14 @@ def _resolve_pair(index: tuple[Any, ...], size: int) -> Coords:
     if isinstance(index[0], slice) or isinstance(index[1], slice):
         parts = np.ix_(*parts)
     return parts if parts[0].shape == parts[1].shape else tuple(np.broadcast_arrays(*parts))
+
+
+def _is_vector(values: Any) -> bool:
+    """Return whether `values` is a one-dimensional array, a column or a flat list."""
+    if isinstance(values, list | tuple):
+        return all(map(np.isscalar, values))
+    shape: tuple[int, ...] = getattr(values, "shape", ())
+    return len(shape) == 1 or (shape[1:] == (1,) and shape[0] > 1)
 
 
 def _has_length(values: Any, length: int) -> bool:

@@ -23,7 +23,8 @@ from weir._updates import Coords, last_per_group, merge_duplicates, sum_per_grou
 
 WAIT_MS = 25_000
 """Duration of one long poll. Proxies close connections that have been idle for a minute."""
-MAX_ENTRIES_PER_REQUEST = 1_000
+MAX_ENTRIES_PER_REQUEST = 600
+"""Their indices must fit in a URL, which proxies limit to about 8 KiB."""
 STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", "weir-iteration", "weir-residual-norm")
 """Two responses that agree in these headers have the same `x`."""
 
@@ -65,7 +66,14 @@ class RemoteLive(Live):
 
     @property
     def session_id(self) -> str:
-        """The name of the session, or its ID if it has none. Other clients can pass it to :meth:`Server.open`."""
+        """The name of the session, or its ID if it has none. Other clients can pass it to :meth:`Server.open`.
+
+        Raises
+        ------
+        InvalidSystem
+            If the system is complex.
+        """
+        self._require_real("be shared")
         return self._session.share()
 
     def report(
@@ -92,14 +100,14 @@ class RemoteLive(Live):
         """
         if isinstance(index, tuple):
             raise IndexError("expected entries of b, found a tuple; agents cannot report entries of A")
+        self._require_real("have agent reports")
         coords, values = self._resolve_entries(index, value)
-        if self._dtype is not np.float64:
-            raise InvalidSystem("agents can only report to a real system", "invalid_system")
         (indices,), values = merge_duplicates(coords, values, self._session.size, last_per_group)
         send_report(self._session, agent, indices, values, as_finite_float("confidence", confidence), sign=sign)
 
     def withdraw(self, agent: str, *, sign: Signer | None = None) -> None:
         """Remove all values that `agent` has reported. An entry that is no longer reported keeps its value."""
+        self._require_real("have agent reports")
         send_report(self._session, agent, np.empty(0, np.int64), np.empty(0), 1.0, sign=sign, withdraw=True)
 
     def certificate(self, nonce: str | None = None) -> Certificate:
@@ -119,6 +127,7 @@ class RemoteLive(Live):
         ServerError
             If the system was not opened with ``certified=True``, the server has no validators, or too few signed.
         """
+        self._require_real("be certified")
         self._backend.read()
         return request_certificate(self._session, nonce)
 
@@ -128,6 +137,11 @@ class RemoteLive(Live):
         This also works after :meth:`close`, and does nothing if the session no longer exists.
         """
         self._session.delete()
+
+    def _require_real(self, action: str) -> None:
+        if self._dtype is not np.float64:
+            detail = f"a complex system cannot {action}, because the server stores only its real form"
+            raise InvalidSystem(detail, "invalid_system", "open an equivalent real system instead")
 
 
 @dataclass(frozen=True)
@@ -182,6 +196,12 @@ class RemoteBackend:
         self._session.synchronize()
         return self._session.execute(self._session.download)[:2]
 
+    def matrix(self) -> Any:
+        return self._session.local_copy().matrix.array
+
+    def rhs(self) -> Vector:
+        return self._session.local_copy().b
+
     def read(self) -> Snapshot:
         return self._read().snapshot
 
@@ -212,7 +232,7 @@ class RemoteBackend:
         results: list[dict[str, Any]] = []
         for start in range(0, len(indices), MAX_ENTRIES_PER_REQUEST):
             query["entries"] = indices[start : start + MAX_ENTRIES_PER_REQUEST].tolist()
-            results += self._query("entries", query)["entries"]
+            results += self._solved_entries(query)
         bounds = [entry["error_bound"] for entry in results]
         return Entries(
             indices=indices,
@@ -222,7 +242,32 @@ class RemoteBackend:
             methods=tuple(entry["method"] for entry in results),
         )
 
+    def _solved_entries(self, query: dict[str, Any]) -> list[dict[str, Any]]:
+        """Return the results of a query for entries, and wait for the solution if they need it."""
+        # Only a wait for the solution includes the updates of feeds, so a shared system always waits.
+        if not self._needs_server() and (results := self._final_entries(query)):
+            return results
+        selection = f"&indices={','.join(map(str, query['entries']))}"
+        x, headers = self._session.execute(partial(self._wait_for_solution, selection))
+        if results := self._final_entries(query):
+            return results
+        # Another update has arrived since. Waiting again might never end, so use the solution that was just read.
+        bound, kind = _error_bound(headers)
+        return [{"value": value, "error_bound": {"absolute": bound, "kind": kind}, "method": "read"} for value in x]
+
+    def _final_entries(self, query: dict[str, Any]) -> list[dict[str, Any]] | None:
+        """Return the results of a query for entries, if the system is solved or they are proven to be accurate."""
+        response = self._query("entries", query)
+        results: list[dict[str, Any]] = response["entries"]
+        are_accurate = all(
+            entry["end"] == "reached" and entry["error_bound"]["kind"] in ("proven", "probabilistic")
+            for entry in results
+        )
+        return results if response["converged"] or are_accurate else None
+
     def verify(self, rows: Array | None, probes: int | None) -> Verification:
+        if rows is not None and not len(rows):
+            return Verification(verified=True, score=1.0, rows_checked=0, faulty_rows=0, first_faulty_row=None)
         query: dict[str, Any] = {"exhaustive": True}
         if rows is not None:
             query = {"rows": rows.tolist()}
@@ -293,12 +338,17 @@ class RemoteBackend:
         self._session.record_version(session, int(headers["weir-system-version"]))
         return x, headers
 
+    def _wait_for_solution(self, query: str, session: str, version: int) -> tuple[Vector, dict[str, str]]:
+        """Like `_poll`, but wait until the system is solved, and raise if it cannot be."""
+        x, headers = self._poll(query, session, version)
+        while headers["weir-settled"] != "true":
+            self._raise_if_unsolvable(session, version)
+            x, headers = self._poll(query, session, version)
+        return x, headers
+
     def _fetch(self, update_count: int, session: str, version: int) -> _Response:
         server = self._session.server
-        x, headers = self._poll("", session, version)
-        while headers["weir-settled"] != "true":
-            self._raise_if_unsolvable(session, version, x)
-            x, headers = self._poll("", session, version)
+        x, headers = self._wait_for_solution("", session, version)
         undetermined: tuple[Undetermined, ...] = ()
         if headers.get("weir-undetermined", "0") != "0" or "weir-accuracy-warning" in headers:
             state = server.request_json("GET", f"sessions/{session}/solution?indices=0&at_least={version}")
@@ -306,17 +356,11 @@ class RemoteBackend:
             for message in solution_warnings(state):
                 warn(message)
         x.setflags(write=False)
-        snapshot = Snapshot(
-            x,
-            error_bound=float(headers.get("weir-error-bound", "inf")),
-            error_bound_kind=headers.get("weir-error-bound-kind", "none"),
-            rounding_limited="weir-rounding-limited" in headers,
-            undetermined=undetermined,
-        )
+        snapshot = Snapshot(x, *_error_bound(headers), "weir-rounding-limited" in headers, undetermined)
         state_headers = [headers.get(name) for name in STATE_HEADERS]
         return _Response(update_count, state_headers, snapshot, float(headers["weir-residual-norm"]))
 
-    def _raise_if_unsolvable(self, session: str, version: int, x: Vector) -> None:
+    def _raise_if_unsolvable(self, session: str, version: int) -> None:
         """Raise if the system is unsolvable or the session has ended. Return if it is still being solved."""
         server = self._session.server
         status = self._session.fetch_status(session, version)
@@ -324,8 +368,14 @@ class RemoteBackend:
             problem = latest_problem(server, session, status["sequence"])
             error = error_from_problem({"type": "unsolved", **problem}, status["unsolvable_reason"])
             if isinstance(error, SolveError):
+                target = f"sessions/{session}/solution"
+                x = server.request("GET", target, accept="application/octet-stream").read_floats()
                 error.x = x if len(x) else None
             raise error
+
+
+def _error_bound(headers: dict[str, str]) -> tuple[float, str]:
+    return float(headers.get("weir-error-bound", "inf")), headers.get("weir-error-bound-kind", "none")
 
 
 def _or_default(value: float | None, default: float) -> float:

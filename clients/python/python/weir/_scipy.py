@@ -6,15 +6,15 @@ Error messages contain the phrases of SciPy's, because existing programs match t
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Literal
+from typing import Any
 
 import numpy as np
 from scipy import sparse
 from scipy.sparse.linalg import MatrixRankWarning
 from weir import _native
-from weir._arrays import Array, Vector, as_compressed, as_floats, is_complex
+from weir._arrays import Array, Vector, as_compressed, as_dense, as_floats, check_structure, is_complex
 from weir._complex import RealForm, join, split
-from weir._errors import InvalidOption, InvalidSystem, SolveError, warn
+from weir._errors import InvalidOption, InvalidSystem, SolveError, WeirWarning, warn
 from weir._in_process import solve_in_process
 from weir._live import INACCURATE
 
@@ -31,6 +31,10 @@ class SingularMatrix(SolveError, RuntimeError, MatrixRankWarning):  # type: igno
     It can be caught like SciPy's ``RuntimeError``, like ``MatrixRankWarning`` when that is raised as an error, and like
     ``numpy.linalg.LinAlgError``.
     """
+
+
+class SingularMatrixWarning(WeirWarning, MatrixRankWarning):  # type: ignore[misc]
+    """The matrix of :func:`spsolve` is singular, and the result is one of many solutions."""
 
 
 def spsolve(
@@ -65,7 +69,8 @@ def spsolve(
     Warns
     -----
     WeirWarning
-        If the solution is not unique or may be inaccurate, or if the factorization does not fit in memory.
+        If the solution is not unique or may be inaccurate, or if the factorization does not fit in memory. In the
+        first case, the warning is also a ``MatrixRankWarning``.
 
     See Also
     --------
@@ -74,12 +79,12 @@ def spsolve(
     """
     is_sparse = sparse.issparse(b)
     if is_sparse and (b.ndim == 1 or b.shape[1] <= 1):
-        b, is_sparse = b.toarray(), b.ndim == 2 and b.shape[1] == 0
+        b, is_sparse = as_dense(b, "b"), b.ndim == 2 and b.shape[1] == 0
     factorization = Factorization(A, max_memory)
     if not is_sparse:
         x = factorization.solve(b)
         return x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x
-    columns = sparse.csc_array(b)
+    columns = sparse.csc_array(check_structure(b, "b"))
     starts = range(0, max(columns.shape[1], 1), SPARSE_COLUMNS_PER_SOLVE)
     solved = (factorization.solve(columns[:, start : start + SPARSE_COLUMNS_PER_SOLVE]) for start in starts)
     result_class = type(A) if sparse.issparse(A) and A.format in ("csr", "csc") else sparse.csc_array
@@ -190,7 +195,7 @@ class Factorization:
     def __repr__(self) -> str:
         return f"<weir.Factorization of {self.shape[0]:,} unknowns>"
 
-    def solve(self, rhs: Any, trans: Literal["N", "T", "H"] = "N") -> Array:
+    def solve(self, rhs: Any, trans: str = "N") -> Array:
         """Solve for one or more right-hand sides, with iterative refinement.
 
         Parameters
@@ -210,10 +215,9 @@ class Factorization:
         WeirWarning
             If `x` may have fewer than three correct digits.
         """
-        if trans not in ("N", "T", "H"):
+        if trans not in ("N", "T", "H", "n", "t", "h"):
             raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
-        if not isinstance(rhs, np.ndarray) and sparse.issparse(rhs):
-            rhs = rhs.toarray()
+        rhs, trans = as_dense(rhs, "b"), trans.upper()
         b = as_floats(rhs, "b", dtype=np.complex128 if is_complex(rhs) else np.float64)
         if b.ndim not in (1, 2) or len(b) != self.shape[0]:
             problem = "object too deep for desired array" if b.ndim > 2 else "b is of incompatible size"
@@ -243,7 +247,7 @@ class Factorization:
     def _solve_from_scratch(self, matrix: Any, b: Vector) -> Vector:
         """Solve a nearly singular system. This finds its null space or refines in extended precision, and warns."""
         try:
-            return solve_in_process(matrix, b, None, DIRECT | self._options).x
+            return solve_in_process(matrix, b, None, DIRECT | self._options, SingularMatrixWarning).x
         except SolveError as error:
             if error.reason == "singular":
                 singular = SingularMatrix(f"Matrix is exactly singular: {error.args[0]}", error.reason, error.hint)
@@ -276,5 +280,6 @@ class Factorization:
 
 
 def _is_single(values: Any) -> bool:
+    """Return whether single precision holds every value of the type, as it does for ``int16`` and ``bool``."""
     dtype = getattr(values, "dtype", None)
-    return isinstance(dtype, np.dtype) and dtype.char in "efF"
+    return isinstance(dtype, np.dtype) and dtype.char in "?bBhHefF"

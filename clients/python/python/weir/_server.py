@@ -30,7 +30,13 @@ if TYPE_CHECKING:
 
 
 class Server(Client):
-    """A client for a weir server, as returned by :func:`connect`."""
+    """A client for a weir server, as returned by :func:`connect`. As a context manager, it calls `close`."""
+
+    def __enter__(self) -> Server:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()
 
     def solve(
         self,

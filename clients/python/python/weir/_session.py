@@ -34,6 +34,7 @@ from weir._arrays import Vector
 from weir._client import Client, reset_after_fork
 from weir._errors import (
     Closed,
+    InvalidSystem,
     PermissionDenied,
     RequestRejected,
     ServerError,
@@ -48,7 +49,7 @@ from weir._http import ConnectionLost
 from weir._local_copy import LocalCopy
 from weir._npy import npz
 from weir._solve import encode_system
-from weir._updates import Coords, Update, increment_updates, replacement, set_updates
+from weir._updates import Coords, Update, increment_update, replacement, set_update
 
 T = TypeVar("T")
 
@@ -56,6 +57,10 @@ NPZ = "application/x-npz"
 VERSIONS_PER_EPOCH = 10**10
 DURABILITY_MARGIN = 1.0
 """Seconds added to the server's `durable_within_ms` before an update is considered durable."""
+MAX_EDITS = 1 << 20
+"""Maximum number of entries that one update can edit."""
+GROWTH_LIMIT = "stored matrix entries"
+"""Identifies the error for edits that add too many entries to `A`, which has no code of its own."""
 MAX_LOG_BYTES = 1 << 26
 """Size limit of the replay log."""
 UNKNOWN_SIZE = 1 << 31
@@ -100,6 +105,7 @@ class Session:
         """The timestamp of this client's latest agent report, in microseconds."""
         self._init_process_state()
         reset_after_fork(self)
+        server.dependents.add(self)
 
     @classmethod
     def private(cls, server: Client, copy: LocalCopy, x0: Vector | None, options: dict[str, Any]) -> Session:
@@ -140,19 +146,31 @@ class Session:
             return str(self.name)
 
     def add(self, coords: Coords, values: Vector) -> None:
-        self._apply(lambda copy: (increment_updates(coords, copy.add(coords, values) if copy else values), copy))
+        self._edit(len(values), lambda copy: increment_update(coords, copy.add(coords, values) if copy else values))
 
     def set(self, coords: Coords, values: Vector) -> None:
-        def modify(copy: LocalCopy | None) -> tuple[list[Update], LocalCopy | None]:
+        def edit(copy: LocalCopy | None) -> Update:
             if copy:
                 copy.set(coords, values)
-            return set_updates((coords, values)), copy
+            return set_update((coords, values))
 
-        self._apply(modify)
+        self._edit(len(values), edit)
+
+    def _edit(self, count: int, edit: Callable[[LocalCopy | None], Update]) -> None:
+        """Apply the update of `count` entries that `edit` returns after making it in the local copy."""
+        with self.lock:
+            if count <= MAX_EDITS:
+                return self._apply(lambda copy: (edit(copy), copy))
+            # A replacement would undo concurrent updates by other clients.
+            if self.is_shared:
+                detail = f"expected at most {MAX_EDITS:,} entries in one update of a shared system, found {count:,}"
+                raise InvalidSystem(detail, "invalid_costs", "make several calls, or call update(A, b)")
+            current = self.local_copy()
+            self._apply(lambda _: (_within_limit(edit(current), current), current))
 
     def replace(self, A: Any, b: Vector) -> None:
         with self.lock:
-            self._apply(lambda copy: ([replacement(A, b)], copy and LocalCopy(A, b)))
+            self._apply(lambda copy: (replacement(A, b), copy and LocalCopy(A, b)))
             if self.size != UNKNOWN_SIZE:
                 self.size = len(b)
 
@@ -168,32 +186,49 @@ class Session:
                 if self._copy is copy:
                     return count
             self.synchronize()
-            return count + self._send_differences(self._copy or self.execute(self._download_copy), A, b)
+            return count + self._send_differences(self.local_copy(), A, b)
+
+    def local_copy(self) -> LocalCopy:
+        """Return the local copy, which is downloaded if there is none. The caller holds the lock."""
+        return self._copy or self.execute(self._download_copy)
 
     def _send_differences(self, copy: LocalCopy, A: Any, b: Any) -> int:
-        return self._apply(lambda _: (set_updates(*copy.assign(A, b)), copy))
+        count = 0
 
-    def _apply(self, modify: Callable[[LocalCopy | None], tuple[list[Update], LocalCopy | None]]) -> int:
-        """Apply updates in order, and return their number of edits.
+        def modify(_: LocalCopy | None) -> tuple[Update, LocalCopy]:
+            nonlocal count
+            edits = set_update(*copy.assign(A, b))
+            count = edits.count
+            return _within_limit(edits, copy), copy
 
-        `modify` returns the updates and the local copy with their changes, or raises a :class:`WeirError` without
-        changing it. If this call is interrupted, the next operation sends either all of the updates or none.
+        try:
+            self._apply(modify)
+        except InvalidSystem as error:
+            if GROWTH_LIMIT not in str(error):
+                raise
+            self._apply(lambda _: (replacement(copy.matrix.array, copy.b), copy))
+        return count
+
+    def _apply(self, modify: Callable[[LocalCopy | None], tuple[Update, LocalCopy | None]]) -> None:
+        """Apply an update, unless it is empty.
+
+        `modify` returns the update and the local copy with its changes, or raises a :class:`WeirError` without changing
+        the copy. If this call is interrupted, the update is either discarded or sent by the next operation.
         """
         with self.lock:
             self._check_open()
             # Ctrl-C can arrive anywhere, so the copy counts as unknown until it agrees with the queue again.
             copy, self._copy = self._copy, None
             try:
-                updates, copy = modify(copy)
+                update, copy = modify(copy)
             except WeirError:
                 self._copy = copy
                 raise
-            for update in updates:
+            if update.is_replacement or update.count:
                 update.sequence = self._sequence = self._sequence + 1
-            self._unsent.extend(updates)
+                self._unsent.append(update)
             self._copy, self.size = copy, len(copy.b) if copy else self.size
             self.execute(lambda *_: None)
-            return sum(update.count for update in updates)
 
     def update_count(self) -> int:
         """Return the number of updates that this client has made."""
@@ -406,6 +441,11 @@ class Session:
             self._copy = None
             self._forget_updates()
             raise _update_lost("they are too old to be replayed") from None
+
+
+def _within_limit(edits: Update, copy: LocalCopy) -> Update:
+    """Return `edits` or, if there are too many for one update, a replacement with `copy`, which includes them."""
+    return edits if edits.count <= MAX_EDITS else replacement(copy.matrix.array, copy.b)
 
 
 def raise_if_ended(end_reason: str | None) -> None:

@@ -11,7 +11,7 @@ import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Literal
+from typing import Any, Literal, get_args
 
 import numpy as np
 from weir._arrays import Array, Vector, as_floats
@@ -64,7 +64,7 @@ class Solution:
     Attributes
     ----------
     x : ndarray, shape (n,)
-        The solution vector.
+        The solution vector, of type float64, or complex128 for a complex system.
     residual_norm : float
         The measured residual norm ``norm(b - A @ x)``.
     relative_residual : float
@@ -89,7 +89,7 @@ class Solution:
         Messages of the warnings that were issued.
     """
 
-    x: Vector
+    x: Array
     residual_norm: float
     relative_residual: float
     error_bound: float
@@ -157,6 +157,10 @@ def build_options(
     max_memory: int | None,
 ) -> dict[str, Any]:
     """Convert keyword arguments to the `options` object of the HTTP API."""
+    for name, value, names in (("method", method, Method), ("preconditioner", preconditioner, Preconditioner)):
+        if value is not None and not isinstance(value, str):
+            detail = f"{name}: expected one of {', '.join(get_args(names))}, found {value!r}"
+            raise InvalidOption(detail, "invalid_request")
     if time_budget is not None and not time_budget > 0:
         raise InvalidOption(
             f"time_budget: expected a positive number of seconds, found {time_budget}", "invalid_request"

@@ -54,7 +54,7 @@ class State:
         Why this version cannot be solved, for example because it is singular. A later update may fix it.
     """
 
-    x: Vector
+    x: Array
     version: int
     time: datetime
     iteration: int

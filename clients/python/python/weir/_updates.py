@@ -10,9 +10,6 @@ import numpy as np
 from weir._arrays import Array, Vector
 from weir._npy import sparse_arrays
 
-MAX_EDITS = 1 << 20
-"""Maximum number of entries that one update can change."""
-
 Coords = tuple[Array, ...]
 """Positions of entries: ``(indices,)`` for `b`, or ``(rows, cols)`` for `A`."""
 
@@ -53,39 +50,21 @@ def replacement(A: Any, b: Vector) -> Update:
     return Update({name: array.copy() for name, array in (sparse_arrays(A) | {"b": b}).items()}, is_replacement=True)
 
 
-def increment_updates(coords: Coords, values: Vector) -> list[Update]:
-    """Build updates that add `values` to entries of `A` or `b`."""
+def increment_update(coords: Coords, values: Vector) -> Update:
+    """Build the update that adds `values` to entries of `A` or `b`."""
     if len(coords) == 2:
-        return _split({"delta_matrix_rows": coords[0], "delta_matrix_cols": coords[1], "delta_matrix_values": values})
-    return _split({"delta_indices": coords[0], "delta_values": values})
+        return Update({"delta_matrix_rows": coords[0], "delta_matrix_cols": coords[1], "delta_matrix_values": values})
+    return Update({"delta_indices": coords[0], "delta_values": values})
 
 
-def set_updates(*changes: tuple[Coords, Vector]) -> list[Update]:
-    """Build updates that set entries. There can be one change for `A` and one for `b`."""
-    return _split(
-        *(
-            {"matrix_rows": coords[0], "matrix_cols": coords[1], "matrix_values": values}
-            if len(coords) == 2
-            else {"rhs_indices": coords[0], "rhs_values": values}
-            for coords, values in changes
-        )
-    )
-
-
-def _split(*groups: dict[str, Array]) -> list[Update]:
-    """Pack groups of edits, each of which has arrays of equal length, into as few updates as possible."""
-    updates: list[dict[str, Array]] = []
-    room = 0
-    for group in groups:
-        start, count = 0, len(next(iter(group.values())))
-        while start < count:
-            if not room:
-                updates.append({})
-                room = MAX_EDITS
-            end = min(start + room, count)
-            updates[-1] |= {name: array[start:end] for name, array in group.items()}
-            start, room = end, room - (end - start)
-    return [Update(arrays) for arrays in updates]
+def set_update(*changes: tuple[Coords, Vector]) -> Update:
+    """Build the update that sets entries. There can be one change for `A` and one for `b`."""
+    arrays: dict[str, Array] = {}
+    for coords, values in changes:
+        names = ("matrix_rows", "matrix_cols", "matrix_values") if len(coords) == 2 else ("rhs_indices", "rhs_values")
+        if len(values):
+            arrays.update(zip(names, (*coords, values), strict=True))
+    return Update(arrays)
 
 
 def merge_duplicates(

@@ -26,7 +26,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 import weir
 from weir import _native
-from weir._arrays import Vector
+from weir._arrays import Array
 from weir._client import Client, reset_after_fork
 from weir._reports import Signer
 from weir._states import State
@@ -112,7 +112,7 @@ class Live:
         """Return the number of unknowns, like ``len`` of a :class:`weir.Live`."""
         return await _threads.run(self._server, partial(len, self._system))
 
-    async def x(self) -> Vector:
+    async def x(self) -> Array:
         """See :attr:`weir.Live.x`."""
         return await _threads.run(self._server, lambda: self._system.x)
 
@@ -261,6 +261,16 @@ class Server:
     async def delete(self, name: str) -> None:
         """See :meth:`weir.Server.delete`."""
         await _threads.run(self._server, partial(self._server.delete, name))
+
+    async def close(self) -> None:
+        """See :meth:`weir.Server.close`."""
+        await _threads.run(None, self._server.close)
+
+    async def __aenter__(self) -> Server:
+        return self
+
+    async def __aexit__(self, *exc_info: object) -> None:
+        await self.close()
 
 
 def _async_connector(connect: Callable[P, weir.Server]) -> Callable[P, Coroutine[Any, Any, Server]]:
