@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use proptest::prelude::*;
+use weir_solver::advanced::SolverExt;
 use weir_solver::{
     BoundKind, CancelToken, Change, ErrorKind, Freedom, Matrix, MethodName, Options, Solver,
     Status, Update, gallery, solve, sprs,
