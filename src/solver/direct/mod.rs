@@ -44,7 +44,7 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 
 pub(crate) use condition::estimate_inverse_norm;
 use factor::Factor;
-use refinement::Refinement;
+pub(crate) use refinement::Refinement;
 use singularity::{CheckOptions, Singularity};
 pub(crate) use singularity::{Pin, random_probe};
 

@@ -21,7 +21,7 @@ const SAFETY_FACTOR: f64 = 32.0;
 
 /// The convergence state of iterative refinement.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Refinement {
+pub(crate) struct Refinement {
     /// Infinity norm of the last correction that iterative refinement added to `x`, or `None`
     /// before the first.
     correction: Option<f64>,

@@ -12,6 +12,13 @@ use crate::types::cancel::CancelToken;
 use crate::types::orientation::Orientation;
 use crate::types::outcome::StopReason;
 
+/// Number of right-hand sides that share one pass over a factor without pivoting.
+pub(super) const BLOCK_WIDTH: usize = 8;
+
+/// How much more work a factor without pivoting may take if the alternative is LU. To allow for row
+/// exchanges, LU orders `AᵀA` instead of `A + Aᵀ`, which takes several times as many operations.
+const NONSYMMETRIC_ALLOWANCE: f64 = 5.0;
+
 #[derive(Debug)]
 pub(super) enum Factor {
     Unpivoted(Box<BlockFactor>),
@@ -29,9 +36,14 @@ impl Factor {
     ) -> Option<Self> {
         let factorize = |plan| BlockFactor::new(plan, rows, cancel).ok();
         let max_flops = FactorUpdateLimits::SPARSE_FLOPS_PER_ENTRY * rows.values.len() as f64;
-        let limits = FactorUpdateLimits { max_memory_bytes, max_flops };
-        let factor = previous.and_then(factorize);
-        let factor = factor.or_else(|| factorize(FactorUpdatePlan::new(rows, limits).ok()?))?;
+        // A plan allows for 32 bytes per entry, but a `BlockFactor` needs 36 while it is built.
+        let max_memory_bytes = max_memory_bytes / 36 * 32;
+        let limits =
+            FactorUpdateLimits { max_memory_bytes, max_flops: NONSYMMETRIC_ALLOWANCE * max_flops };
+        let is_cheaper =
+            |plan: &FactorUpdatePlan| plan.forecast().flops <= max_flops || !is_symmetric(rows);
+        let new_plan = || FactorUpdatePlan::new(rows, limits).ok().filter(is_cheaper);
+        let factor = previous.and_then(factorize).or_else(|| factorize(new_plan()?))?;
         Some(Self::Unpivoted(Box::new(factor)))
     }
 
@@ -67,18 +79,22 @@ impl Factor {
         Ok(Some(Self::Pivoted(Box::new(direct))))
     }
 
-    /// Overwrites the n × `K` `block` with `A⁻¹ block` or `A⁻ᵀ block`.
+    /// Returns the largest number of right-hand sides that share one pass over the factor.
+    pub fn block_width(&self) -> usize {
+        match self {
+            Self::Unpivoted(_) => BLOCK_WIDTH,
+            Self::Pivoted(_) => 1,
+        }
+    }
+
+    /// Overwrites the n × `K` `block` with `A⁻¹ block` or `A⁻ᵀ block`. `K` is at most the
+    /// [`block_width`](Self::block_width).
     pub fn solve<const K: usize>(&self, block: &mut [[f64; K]], orientation: Orientation) {
         match self {
             Self::Unpivoted(factor) => factor.solve(block, orientation),
             Self::Pivoted(direct) => {
-                for lane in 0..K {
-                    let mut column = Vec::from_iter(block.iter().map(|row| row[lane]));
-                    if column.iter().any(|value| *value != 0.0) {
-                        direct.substitute(&mut column, orientation);
-                        block.iter_mut().zip(column).for_each(|(row, value)| row[lane] = value);
-                    }
-                }
+                assert_eq!(K, 1, "a pivoted factor solves for one column at a time");
+                direct.substitute(block.as_flattened_mut(), orientation);
             }
         }
     }
@@ -96,4 +112,10 @@ impl Factor {
             Self::Pivoted(direct) => direct.memory_bytes(),
         }
     }
+}
+
+fn is_symmetric(rows: Rows) -> bool {
+    (0..rows.count()).all(|row| {
+        rows.entries(row).all(|(col, value)| rows.value_at(col as usize, row as u32) == value)
+    })
 }

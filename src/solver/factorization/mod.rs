@@ -10,6 +10,7 @@ use crate::cold::ColdSolve;
 use crate::direct::updatable::FactorUpdatePlan;
 use crate::error::{Diagnosis, Error};
 use crate::sparse::assembly::check_values;
+use crate::sparse::huge_pages;
 use crate::sparse::input::Matrix;
 use crate::sparse::system::{CsrMatrix, LinearSystem, SystemError, SystemField};
 use crate::types::accuracy::ErrorBound;
@@ -18,20 +19,18 @@ use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::{Outcome, StopReason};
 
-use factor::Factor;
+use factor::{BLOCK_WIDTH, Factor};
 use operator::Operator;
 
-/// Number of right-hand sides that share one pass over the factor.
-const BLOCK_WIDTH: usize = 8;
 /// The tolerance of the iteration that replaces a factor that does not fit in memory.
 const ITERATIVE_TOLERANCE: f64 = 1e-12;
 
 /// A factorization of a fixed matrix `A`, which solves `A X = B` and `Aᵀ X = B`.
 ///
 /// It does not pivot if a test shows that to be safe, and otherwise uses LLᵀ, LDLᵀ or LU with
-/// partial pivoting. Each solution is checked against its residual and refined if necessary. Solves
-/// take `&self`, so threads can share one factorization, and a result does not depend on earlier
-/// solves.
+/// partial pivoting. Each solution is checked against its residual. If it appears to have fewer
+/// than 12 correct digits, it is refined with residuals in twice the working precision. Solves take
+/// `&self`, so threads can share one factorization, and a result does not depend on earlier solves.
 ///
 /// # Examples
 /// ```
@@ -149,22 +148,40 @@ impl Factorization {
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
         let n = self.order();
-        check_block(b, n).map_err(Diagnosis::System)?;
-        let (x, is_iterative) = (Vec::with_capacity(b.len()), self.is_iterative());
+        if !b.len().is_multiple_of(n) {
+            let expected = format!("a multiple of {n} values (one per row and right-hand side)");
+            let error = SystemError::new(SystemField::Rhs, expected, b.len().to_string());
+            return Err(Diagnosis::System(vec![error]).into());
+        }
+        // An entry that is not finite makes the solve fail, so a valid `b` needs no pass of its own.
+        self.solve_blocks(b, orientation, cancel).map_err(|error| {
+            let mut errors = vec![];
+            check_values(SystemField::Rhs, b, &mut errors);
+            if errors.is_empty() { error } else { Diagnosis::System(errors).into() }
+        })
+    }
+
+    fn solve_blocks(
+        &self,
+        b: &[f64],
+        orientation: Orientation,
+        cancel: &CancelToken,
+    ) -> Result<BlockSolution, Error> {
+        let (n, width) = (self.order(), self.factor.as_ref().map_or(1, Factor::block_width));
+        let (x, is_iterative) = (huge_pages::with_capacity(b.len()), self.is_iterative());
         let mut result = BlockSolution { x, is_iterative, ..BlockSolution::default() };
-        for block in b.chunks(BLOCK_WIDTH * n.max(1)) {
+        let scratch = &mut vec![];
+        for block in b.chunks(width * n.max(1)) {
             if cancel.is_cancelled() {
                 return Err(Diagnosis::Cancelled.into());
             }
-            let operator = self.operator(orientation);
+            let (operator, result) = (self.operator(orientation), &mut result);
             match (&self.factor, block.len() / n) {
-                (None, _) => {
-                    block.chunks(n).try_for_each(|b| self.iterate(operator, b, cancel, &mut result))
-                }
-                (Some(factor), 1) => substitute::<1>(operator, factor, block, &mut result),
-                (Some(factor), 2) => substitute::<2>(operator, factor, block, &mut result),
+                (None, _) => self.iterate(operator, block, cancel, result),
+                (Some(factor), 1) => substitute::<1>(operator, factor, block, scratch, result),
+                (Some(factor), 2) => substitute::<2>(operator, factor, block, scratch, result),
                 (Some(factor), _) => {
-                    substitute::<BLOCK_WIDTH>(operator, factor, block, &mut result)
+                    substitute::<BLOCK_WIDTH>(operator, factor, block, scratch, result)
                 }
             }?;
         }
@@ -220,28 +237,30 @@ fn substitute<const K: usize>(
     operator: &Operator,
     factor: &Factor,
     block: &[f64],
+    scratch: &mut Vec<f64>,
     result: &mut BlockSolution,
 ) -> Result<(), Error> {
     let n = operator.matrix.rows();
-    let entry = |row: usize, lane: usize| block.get(lane * n + row).copied().unwrap_or(0.0);
-    let b = Vec::from_iter((0..n).map(|row| std::array::from_fn(|lane| entry(row, lane))));
-    let solved = operator.solve::<K>(factor, &b);
+    let count = block.len() / n;
+    // Spare lanes repeat the last column.
+    let b = std::array::from_fn(|lane| &block[lane.min(count - 1) * n..][..n]);
+    let x = aligned_block::<K>(scratch, n);
+    let measured = operator.solve(factor, b, x);
     let (method, quantity) = (MethodName::Direct, "the reciprocal of an entry of x");
     let overflow = || Diagnosis::Stopped(StopReason::Breakdown { method, iteration: 1, quantity });
-    for (lane, norm) in solved.residual_norms().into_iter().enumerate().take(block.len() / n) {
-        result.error_bounds.push(operator.error_bound(&solved, lane).ok_or_else(overflow)?);
+    for lane in 0..count.min(K) {
+        result.error_bounds.push(operator.error_bound(&measured, lane).ok_or_else(overflow)?);
+        let start = result.x.len();
+        result.x.extend(x.iter().map(|row| row[lane]));
+        let norm = operator.residual_norm(&measured, lane, b[lane], &result.x[start..]);
         result.residual_norms.push(norm);
-        result.x.extend(solved.x.iter().map(|row| row[lane]));
     }
     Ok(())
 }
 
-fn check_block(b: &[f64], n: usize) -> Result<(), Vec<SystemError>> {
-    let mut errors = vec![];
-    if !b.len().is_multiple_of(n) {
-        let expected = format!("a multiple of {n} values (one per row and right-hand side)");
-        errors.push(SystemError::new(SystemField::Rhs, expected, b.len().to_string()));
-    }
-    check_values(SystemField::Rhs, b, &mut errors);
-    if errors.is_empty() { Ok(()) } else { Err(errors) }
+/// Returns n rows of `K` values in `scratch`, none of which straddles two cache lines.
+fn aligned_block<const K: usize>(scratch: &mut Vec<f64>, n: usize) -> &mut [[f64; K]] {
+    scratch.resize((n + 1) * K, 0.0);
+    let offset = scratch.as_ptr().align_offset(size_of::<[f64; K]>()).min(K);
+    &mut scratch[offset..].as_chunks_mut().0[..n]
 }

@@ -3,48 +3,90 @@
 //! With `s = maxᵢ |rᵢ| / ‖aᵢ‖₁`, the error of `x` is at most `s` times Skeel's condition number
 //! `‖ |A⁻¹| |A| ‖∞`, and `s / ‖x‖∞` is a backward error. Neither depends on the scaling of the rows.
 //!
+//! That bound is often a thousand times the error, so it cannot decide which solutions to refine.
+//! But for the row `w` of `A⁻¹` that attains the condition number, `wᵀ r` is the actual error of the
+//! most sensitive entry of `x`. Evaluated as `wᵀ b − (Aᵀ w)ᵀ x`, it is free of the cancellation in
+//! `r`, and costs two dot products.
+//!
 //! Source: Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd ed., sections 7.2 and 12.2.
 
 use super::factor::Factor;
-use crate::direct::random_probe;
 use crate::direct::updatable::subtract_scaled;
+use crate::direct::{Refinement, random_probe};
+use crate::sparse::kernel::error_free::subtract_product;
 use crate::sparse::system::{CsrMatrix, Rows};
 use crate::sparse::{convergence, kernel};
 use crate::types::accuracy::{BoundKind, ErrorBound};
 use crate::types::orientation::Orientation;
 
-/// The backward error at which a solution is not refined further.
-const TARGET_BACKWARD_ERROR: f64 = 4.0 * f64::EPSILON;
-const MAX_REFINEMENTS: usize = 5;
+/// A solution is refined if its backward error, or the relative error of its most sensitive entry,
+/// is larger than this.
+const TARGET_BACKWARD_ERROR: f64 = 16.0 * f64::EPSILON;
+const TARGET_ERROR: f64 = 1e-12;
+/// Above this condition number every solution is refined, because one entry is too small a sample.
+const MAX_UNREFINED_CONDITION: f64 = 1e7;
 /// A factor without pivoting is used only below this backward error and condition number. A matrix
 /// beyond them may be singular, which only the pivoting solver can decide.
 const MAX_BACKWARD_ERROR: f64 = 1e-12;
 const MAX_CONDITION: f64 = 1e11;
+/// Number of consecutive rows that are sorted by length together.
+const WINDOW: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct Operator {
     pub matrix: CsrMatrix,
     orientation: Orientation,
-    inverse_row_norms: Vec<f64>,
+    /// The rows, locally sorted by length so that the CPU predicts where each ends.
+    checks: Vec<RowCheck>,
+    /// The entries of the matrix in that order.
+    cols: Vec<u32>,
+    values: Vec<f64>,
     condition: f64,
 }
 
-/// The solutions for `K` right-hand sides, as n rows of `K` values, with their residuals.
-pub(super) struct Solved<const K: usize> {
-    pub x: Vec<[f64; K]>,
-    residual: Vec<[f64; K]>,
-    /// `maxᵢ |rᵢ| / ‖aᵢ‖₁` and `‖x‖∞`. The latter is not finite if an entry of `x` is not.
+/// A row of the matrix, with its weights in a [`Measurement`].
+#[derive(Debug)]
+struct RowCheck {
+    row: u32,
+    len: u32,
+    inverse_norm: f64,
+    /// The entries of `w` and of `Aᵀ w`.
+    b_weight: f64,
+    x_weight: f64,
+}
+
+/// The norms of `K` solutions and their residuals.
+pub(super) struct Measurement<const K: usize> {
+    /// `maxᵢ |rᵢ| / ‖aᵢ‖₁`.
     scaled_residual: [f64; K],
+    /// `‖r‖₁`, which is not finite if an entry of `b` or `x` is not.
+    residual_sum: [f64; K],
+    residual_square: [f64; K],
     x_max: [f64; K],
+    /// `wᵀ r`, and the sum of the squares of its terms, which determines its rounding error.
+    entry_error: [f64; K],
+    entry_square: [f64; K],
 }
 
 impl Operator {
     /// Wraps `matrix`, which `factor` inverts in the given `orientation`. Its condition number is
     /// not estimated yet.
     pub fn new(matrix: CsrMatrix, orientation: Orientation) -> Self {
-        let norms = convergence::row_norms(Rows::from_matrix(&matrix));
-        let inverse_row_norms = norms.into_iter().map(|norm| norm.recip().min(f64::MAX)).collect();
-        Self { matrix, orientation, inverse_row_norms, condition: f64::INFINITY }
+        let rows = Rows::from_matrix(&matrix);
+        let norms = convergence::row_norms(rows);
+        let mut order = Vec::from_iter(0..rows.count());
+        order.chunks_mut(WINDOW).for_each(|it| it.sort_by_key(|&row| rows.cols(row).len()));
+        let (mut cols, mut values) =
+            (Vec::with_capacity(matrix.nnz()), Vec::with_capacity(matrix.nnz()));
+        let check = |row: usize| {
+            cols.extend_from_slice(rows.row(row).0);
+            values.extend_from_slice(rows.row(row).1);
+            let (len, inverse_norm) =
+                (rows.cols(row).len() as u32, norms[row].recip().min(f64::MAX));
+            RowCheck { row: row as u32, len, inverse_norm, b_weight: 0.0, x_weight: 0.0 }
+        };
+        let checks = order.into_iter().map(check).collect();
+        Self { matrix, orientation, checks, cols, values, condition: f64::INFINITY }
     }
 
     /// Estimates Skeel's condition number by one step of Hager's method (Higham, Algorithm 15.1).
@@ -52,105 +94,231 @@ impl Operator {
     /// without pivoting is safe to use. Costs two solves.
     pub fn assess(&mut self, factor: &Factor) -> bool {
         let n = self.matrix.rows();
-        let probe = random_probe(n).into_iter().zip(&self.inverse_row_norms);
-        let probe = Vec::from_iter(probe.map(|(value, inverse)| [value / inverse]));
-        let solved = self.solve_once(factor, &probe);
-        let [largest] = solved.x_max;
-        let mut inverse_row = vec![[0.0]; n];
-        inverse_row[solved.x.iter().position(|[x]| x.abs() == largest).unwrap_or(0)] = [1.0];
-        factor.solve(&mut inverse_row, self.orientation.flipped());
-        let terms = inverse_row.iter().zip(&self.inverse_row_norms);
-        self.condition = terms.map(|([value], inverse)| value.abs() / inverse).sum();
-        self.condition <= MAX_CONDITION && solved.scaled_residual[0] <= MAX_BACKWARD_ERROR * largest
-    }
-
-    /// Solves for the n × `K` block `b`, with iterative refinement while that helps. Each column's
-    /// result is independent of the other columns.
-    pub fn solve<const K: usize>(&self, factor: &Factor, b: &[[f64; K]]) -> Solved<K> {
-        let mut solved = self.solve_once(factor, b);
-        let mut previous = [f64::INFINITY; K];
-        for _ in 0..MAX_REFINEMENTS {
-            let is_refined: [bool; K] = std::array::from_fn(|lane| {
-                let residual = solved.scaled_residual[lane];
-                residual > TARGET_BACKWARD_ERROR * solved.x_max[lane]
-                    && residual < previous[lane] / 2.0
-            });
-            if !is_refined.contains(&true) {
-                break;
-            }
-            previous = std::array::from_fn(|lane| match is_refined[lane] {
-                true => solved.scaled_residual[lane],
-                false => 0.0,
-            });
-            factor.solve(&mut solved.residual, self.orientation);
-            for (x, correction) in solved.x.iter_mut().zip(&solved.residual) {
-                (0..K)
-                    .filter(|lane| is_refined[*lane])
-                    .for_each(|lane| x[lane] += correction[lane]);
-            }
-            solved = self.measure(solved.x, b);
+        let mut probe = random_probe(n);
+        self.checks.iter().for_each(|check| probe[check.row as usize] /= check.inverse_norm);
+        let mut x = vec![[0.0]; n];
+        let measured = self.solve_once(factor, [&probe], &mut x);
+        let [largest] = measured.x_max;
+        let mut w = vec![[0.0]; n];
+        w[x.iter().position(|[x]| x.abs() == largest).unwrap_or(0)] = [1.0];
+        factor.solve(&mut w, self.orientation.flipped());
+        let product = transposed_product(Rows::from_matrix(&self.matrix), w.as_flattened());
+        for check in &mut self.checks {
+            let row = check.row as usize;
+            (check.b_weight, check.x_weight) = (w[row][0], product[row]);
         }
-        solved
+        self.condition = self.checks.iter().map(|it| it.b_weight.abs() / it.inverse_norm).sum();
+        self.condition <= MAX_CONDITION
+            && measured.residual_sum[0].is_finite()
+            && measured.scaled_residual[0] <= MAX_BACKWARD_ERROR * largest
     }
 
-    fn solve_once<const K: usize>(&self, factor: &Factor, b: &[[f64; K]]) -> Solved<K> {
-        let mut x = b.to_vec();
-        factor.solve(&mut x, self.orientation);
-        self.measure(x, b)
-    }
-
-    fn measure<const K: usize>(&self, x: Vec<[f64; K]>, b: &[[f64; K]]) -> Solved<K> {
-        let rows = Rows::from_matrix(&self.matrix);
-        let (mut scaled_residual, mut x_max, mut not_finite) = ([0.0; K], [0.0; K], [0.0; K]);
-        let larger = |max: f64, value: f64| if value.abs() > max { value.abs() } else { max };
-        let mut residual = b.to_vec();
-        for (row, stored) in residual.iter_mut().enumerate() {
-            let mut r = *stored;
-            rows.entries(row).for_each(|(col, a)| subtract_scaled(&mut r, a, &x[col as usize]));
-            *stored = r;
-            for lane in 0..K {
-                let scaled = r[lane] * self.inverse_row_norms[row];
-                scaled_residual[lane] = larger(scaled_residual[lane], scaled);
-                x_max[lane] = larger(x_max[lane], x[row][lane]);
-                // Zero, or NaN if the residual is not finite.
-                not_finite[lane] += 0.0 * r[lane];
-            }
+    /// Writes the solutions for the columns `b` to the n × `K` block `x`, and refines those that
+    /// need it. Each column's result is independent of the other columns.
+    pub fn solve<const K: usize>(
+        &self,
+        factor: &Factor,
+        b: [&[f64]; K],
+        x: &mut [[f64; K]],
+    ) -> Measurement<K> {
+        let measured = self.solve_once(factor, b, x);
+        let mut refinements = [Refinement::INITIAL; K];
+        for (lane, refinement) in refinements.iter_mut().enumerate() {
+            let x_max = measured.x_max[lane];
+            let rounding = f64::EPSILON * measured.entry_square[lane].sqrt();
+            refinement.record(x_max, x_max);
+            refinement.is_done = self.condition <= MAX_UNREFINED_CONDITION
+                && measured.scaled_residual[lane] <= TARGET_BACKWARD_ERROR * x_max
+                && measured.entry_error[lane].abs() + rounding <= TARGET_ERROR * x_max;
         }
-        let x_max = std::array::from_fn(|lane| x_max[lane] + not_finite[lane]);
-        Solved { x, residual, scaled_residual, x_max }
+        if refinements.iter().all(|it| it.is_done) {
+            return measured;
+        }
+        let mut correction = vec![[0.0; K]; x.len()];
+        while !refinements.iter().all(|it| it.is_done) {
+            self.accurate_residual(b, x, &mut correction);
+            factor.solve(&mut correction, self.orientation);
+            correct(x, &correction, &mut refinements);
+        }
+        self.measure(b, x)
+    }
+
+    fn solve_once<const K: usize>(
+        &self,
+        factor: &Factor,
+        b: [&[f64]; K],
+        x: &mut [[f64; K]],
+    ) -> Measurement<K> {
+        let b = b.map(|column| &column[..x.len()]);
+        x.iter_mut().enumerate().for_each(|(row, x)| *x = gather(&b, row));
+        factor.solve(x, self.orientation);
+        self.measure(b, x)
+    }
+
+    #[inline(always)]
+    fn sorted_rows(&self) -> impl Iterator<Item = (&RowCheck, &[u32], &[f64])> {
+        let (mut cols, mut values) = (&self.cols[..], &self.values[..self.cols.len()]);
+        self.checks.iter().map(move |check| {
+            let (own_cols, own_values);
+            (own_cols, cols) = cols.split_at(check.len as usize);
+            (own_values, values) = values.split_at(check.len as usize);
+            kernel::prefetch(cols, kernel::PREFETCH_DISTANCE);
+            kernel::prefetch(values, kernel::PREFETCH_DISTANCE);
+            kernel::prefetch(std::slice::from_ref(check), kernel::PREFETCH_DISTANCE / 4);
+            (check, own_cols, own_values)
+        })
+    }
+
+    fn measure<const K: usize>(&self, b: [&[f64]; K], x: &[[f64; K]]) -> Measurement<K> {
+        kernel::vectorized(
+            #[inline(always)]
+            || {
+                let b = b.map(|column| &column[..x.len()]);
+                let mut measured = Measurement::ZERO;
+                for (check, cols, values) in self.sorted_rows() {
+                    let b = gather(&b, check.row as usize);
+                    let mut r = b;
+                    for (&col, &a) in cols.iter().zip(values) {
+                        subtract_scaled(&mut r, a, &x[col as usize]);
+                    }
+                    measured.add_row(check, b, x[check.row as usize], r);
+                }
+                measured
+            },
+        )
+    }
+
+    /// Writes `b − A x`, computed in twice the working precision, to `residual`.
+    fn accurate_residual<const K: usize>(
+        &self,
+        b: [&[f64]; K],
+        x: &[[f64; K]],
+        residual: &mut [[f64; K]],
+    ) {
+        kernel::vectorized(
+            #[inline(always)]
+            || {
+                let b = b.map(|column| &column[..x.len()]);
+                for (check, cols, values) in self.sorted_rows() {
+                    let (mut sum, mut error) = (gather(&b, check.row as usize), [0.0; K]);
+                    for (&col, &a) in cols.iter().zip(values) {
+                        let x = x[col as usize];
+                        for lane in 0..K {
+                            subtract_product(&mut sum[lane], &mut error[lane], a, x[lane]);
+                        }
+                    }
+                    residual[check.row as usize] = std::array::from_fn(|k| sum[k] + error[k]);
+                }
+            },
+        );
     }
 
     /// Returns the estimated error bound of one column, or `None` if it is not finite. It allows
     /// for the rounding of the residual, and for an estimate that is 3 times too small.
     pub fn error_bound<const K: usize>(
         &self,
-        solved: &Solved<K>,
+        measured: &Measurement<K>,
         lane: usize,
     ) -> Option<ErrorBound> {
-        let x_max = Some(solved.x_max[lane]).filter(|it| it.is_finite())?;
-        let error = 3.0 * self.condition * (solved.scaled_residual[lane] + f64::EPSILON * x_max);
+        let x_max = measured.residual_sum[lane].is_finite().then_some(measured.x_max[lane])?;
+        let error = 3.0 * self.condition * (measured.scaled_residual[lane] + f64::EPSILON * x_max);
         Some(match error.is_finite() {
             true => ErrorBound::new(BoundKind::Estimated, error, x_max),
             false => ErrorBound::NONE,
         })
     }
 
+    /// Returns `‖b − A x‖₂` of the column `lane`, whose vectors are `b` and `x`.
+    pub fn residual_norm<const K: usize>(
+        &self,
+        measured: &Measurement<K>,
+        lane: usize,
+        b: &[f64],
+        x: &[f64],
+    ) -> f64 {
+        if measured.residual_square[lane].is_normal() || measured.residual_sum[lane] == 0.0 {
+            return measured.residual_square[lane].sqrt();
+        }
+        let mut residual = vec![[0.0]; x.len()];
+        self.accurate_residual([b], x.as_chunks().0, &mut residual);
+        // `norm2` rescales to avoid overflow and underflow.
+        kernel::norm2(residual.as_flattened())
+    }
+
     pub fn memory_bytes(&self) -> u64 {
-        (12 * self.matrix.nnz() + 12 * self.matrix.rows()) as u64
+        (24 * self.matrix.nnz() + 4 * self.matrix.rows() + size_of_val(&self.checks[..])) as u64
     }
 }
 
-impl<const K: usize> Solved<K> {
-    /// Returns `‖b − A x‖₂` of each column.
-    pub fn residual_norms(&self) -> [f64; K] {
-        let mut squares = [0.0; K];
-        for r in &self.residual {
-            (0..K).for_each(|lane| squares[lane] += r[lane] * r[lane]);
+impl<const K: usize> Measurement<K> {
+    const ZERO: Self = Self {
+        scaled_residual: [0.0; K],
+        residual_sum: [0.0; K],
+        residual_square: [0.0; K],
+        x_max: [0.0; K],
+        entry_error: [0.0; K],
+        entry_square: [0.0; K],
+    };
+
+    #[inline(always)]
+    fn add_row(&mut self, check: &RowCheck, b: [f64; K], x: [f64; K], r: [f64; K]) {
+        for lane in 0..K {
+            let (b, x, r) = (b[lane], x[lane], r[lane].abs());
+            self.scaled_residual[lane] = larger(self.scaled_residual[lane], r * check.inverse_norm);
+            self.residual_sum[lane] += r;
+            self.residual_square[lane] += r * r;
+            self.x_max[lane] = larger(self.x_max[lane], x.abs());
+            let term = check.b_weight * b - check.x_weight * x;
+            self.entry_error[lane] += term;
+            self.entry_square[lane] += term * term;
         }
-        std::array::from_fn(|lane| match squares[lane].is_normal() {
-            true => squares[lane].sqrt(),
-            // `norm2` rescales to avoid overflow and underflow.
-            false => kernel::norm2(&Vec::from_iter(self.residual.iter().map(|r| r[lane]))),
-        })
     }
+}
+
+/// Adds `correction` to the columns of `x` whose refinement has not ended, and records that step.
+fn correct<const K: usize>(
+    x: &mut [[f64; K]],
+    correction: &[[f64; K]],
+    refinements: &mut [Refinement; K],
+) {
+    let is_done = refinements.map(|it| it.is_done);
+    let (mut x_max, mut correction_max) = ([0.0; K], [0.0; K]);
+    for (x, correction) in x.iter_mut().zip(correction) {
+        for lane in 0..K {
+            x[lane] = if is_done[lane] { x[lane] } else { x[lane] + correction[lane] };
+            x_max[lane] = larger(x_max[lane], x[lane].abs());
+            correction_max[lane] = larger(correction_max[lane], correction[lane].abs());
+        }
+    }
+    for lane in (0..K).filter(|lane| !is_done[*lane]) {
+        refinements[lane].record(correction_max[lane], x_max[lane]);
+    }
+}
+
+/// Returns `Aᵀ w`, computed in twice the working precision.
+fn transposed_product(rows: Rows, w: &[f64]) -> Vec<f64> {
+    let mut sums = vec![(0.0, 0.0); w.len()];
+    kernel::vectorized(
+        #[inline(always)]
+        || {
+            for (row, w) in w.iter().enumerate() {
+                for (col, a) in rows.entries(row) {
+                    let (sum, error) = &mut sums[col as usize];
+                    subtract_product(sum, error, a, -w);
+                }
+            }
+        },
+    );
+    sums.into_iter().map(|(sum, error)| sum + error).collect()
+}
+
+#[inline(always)]
+fn gather<const K: usize>(columns: &[&[f64]; K], row: usize) -> [f64; K] {
+    std::array::from_fn(|lane| columns[lane][row])
+}
+
+/// Returns the maximum in one instruction, unlike `f64::max`. Ignores a `value` that is NaN.
+#[inline(always)]
+fn larger(max: f64, value: f64) -> f64 {
+    if value > max { value } else { max }
 }

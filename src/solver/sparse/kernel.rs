@@ -34,7 +34,7 @@ const MIN_STREAMED_ENTRIES: usize = 1 << 15;
 /// Prefetch distance for a streamed matrix, in entries. The hardware prefetcher stops at page
 /// boundaries and is occupied with `x`. Measured speedup of a product with a Poisson matrix of 10⁶
 /// rows, by distance: 64: 1.25, 128: 1.39, 256: 1.51, 512: 1.43, 1,024: 1.29.
-const PREFETCH_DISTANCE: usize = 256;
+pub(crate) const PREFETCH_DISTANCE: usize = 256;
 
 /// L2 prefetch distance for stencil runs, in values. On a Poisson matrix of 10⁶ rows, a product
 /// took 1.01 times as long as a STREAM triad over as many bytes. Other distances gave 1.70 (256),
@@ -43,6 +43,23 @@ const RUN_PREFETCH_DISTANCE: usize = 1_024;
 
 /// Number of `f64` values in a cache line.
 const VALUES_PER_CACHE_LINE: usize = 8;
+
+/// Runs `kernel` compiled for the widest vector instructions of this CPU. That applies only to code
+/// that is inlined, so the closure needs `#[inline(always)]`. The compiler neither reorders nor
+/// fuses floating-point operations, so the instruction set changes no bit.
+pub(crate) fn vectorized<R>(kernel: impl FnMut() -> R) -> R {
+    /// pulp's own implementation for closures calls them through a shim that is not inlined.
+    struct Inlined<F>(F);
+    impl<R, F: FnMut() -> R> pulp::WithSimd for Inlined<F> {
+        type Output = R;
+
+        #[inline(always)]
+        fn with_simd<S: pulp::Simd>(mut self, _: S) -> R {
+            (self.0)()
+        }
+    }
+    pulp::Arch::new().dispatch(Inlined(kernel))
+}
 
 /// Prefetches the cache line of `slice[index]`. `index` may be out of bounds.
 #[inline(always)]

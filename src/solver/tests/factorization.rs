@@ -60,6 +60,41 @@ fn random_matrices_with_any_diagonal_are_solved_within_their_bounds() {
 }
 
 #[test]
+fn ill_conditioned_systems_are_solved_to_twelve_digits() {
+    // A chain with one weak leak. The entries have so few bits that `b = A x` is exact.
+    for (leak, shift) in [(-12, 0), (-20, 0), (-30, 0), (-30, 1)] {
+        let (n, mut rng) = (60, TestRng::seeded(2));
+        let mut dense = vec![vec![0.0; n]; n];
+        dense[0][0] = 2f64.powi(leak);
+        for row in 1..n {
+            let weight = 1.0 + rng.below(9) as f64;
+            for (i, j) in [(row, row - 1), (row - 1, row)] {
+                dense[i][i] += weight;
+                dense[i][j] -= weight;
+            }
+            // A one-way link, so that the elimination has rounding errors.
+            dense[row][row] += 2.0;
+            dense[row][row / 2] -= 2.0;
+        }
+        dense.rotate_left(7 * shift);
+        let exact = Vec::from_iter((0..11 * n).map(|_| rng.integer(9)));
+        let product = |x: &[f64]| {
+            Vec::from_iter(
+                dense.iter().map(|row| row.iter().zip(x).map(|(a, x)| a * x).sum::<f64>()),
+            )
+        };
+        let b = Vec::from_iter(exact.chunks(n).flat_map(product));
+        let factorization = factorize(sparse(&dense), u64::MAX).unwrap();
+        let solve = |b| factorization.solve(b, Orientation::Normal, &CancelToken::new()).unwrap().x;
+        let x = solve(&b);
+        for (x, exact) in x.iter().zip(&exact) {
+            assert!((x - exact).abs() < 2e-11, "{x} {exact} {leak}");
+        }
+        assert_eq!(Vec::from_iter(b.chunks(n).flat_map(solve)), x, "columns are independent");
+    }
+}
+
+#[test]
 fn matrix_whose_factor_does_not_fit_is_solved_by_iteration() {
     let dense = to_dense(&gallery::heat_step(30, 0.25, 1).unwrap());
     let factorization = factorize(sparse(&dense), 100_000).unwrap();

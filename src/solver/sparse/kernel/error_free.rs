@@ -15,12 +15,18 @@ pub(crate) fn two_sum(a: f64, b: f64) -> (f64, f64) {
 pub(crate) fn subtract_products(start: f64, terms: impl Iterator<Item = (f64, f64)>) -> f64 {
     let (mut sum, mut error) = (start, 0.0);
     for (a, x) in terms {
-        let product = a * x;
-        let (next, sum_error) = two_sum(sum, -product);
-        error += sum_error - a.mul_add(x, -product);
-        sum = next;
+        subtract_product(&mut sum, &mut error, a, x);
     }
     sum + error
+}
+
+/// Subtracts `a x` from the unevaluated sum `sum + error`, in twice the working precision.
+#[inline(always)]
+pub(crate) fn subtract_product(sum: &mut f64, error: &mut f64, a: f64, x: f64) {
+    let product = a * x;
+    let (next, sum_error) = two_sum(*sum, -product);
+    *error += sum_error - a.mul_add(x, -product);
+    *sum = next;
 }
 
 #[cfg(test)]
