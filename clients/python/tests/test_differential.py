@@ -107,15 +107,10 @@ def run(tally: Tally, family: str, size: int, tolerances: Iterable[float], metho
         for name, matrix, rhs in updates(A, b, singular, rng)
     ]
     if method == "hybrid":
-        # Skeel's bound on the error of a backward stable solve. The inverse of an M-matrix has no negative entries.
-        stable_error = 0 if singular else 20 * EPS * np.abs(oracle.solve(abs(A) @ np.abs(exact))).max()
         for name, solve in interfaces.DROP_INS.items():
             result = solve(A, b)
-            if singular and name == "factorized":
-                assert result.outcome == "singular", family
-                continue
             # A drop-in reports no bound. Unless it warns, it must be as accurate as a refined factorization.
-            result.bound = np.inf if result.warning else max(stable_error, 1e-12 * np.abs(exact).max())
+            result.bound = np.inf if result.warning else 1e-12 * np.abs(exact).max()
             tally.check(f"{family} {size} {name}", result, exact, singular)
     for tolerance in tolerances:
         case, options = f"{family} {size} {method} {tolerance:g}", {"tolerance": tolerance, "method": method}

@@ -111,6 +111,19 @@ def test_a_singular_matrix_is_caught_like_scipys(entries: Any, scale: complex) -
     assert isinstance(copy, weir.SingularMatrix) and isinstance(copy, weir.SolveError) and copy.reason == "singular"
 
 
+@pytest.mark.parametrize("scale", [0.1, 1 + 2j])
+def test_a_neumann_laplacian_is_factorized_and_solves_consistent_systems(scale: complex) -> None:
+    matrix = scale * textbook.laplacian(2, "neumann", 400).tocsc()
+    rhs = matrix @ np.random.default_rng(0).random(400)
+    with pytest.warns(weir.WeirWarning, match="fix one unknown"):
+        solve = weir.factorized(matrix)
+    with pytest.warns(weir.WeirWarning, match="not unique"):
+        x = solve(rhs)
+    assert np.ptp(abs(x - linalg.factorized(matrix)(rhs))) < 1e-10
+    with pytest.raises(weir.SingularMatrix):
+        solve(rhs + 1)
+
+
 def test_a_nearly_singular_matrix_is_factorized_and_its_solves_warn() -> None:
     gap = 2.0**-46
     lu = weir.splu([[1, 2], [1, 2 + gap]])
@@ -123,6 +136,7 @@ INVALID_CALLS = {
     r"A\[0, 1\] is nan": lambda: weir.splu(sparse.csc_array([[1, np.nan], [0, 1]])),
     r"A\[1, 0\] is inf": lambda: weir.splu(sparse.csc_array([[1, 0], [complex(0, np.inf), 1]])),
     r"b\[1\] is inf": lambda: weir.spsolve(A, [1, np.inf]),
+    r"b\[0, 1\] is nan": lambda: weir.splu(A).solve(np.array([[1, np.nan], [1, 1]])),
     r"b\[1, 0\] is \(1\+nanj\)": lambda: weir.spsolve(A, [[1, 1], [complex(1, np.nan), 1]]),
     r"shape \(2, 3\)": lambda: weir.spsolve(np.ones((2, 3), complex), b),
     r"shape \(4,\)": lambda: weir.spsolve(A * 1j, np.ones(4)),

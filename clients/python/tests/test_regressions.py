@@ -201,9 +201,7 @@ def test_low_rank_systems_are_called_inconsistent_only_if_they_are() -> None:
 def test_hybrid_factorizes_when_a_weak_link_stalls_cg(solve: Any) -> None:
     result = solve(*case("weak-link"))
     assert (result.outcome, result.warning) == ("converged", None)
-    # The drop-ins refine in working precision only.
-    rtol = 1e-6 if solve in interfaces.DROP_INS.values() else 1e-8
-    np.testing.assert_allclose(result.x[[0, 219]], [56.520167, 1.10000075e8], rtol=rtol)
+    np.testing.assert_allclose(result.x[[0, 219]], [56.520167, 1.10000075e8], rtol=1e-8)
 
 
 @every_interface

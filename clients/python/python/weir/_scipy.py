@@ -21,6 +21,9 @@ from weir._live import INACCURATE
 DIRECT = {"method": "direct", "tolerance": 1e-14}
 """The options with which a nearly singular matrix is diagnosed and solved."""
 
+ZERO_ROW_SUM = 1e-14
+"""The sum of a row, relative to its norm, that counts as a rounding error."""
+
 SPARSE_COLUMNS_PER_SOLVE = 64
 """A sparse `b` is solved in blocks, so that it is never dense as a whole."""
 
@@ -120,7 +123,7 @@ def splu(
     Raises
     ------
     SingularMatrix
-        If `A` is singular.
+        If `A` is singular, unless its rows sum to zero.
     InvalidSystem
         If `A` is not square, or an entry is not a finite number.
 
@@ -128,6 +131,8 @@ def splu(
     -----
     WeirWarning
         If the factorization does not fit in memory. Each right-hand side is then solved by an iterative method.
+        Also if the rows of `A` sum to zero, as in a Laplacian with Neumann boundaries. Each right-hand side is then
+        solved from scratch, as by :func:`spsolve`.
 
     Examples
     --------
@@ -218,7 +223,10 @@ class Factorization:
         if trans not in ("N", "T", "H", "n", "t", "h"):
             raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
         rhs, trans = as_dense(rhs, "b"), trans.upper()
-        b = as_floats(rhs, "b", dtype=np.complex128 if is_complex(rhs) else np.float64)
+        if type(rhs) is np.ndarray and rhs.dtype == np.float64 and self._factor and not self._real_form:
+            b = rhs  # The solver finds entries that are not finite without a pass of its own.
+        else:
+            b = as_floats(rhs, "b", dtype=np.complex128 if is_complex(rhs) else np.float64)
         if b.ndim not in (1, 2) or len(b) != self.shape[0]:
             problem = "object too deep for desired array" if b.ndim > 2 else "b is of incompatible size"
             detail = f"{problem}: expected b as a vector or matrix with {self.shape[0]:,} rows, found shape {b.shape}"
@@ -237,7 +245,11 @@ class Factorization:
 
     def _solve_real(self, b: Vector, transposed: bool) -> Vector:
         if self._factor is not None:
-            x, error = self._factor.solve(b.ravel("F"), transposed)
+            try:
+                x, error = self._factor.solve(b.ravel("F"), transposed)
+            except InvalidSystem:
+                as_floats(b, "b")  # Its message has the row and the column of the entry.
+                raise
             if error < INACCURATE:
                 return x if b.ndim == 1 else x.reshape(b.shape, order="F")
         matrix = self._matrix.T if transposed else self._matrix
@@ -245,7 +257,7 @@ class Factorization:
         return np.array(solutions).T.reshape(b.shape)
 
     def _solve_from_scratch(self, matrix: Any, b: Vector) -> Vector:
-        """Solve a nearly singular system. This finds its null space or refines in extended precision, and warns."""
+        """Solve a nearly singular system. This finds its null space or measures its error, and warns."""
         try:
             return solve_in_process(matrix, b, None, DIRECT | self._options, SingularMatrixWarning).x
         except SolveError as error:
@@ -260,10 +272,21 @@ class Factorization:
             return error.x
 
     def _check_rank(self) -> None:
-        """Raise if the matrix has a null space. A matrix that is only nearly singular passes, as in SciPy."""
+        """Raise if the matrix has a null space, except in the cases that SciPy usually accepts.
+
+        These are a matrix that is only nearly singular, and a Laplacian, whose zero pivot rounding tends to hide.
+        """
         if self._factor is not None:
             return
         matrix = self._matrix
+        ones = np.ones(matrix.shape[0])
+        norms = abs(matrix) @ ones
+        if norms.all() and (abs(matrix @ ones) <= ZERO_ROW_SUM * norms).all():
+            warn(
+                "the rows of A sum to zero, so solutions are not unique, and each is computed from scratch; "
+                "fix one unknown to make solves much faster"
+            )
+            return
         b = matrix @ np.random.default_rng(0).uniform(1, 2, matrix.shape[0])
         try:
             *_, undetermined, _ = _native.Solver(matrix, b, None, DIRECT | self._options, is_live=False).read()
