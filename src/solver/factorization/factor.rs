@@ -15,9 +15,9 @@ use crate::types::outcome::StopReason;
 /// Number of right-hand sides that share one pass over a factor without pivoting.
 pub(super) const BLOCK_WIDTH: usize = 8;
 
-/// How much more work a factor without pivoting may take if the alternative is LU. To allow for row
-/// exchanges, LU orders `AᵀA` instead of `A + Aᵀ`, which takes several times as many operations.
-const NONSYMMETRIC_ALLOWANCE: f64 = 5.0;
+/// Above this many operations per entry of `A`, the dense kernels of the direct solver factorize
+/// clearly faster. Below it they gain little, and their solves take two to eight times as long.
+const MAX_FLOPS_PER_ENTRY: f64 = 10_000.0;
 
 #[derive(Debug)]
 pub(super) enum Factor {
@@ -35,15 +35,12 @@ impl Factor {
         cancel: &CancelToken,
     ) -> Option<Self> {
         let factorize = |plan| BlockFactor::new(plan, rows, cancel).ok();
-        let max_flops = FactorUpdateLimits::SPARSE_FLOPS_PER_ENTRY * rows.values.len() as f64;
+        let max_flops = MAX_FLOPS_PER_ENTRY * rows.values.len() as f64;
         // A plan allows for 32 bytes per entry, but a `BlockFactor` needs 36 while it is built.
         let max_memory_bytes = max_memory_bytes / 36 * 32;
-        let limits =
-            FactorUpdateLimits { max_memory_bytes, max_flops: NONSYMMETRIC_ALLOWANCE * max_flops };
-        let is_cheaper =
-            |plan: &FactorUpdatePlan| plan.forecast().flops <= max_flops || !is_symmetric(rows);
-        let new_plan = || FactorUpdatePlan::new(rows, limits).ok().filter(is_cheaper);
-        let factor = previous.and_then(factorize).or_else(|| factorize(new_plan()?))?;
+        let limits = FactorUpdateLimits { max_memory_bytes, max_flops };
+        let factor = previous.and_then(factorize);
+        let factor = factor.or_else(|| factorize(FactorUpdatePlan::new(rows, limits).ok()?))?;
         Some(Self::Unpivoted(Box::new(factor)))
     }
 
@@ -112,10 +109,4 @@ impl Factor {
             Self::Pivoted(direct) => direct.memory_bytes(),
         }
     }
-}
-
-fn is_symmetric(rows: Rows) -> bool {
-    (0..rows.count()).all(|row| {
-        rows.entries(row).all(|(col, value)| rows.value_at(col as usize, row as u32) == value)
-    })
 }
