@@ -153,7 +153,7 @@ impl Factorization {
             let error = SystemError::new(SystemField::Rhs, expected, b.len().to_string());
             return Err(Diagnosis::System(vec![error]).into());
         }
-        // An entry that is not finite makes the solve fail, so a valid `b` needs no pass of its own.
+        // An entry that is not finite makes the solve fail, so a valid `b` needs no extra pass.
         self.solve_blocks(b, orientation, cancel).map_err(|error| {
             let mut errors = vec![];
             check_values(SystemField::Rhs, b, &mut errors);

@@ -4,9 +4,9 @@
 //! `‖ |A⁻¹| |A| ‖∞`, and `s / ‖x‖∞` is a backward error. Neither depends on the scaling of the rows.
 //!
 //! That bound is often a thousand times the error, so it cannot decide which solutions to refine.
-//! But for the row `w` of `A⁻¹` that attains the condition number, `wᵀ r` is the actual error of the
-//! most sensitive entry of `x`. Evaluated as `wᵀ b − (Aᵀ w)ᵀ x`, it is free of the cancellation in
-//! `r`, and costs two dot products.
+//! But for the row `w` of `A⁻¹` that attains the condition number, `wᵀ r` is the actual error of
+//! the most sensitive entry of `x`. Evaluated as `wᵀ b − (Aᵀ w)ᵀ x`, it is free of the cancellation
+//! in `r`, and costs two dot products.
 //!
 //! Source: Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd ed., sections 7.2 and 12.2.
 

@@ -3,10 +3,10 @@
 //! The values of one unknown are stored side by side, so that each entry of the factor is read once
 //! for all of them. `L` and `M` have the same pattern, so a transposed solve only swaps them.
 //!
-//! Most columns of a sparse factor have a few entries, so a solve mostly waits for mispredicted loop
-//! ends and for the previous column. The columns are therefore copied, without explicit zeros, in
-//! the order of their height in the elimination tree, which makes neighbors independent, and then
-//! of their length.
+//! Most columns of a sparse factor have a few entries, so a solve mostly waits for mispredicted
+//! loop ends and for the previous column. The columns are therefore copied, without explicit zeros,
+//! in the order of their height in the elimination tree, which makes neighbors independent, and
+//! then of their length.
 
 use super::error::FactorizationError;
 use super::numeric::NumericFactor;
