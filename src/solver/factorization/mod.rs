@@ -191,11 +191,12 @@ impl Factorization {
     fn operator(&self, orientation: Orientation) -> &Operator {
         match orientation {
             Orientation::Normal => &self.normal,
-            Orientation::Transposed => self.transposed.get_or_init(|| {
+            Orientation::Transposed => self.transposed.get().unwrap_or_else(|| {
+                // Built outside the lock, for which a process forked meanwhile would wait forever.
                 let matrix = self.normal.matrix.transpose_view().to_csr();
                 let mut operator = Operator::new(matrix, orientation);
                 self.factor.iter().for_each(|factor| _ = operator.assess(factor));
-                operator
+                self.transposed.get_or_init(|| operator)
             }),
         }
     }

@@ -15,8 +15,8 @@ use super::elimination_tree::NONE;
 use super::error::FactorizationError;
 use super::placement::Placement;
 use super::symbolic::{Column, SymbolicFactor};
-use crate::sparse::huge_pages;
 use crate::sparse::system::Rows;
+use crate::sparse::{huge_pages, kernel};
 use crate::types::cancel::CancelToken;
 
 /// Minimum magnitude of a pivot relative to the terms that it was summed from. A smaller pivot is
@@ -111,35 +111,14 @@ impl NumericFactor {
             terms: vec![],
         };
         factor.is_symmetric = factor.lower == factor.upper;
-        factor.eliminate_dispatched(structure, &mut scratch, cancel)?;
+        kernel::vectorized(
+            #[inline(always)]
+            || factor.eliminate_all(structure, &mut scratch, cancel),
+        )?;
         if factor.is_symmetric {
             factor.upper.copy_from_slice(&factor.lower);
         }
         Ok(factor)
-    }
-
-    /// Calls [`eliminate_all`](Self::eliminate_all), compiled for AVX if that is available.
-    fn eliminate_dispatched(
-        &mut self,
-        structure: &SymbolicFactor,
-        scratch: &mut Scratch,
-        cancel: &CancelToken,
-    ) -> Result<(), FactorizationError> {
-        #[cfg(target_arch = "x86_64")]
-        if is_x86_feature_detected!("avx") {
-            #[target_feature(enable = "avx")]
-            fn with_avx(
-                factor: &mut NumericFactor,
-                structure: &SymbolicFactor,
-                scratch: &mut Scratch,
-                cancel: &CancelToken,
-            ) -> Result<(), FactorizationError> {
-                factor.eliminate_all(structure, scratch, cancel)
-            }
-            // SAFETY: the CPU supports AVX.
-            return unsafe { with_avx(self, structure, scratch, cancel) };
-        }
-        self.eliminate_all(structure, scratch, cancel)
     }
 
     /// Factorizes in place. If `A` is symmetric, `upper` is left as it is.

@@ -69,7 +69,7 @@ fn scaled_square(part: &[f64], scale: f64) -> f64 {
 pub(crate) fn max_abs(x: &[f64]) -> f64 {
     // With the sign bit cleared, bit patterns are ordered like magnitudes, with NaN above infinity.
     let bits = |value: &f64| (value.to_bits() & !(1 << 63)) as i64;
-    let largest = pulp::Arch::new().dispatch(
+    let largest = super::vectorized(
         #[inline(always)]
         || x.iter().map(bits).fold(0, i64::max),
     );
