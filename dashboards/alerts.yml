@@ -97,6 +97,7 @@ groups:
             or (weir_restore_failures_total > 0 unless weir_restore_failures_total offset 5m),
             "cause", "restore_failed", "", "")
           or label_replace(increase(weir_sessions_lost_total[5m]) > 0, "cause", "session_lost", "", "")
+          or label_replace(increase(weir_store_erasures_total[5m]) > 0, "cause", "store_erased", "", "")
         labels: {severity: critical}
         annotations:
           summary: A worker panicked, or a session's data is corrupt or lost

@@ -16,6 +16,7 @@ use crate::policy::epochs::VersionError;
 use crate::policy::names::NameError;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::FeedError;
+use crate::runtime::storage::StorageError;
 use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
 use crate::session::solve::ReplacementError;
 
@@ -118,6 +119,7 @@ impl From<NodeError> for HttpProblem {
             NodeError::Feed(FeedError::TooMany(_)) => {
                 Problem::new(ProblemKind::TooManyFeeds, detail).with_hint("use an existing feed")
             }
+            NodeError::Store(StorageError::Full) => SessionError::StoreFull.into(),
             NodeError::Store(_) => Problem::new(ProblemKind::StoreUnavailable, detail)
                 .with_retry_after(OVERLOAD_RETRY_AFTER),
             NodeError::Feed(FeedError::Store(_)) => {
@@ -201,6 +203,8 @@ impl From<SessionError> for Problem {
                 .with_hint("delete one, or start the server with a larger `--max-persistent-sessions`"),
             SessionError::Name(NameError::NoStore) => Self::new(ProblemKind::InvalidRequest, detail)
                 .with_hint("start the server with `--store`, or omit `persistent` (in Python, `name`)"),
+            SessionError::StoreFull => Self::new(ProblemKind::StoreFull, detail)
+                .with_hint("delete sessions or feeds, or raise `maxmemory` in Redis"),
             SessionError::LeaseExpired => Self::new(ProblemKind::LeaseExpired, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))
                 .with_hint("retry on another node, or when Redis is reachable again"),

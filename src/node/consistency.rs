@@ -65,8 +65,20 @@ impl Node {
         }
     }
 
+    /// Fails if the store cannot accept a new session, or an update of `session`.
+    pub(super) fn check_writable(&self, session: Option<SessionId>) -> Result<(), NodeError> {
+        let Some(store) = &self.inner.store else { return Ok(()) };
+        if store.health.is_full(session) {
+            return Err(SessionError::StoreFull.into());
+        }
+        match session.is_none() && self.outdated_ms().is_some() {
+            true => Err(SessionError::LeaseExpired.into()),
+            false => Ok(()),
+        }
+    }
+
     /// Spawns a task that tells the subscribers of persisted sessions that their data may be
-    /// outdated while this node's lease in the shared store is expired. The store's thread cannot
+    /// outdated while this node's lease in the shared store is expired. The lease's thread cannot
     /// do this, because it may be blocked on I/O.
     pub(super) fn watch_lease(&self, lease: Option<Duration>) {
         let (Some(relay), Some(lease)) = (&self.inner.relay, lease) else { return };

@@ -1,8 +1,8 @@
 //! Background failover: takes over orphaned sessions that no client is requesting, so that they
 //! continue to be solved and persisted.
 //!
-//! Each node with spare capacity takes over a few sessions at a time, and the store grants each
-//! session to exactly one node. An orphan that a client requests is taken over immediately, in the
+//! Each node with spare capacity takes over one batch of sessions after another, and the store
+//! grants each session to exactly one node. An orphan that a client requests is taken over immediately, in the
 //! same way as an evicted session is restored.
 
 use std::time::Duration;
@@ -18,11 +18,11 @@ use crate::session::timer::run_later;
 
 /// Maximum number of sessions that a node takes over from failed nodes in one periodic scan of the
 /// shared store.
-const MAX_CONCURRENT_TAKEOVERS: usize = 8;
+const MAX_CONCURRENT_TAKEOVERS: usize = 16;
 
 /// A callback that makes this node the owner of a session whose node has failed, by restoring the
-/// session from the shared store.
-pub type TakeOverFn = Box<dyn Fn(SessionId) -> LocalBoxFuture<'static, ()> + Send>;
+/// session from the shared store. Returns whether the session has an owner now.
+pub type TakeOverFn = Box<dyn Fn(SessionId) -> LocalBoxFuture<'static, bool> + Send>;
 
 /// The actor that periodically scans the shared store for sessions whose node has failed, and
 /// restores some of them on this node if it has spare capacity.
@@ -52,7 +52,12 @@ impl FailoverSupervisor {
             // If the store is unavailable, the next scan retries.
             let orphans = orphans.ok().and_then(Result::ok).unwrap_or_default();
             let takeovers = join_all(orphans.into_iter().map(&supervisor.take_over));
-            takeovers.into_actor(supervisor).map(|_, supervisor, ctx| supervisor.schedule_scan(ctx))
+            takeovers.into_actor(supervisor).map(|owned, supervisor, ctx| {
+                match owned.contains(&true) {
+                    true => supervisor.scan(ctx),
+                    false => supervisor.schedule_scan(ctx),
+                }
+            })
         }));
     }
 

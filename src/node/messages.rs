@@ -239,7 +239,12 @@ pub struct ReleaseAll;
 #[rtype(result = "usize")]
 pub struct CloseStore;
 
-/// Node → SessionStore: renews this node's lease and rereads its peers' leases, unless that has
+/// LeaseRenewer → SessionStore: the store is reachable, and may have to be verified.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct LeaseRenewed;
+
+/// Node → LeaseRenewer: renews this node's lease and rereads its peers' leases, unless that has
 /// been attempted after `since`.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
@@ -247,7 +252,7 @@ pub struct RefreshPeers {
     pub since: Moment,
 }
 
-/// Node → SessionStore: revokes the lease of a peer whose port refuses connections, so that
+/// Node → LeaseRenewer: revokes the lease of a peer whose port refuses connections, so that
 /// failover need not wait for the lease to expire.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]

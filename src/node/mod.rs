@@ -12,6 +12,7 @@ mod creation;
 mod drift_detector;
 mod failover_supervisor;
 mod feeds;
+mod lease;
 pub mod messages;
 mod monitoring;
 mod name_registry;
@@ -22,6 +23,7 @@ mod relay;
 mod session_directory;
 mod session_store;
 mod solver_worker;
+mod store_health;
 mod verifier;
 mod work_queue;
 
@@ -45,9 +47,9 @@ pub use crate::node::feeds::FeedReceipt;
 use crate::node::feeds::follower::Follower;
 use crate::node::feeds::hub::FeedHub;
 use crate::node::messages::{
-    AcquireSession, CapacityShortfall, CloseStore, Drain, FindSession, FlushStore, GetCapacity,
-    GetEvictedStatus, ListStored, OpenSession, RegisterEvicted, ReleaseSession, RestoreError,
-    RestoreFailed, SessionLookup,
+    AcquireSession, CapacityShortfall, CloseStore, DeleteSession, Drain, FindSession, FlushStore,
+    GetCapacity, GetEvictedStatus, ListStored, OpenSession, RegisterEvicted, ReleaseSession,
+    RestoreError, RestoreFailed, SessionLookup,
 };
 use crate::node::name_registry::Names;
 use crate::runtime::measurement::Measurement;
@@ -55,11 +57,13 @@ use crate::runtime::measurement::Measurement;
 use crate::node::relay::Relay;
 pub use crate::node::relay::SessionList;
 use crate::node::session_directory::SessionDirectory;
-pub use crate::node::session_store::Membership;
+pub use crate::node::store_health::Membership;
 use weir_solver::Solver;
 
-use crate::node::session_store::{SessionStore, StoreHealth};
+use crate::node::lease::{Lease, LeaseRenewer};
+use crate::node::session_store::SessionStore;
 use crate::node::solver_worker::SolverWorker;
+use crate::node::store_health::StoreHealth;
 use crate::node::verifier::Verifier;
 use crate::node::work_queue::WorkQueue;
 use crate::policy::access::{Caller, Permission, Tenant};
@@ -84,7 +88,9 @@ use crate::runtime::stopwatch::WorkCost;
 use crate::runtime::storage::{AcquireOutcome, Storage, StorageError};
 use crate::session::actor::{Session, SessionLinks, StoreLink};
 use crate::session::inline_dispatcher::InlineDispatcher;
-use crate::session::messages::{DeleteStored, OpenError, SessionHandle, SessionSeed, StaleSince};
+use crate::session::messages::{
+    DeleteStored, OpenError, SessionError, SessionHandle, SessionSeed, StaleSince,
+};
 use crate::session::prepared::PreparedSession;
 use crate::session::restore::{self, RestoredSession};
 use crate::session::session_index::SessionIndex;
@@ -217,6 +223,8 @@ struct NodeInner {
 #[derive(Debug, Clone)]
 struct StoreHandle {
     address: Addr<SessionStore>,
+    /// Present if the store is shared.
+    renewer: Option<Addr<LeaseRenewer>>,
     durability: Durability,
     store_activity: StoreActivity,
     health: Arc<StoreHealth>,
@@ -314,22 +322,33 @@ impl Node {
         let (mut relay, mut names) = (None, None);
         let directory = SessionDirectory::create(|ctx| {
             let directory = actix::AsyncContext::address(ctx);
-            store = storage.map(|storage| {
+            store = storage.map(|mut storage| {
                 let (is_shared, warnings) = (storage.lease().is_some(), storage.warnings());
                 let (durability, changed) = (config.durability, directory.clone().recipient());
                 let (store_activity, environment) = (StoreActivity::default(), environment.clone());
-                let (store, health) = SessionStore::new(
+                let health = Arc::<StoreHealth>::default();
+                let lease = storage.take_leases().zip(lease).map(|(leases, duration)| {
+                    Lease::acquire(leases, duration, environment.clone(), Arc::clone(&health))
+                });
+                let store = SessionStore::new(
                     storage,
                     durability,
                     environment,
                     changed,
                     store_activity.clone(),
+                    Arc::clone(&health),
+                    lease.clone(),
                 );
                 let address = placement.executor().start(|_| store);
+                let renewer = lease.map(|lease| {
+                    let renewer = LeaseRenewer::new(lease, address.downgrade().recipient());
+                    placement.executor().start(|_| renewer)
+                });
                 let (restored, unreadable) = Default::default();
                 let warnings = Arc::new(warnings);
                 StoreHandle {
                     address,
+                    renewer,
                     durability,
                     store_activity,
                     health,
@@ -411,12 +430,15 @@ impl Node {
         let node = self.clone();
         let take_over = move |session| {
             let node = node.clone();
-            let lookup = async move { drop(node.find(Permission::Admin, session).await) };
-            Box::pin(lookup) as LocalBoxFuture<'static, ()>
+            let lookup = async move {
+                let found = node.find(Permission::Admin, session).await;
+                matches!(found, Ok(_) | Err(NodeError::OwnedElsewhere { .. }))
+            };
+            Box::pin(lookup) as LocalBoxFuture<'static, bool>
         };
         let supervisor = FailoverSupervisor {
             clock: self.inner.environment.clock.clone(),
-            interval,
+            interval: interval / 3,
             status: self.inner.directory.clone().recipient(),
             orphans: store.address.clone().recipient(),
             take_over: Box::new(take_over),
@@ -496,6 +518,9 @@ impl Node {
     async fn admit(&self, request: NewSession) -> Result<OpenedSession, NodeError> {
         self.require(Permission::Solve)?;
         let NewSession { solver, mut stream, warnings, subscriber } = request;
+        if stream.live {
+            self.check_writable(None)?;
+        }
         let channel = subscriber.map(|socket| self.subscriber_channel(&socket)).transpose()?;
         let (subscriber, frames) = channel.unzip();
         self.init_cursors(&mut stream.feeds).await?;
@@ -549,6 +574,10 @@ impl Node {
             // failures are reported elsewhere.
             let _ = self.status_local(session).await;
             let _ = store.address.send(FlushStore(session)).await;
+            if store.health.oversized().contains(&session) {
+                self.inner.directory.send(DeleteSession(session)).await?;
+                return Err(SessionError::StoreFull.into());
+            }
         }
         Ok(OpenedSession { session, frames })
     }
@@ -751,11 +780,14 @@ impl Node {
         self.inner.store.as_ref()?.health.membership()
     }
 
-    /// Returns the milliseconds since this node's lease expired, or `None` if no other node can
-    /// have taken over its sessions.
+    /// Returns the milliseconds since this node's lease expired, or `None` if it is valid or
+    /// the store is not shared.
     pub fn outdated_ms(&self) -> Option<u32> {
         let now = self.inner.environment.clock.now().since(Moment::default());
-        let outdated = self.inner.store.as_ref()?.health.outdated_for(now)?;
+        let store = self.inner.store.as_ref().filter(|store| store.is_shared)?;
+        // A node that has never renewed its lease has none.
+        let outdated =
+            store.health.with_lease(|lease| lease.stale_for(now)).unwrap_or(Some(now))?;
         Some(u32::try_from(outdated.as_millis()).unwrap_or(u32::MAX))
     }
 

@@ -5,15 +5,22 @@
 //! only when its session is gone, so a cached binding is current while that session is resident.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use actix::Recipient;
+use actix::{Message, Recipient};
 
 use crate::ids::SessionId;
 use crate::node::messages::SyncName;
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
 use crate::protocol::stream_options::StreamOptions;
+use crate::runtime::storage::StorageError;
+
+/// Node → SessionStore: binds the names of all of this node's sessions again, after the store may
+/// have lost them. The store reads the names itself, so that none is bound after its release.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<(), StorageError>")]
+pub struct RebindNames(pub Arc<Names>);
 
 /// A node's view of the session names.
 #[derive(Debug)]
@@ -44,6 +51,14 @@ impl Names {
         let entry = (key, Binding { session, request_digest, is_persistent });
         lock(&self.owned).insert(session, entry.clone());
         Some(entry)
+    }
+
+    /// Returns the changes that bind the names of this node's sessions, regardless of the limit.
+    pub fn owned_bindings(&self) -> Vec<(NameKey, Option<NameChange>)> {
+        let bind = |(key, binding): &(NameKey, Binding)| {
+            (key.clone(), Some(NameChange::Bind { binding: *binding, max_persistent: usize::MAX }))
+        };
+        lock(&self.owned).values().map(bind).collect()
     }
 
     /// Returns whether `session` is one of this node's named or persistent sessions.

@@ -7,7 +7,7 @@ use actix::Addr;
 
 use crate::ids::{SessionId, SessionName};
 use crate::node::messages::{CanReportMissing, ListPersistent, SyncName};
-use crate::node::name_registry::{Names, lock};
+use crate::node::name_registry::{Names, RebindNames, lock};
 use crate::node::session_store::SessionStore;
 use crate::node::{Node, NodeError, POLL_INTERVAL, TAKEOVER_TIMEOUT};
 use crate::policy::access::Permission;
@@ -45,18 +45,6 @@ impl Names {
         let change = NameChange::Bind { binding, max_persistent: usize::MAX };
         self.apply(key, Some(change)).await.map(drop)
     }
-
-    /// Binds the names of all of this node's sessions again, after the store may have lost them.
-    pub(super) async fn rebind_owned(&self) -> Result<(), NodeError> {
-        let sessions: Vec<SessionId> = lock(&self.owned).keys().copied().collect();
-        for session in sessions {
-            let entry = lock(&self.owned).get(&session).cloned();
-            if let Some((key, binding)) = entry {
-                self.rebind(&key, binding).await?;
-            }
-        }
-        Ok(())
-    }
 }
 
 impl Node {
@@ -88,13 +76,13 @@ impl Node {
             return;
         };
         let (names, health) = (Arc::clone(&self.inner.names), Arc::clone(&store.health));
-        let clock = self.inner.environment.clock.clone();
+        let (clock, store) = (self.inner.environment.clock.clone(), store.address.clone());
         relay.spawn_until_drain(move || async move {
             let mut repaired = 0;
             loop {
                 clock.sleep(lease / 3).await;
                 let resets = health.resets();
-                if resets > repaired && names.rebind_owned().await.is_ok() {
+                if resets > repaired && store.send(RebindNames(names.clone())).await == Ok(Ok(())) {
                     repaired = resets;
                 }
             }

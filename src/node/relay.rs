@@ -21,10 +21,12 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use actix::Addr;
 use futures_util::future::{join, join_all};
 use tokio::sync::watch;
 
 use crate::ids::SessionId;
+use crate::node::lease::LeaseRenewer;
 use crate::node::messages::{RefreshPeers, RevokeLease};
 use crate::node::{Node, Placement, StoreHandle};
 use crate::policy::access::Permission;
@@ -53,6 +55,7 @@ pub struct Relay {
     peers: Arc<Peers>,
     spawner: Spawner,
     store: StoreHandle,
+    renewer: Addr<LeaseRenewer>,
     config: NodeConfig,
     transit_budget: TransitBudget,
     validator_registry: Option<validators::ValidatorRegistry>,
@@ -147,6 +150,7 @@ impl Relay {
             link_context,
             peers,
             spawner,
+            renewer: store.renewer.clone()?,
             store,
             config: config.clone(),
             transit_budget: TransitBudget::default(),
@@ -227,7 +231,7 @@ impl Relay {
 
     /// Renews this node's lease and rereads the peer list, to discover nodes that have just joined.
     pub async fn refresh_peers(&self) {
-        let refreshed = self.store.address.send(RefreshPeers { since: self.clock().now() });
+        let refreshed = self.renewer.send(RefreshPeers { since: self.clock().now() });
         // If the store does not respond, continue with the last known peers.
         self.clock().timeout(self.link_context.lease / 3, refreshed).await;
     }
@@ -407,7 +411,7 @@ impl Node {
         };
         let mut call = relay.peers.call(peer, request).await.map_err(|error| {
             if error == LinkError::ConnectionRefused {
-                relay.store.address.do_send(RevokeLease(peer));
+                relay.renewer.do_send(RevokeLease(peer));
             }
             RelayError::NotSent(peer, error)
         })?;

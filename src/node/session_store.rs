@@ -1,23 +1,23 @@
 //! Session persistence. The store actor encodes sessions' writes as records, commits them in groups
 //! and acknowledges them. It runs on a dedicated thread because storage I/O blocks.
 //!
-//! With shared storage, this actor also renews the node's lease, so that a node that cannot write
-//! loses ownership of its sessions. `policy::ownership` decides what the lease permits.
+//! With shared storage, it also verifies the node's sessions when a lease renewal calls for that.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecipient};
 
-use crate::ids::{PublicKey, SessionId, SessionName};
+use crate::ids::{SessionId, SessionName};
+use crate::node::lease::Lease;
 use crate::node::messages::{
-    AcquireSession, CanReportMissing, CloseStore, FlushStore, ListOrphans, ListPersistent,
-    ListStored, RefreshPeers, ReleaseAll, ReleaseSession, RevokeLease, StoredSessionChanged,
-    SyncName, SyncRoster,
+    AcquireSession, CanReportMissing, CloseStore, FlushStore, LeaseRenewed, ListOrphans,
+    ListPersistent, ListStored, ReleaseAll, ReleaseSession, StoredSessionChanged, SyncName,
+    SyncRoster,
 };
+use crate::node::name_registry::RebindNames;
+use crate::node::store_health::StoreHealth;
 use crate::policy::durability::{self, Durability, StoreActivity};
 use crate::policy::names::Binding;
 use crate::policy::ownership::LeaseState;
@@ -27,11 +27,9 @@ use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::measurement::{Measurement, StoreOperation};
 use crate::runtime::moment::Moment;
-use crate::runtime::recorder::Recorder;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::{
-    AcquireOutcome, Contact, LeaseRenewal, NodeAddress, Peer, Storage, StorageError, StorageWrite,
-    WriteFailures,
+    AcquireOutcome, Orphans, Storage, StorageError, StorageWrite, WriteFailures,
 };
 use crate::session::messages::{DeleteStored, Persist, PersistDone, StoreWrite};
 use crate::session::timer::run_later;
@@ -39,103 +37,9 @@ use crate::session::timer::run_later;
 /// Number of deleted sessions, and of sessions taken over by other nodes, that are remembered so
 /// that their late writes are not stored. It is more than can have writes in flight.
 const MAX_TOMBSTONES: usize = 1_000;
-const MAX_DEPARTED: usize = 32;
-/// Number of revoked leases to remember, more than the number of nodes in any cluster.
-const MAX_REVOKED: usize = 1_000;
-
-/// The store's failure state and the cluster membership. The store actor writes them, and any
-/// thread can read them.
-#[derive(Debug, Default)]
-pub struct StoreHealth {
-    failures: Mutex<Failures>,
-    /// The nodes that have recently lost their leases, with the time at which that was noticed.
-    departed: Mutex<VecDeque<(Peer, Moment)>>,
-    resets: AtomicU64,
-    membership: Mutex<Option<Membership>>,
-}
-
-/// The current reasons why the store is not working.
-#[derive(Debug, Default)]
-pub struct Failures {
-    commit: Option<StorageError>,
-    renewal: Option<StorageError>,
-    /// Set from another thread, because the store's own is blocked.
-    pub stall: Option<StorageError>,
-}
-
-impl Failures {
-    fn first(&self) -> Option<&StorageError> {
-        self.commit.as_ref().or(self.renewal.as_ref()).or(self.stall.as_ref())
-    }
-}
-
-/// This node's latest view of the nodes that share its storage.
-#[derive(Debug, Clone)]
-pub struct Membership {
-    pub lease_state: LeaseState,
-    /// This node's own entry in the cluster's node list: its address, host name, session count,
-    /// lease and key.
-    pub own: Peer,
-    pub others: Vec<Peer>,
-}
-
-impl StoreHealth {
-    pub fn is_failing(&self) -> bool {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner).first().is_some()
-    }
-
-    /// Changes the reasons for a failure, and records an event if the store starts or stops failing.
-    pub fn update(&self, recorder: &Recorder, change: impl FnOnce(&mut Failures)) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        let was_failing = failures.first().is_some();
-        change(&mut failures);
-        match (was_failing, failures.first()) {
-            (false, Some(error)) => {
-                recorder.record(Event::StoreFailing { error: error.to_string() })
-            }
-            (true, None) => recorder.record(Event::StoreRecovered),
-            (false, None) | (true, Some(_)) => {}
-        }
-    }
-
-    pub fn departed(&self) -> MutexGuard<'_, VecDeque<(Peer, Moment)>> {
-        self.departed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the number of lease renewals that found that the store may have lost data.
-    pub fn resets(&self) -> u64 {
-        self.resets.load(Ordering::Relaxed)
-    }
-
-    /// Returns the cluster membership, or `None` if the storage is not shared.
-    pub fn membership(&self) -> Option<Membership> {
-        self.lock().clone()
-    }
-
-    /// Returns this node's advertised address, if it is in a cluster.
-    pub fn own_address(&self) -> Option<NodeAddress> {
-        self.lock().as_ref().map(|membership| membership.own.address)
-    }
-
-    /// Returns the first peer that matches `predicate`, if it holds a lease and supports links.
-    /// Costs O(nodes).
-    pub fn find_peer(&self, predicate: impl Fn(&Peer) -> bool) -> Option<Contact> {
-        self.lock().as_ref()?.others.iter().find(|peer| predicate(peer))?.contact()
-    }
-
-    /// Returns the time since this node's lease expired, by the local clock, or `None` if no other
-    /// node can have taken over its sessions. See [`LeaseState`].
-    pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
-        self.lock().as_ref()?.lease_state.stale_for(now)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Membership>> {
-        self.membership.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// The actor that writes sessions' checkpoints and updates to the store in group commits,
-/// acknowledges them, and renews the node's lease. It has exclusive access to the node's storage.
+/// and acknowledges them. It has exclusive access to the node's storage.
 pub struct SessionStore {
     storage: Box<dyn Storage>,
     durability: Durability,
@@ -143,14 +47,8 @@ pub struct SessionStore {
     /// Notified when a session that is not resident here is taken over or loses data.
     changed: Recipient<StoredSessionChanged>,
     health: Arc<StoreHealth>,
-    /// The state of this node's lease. Present if the storage is shared and a renewal has
-    /// succeeded.
-    lease_state: Option<LeaseState>,
-    /// Start time of the last lease renewal, or its end time if it failed.
-    last_renewal_attempt: Moment,
-    /// Peers whose leases this node has recently revoked. None is revoked twice: a peer that
-    /// regains its lease is alive, even though its port refuses connections.
-    revoked: VecDeque<PublicKey>,
+    /// Present if the storage is shared.
+    lease: Option<Lease>,
     /// Whether the owned sessions must be verified against the storage before the next write is
     /// acknowledged as durable.
     is_verify_due: bool,
@@ -162,7 +60,6 @@ pub struct SessionStore {
     /// Tracks the storage call in progress, so that sessions do not promise durability while the
     /// storage is unresponsive.
     store_activity: StoreActivity,
-    is_closed: bool,
 
     pending: Vec<StorageWrite>,
     /// For each session, the sequence number of its latest unacknowledged write and the recipient
@@ -197,22 +94,20 @@ impl SessionStore {
         environment: Environment,
         changed: Recipient<StoredSessionChanged>,
         store_activity: StoreActivity,
-    ) -> (Self, Arc<StoreHealth>) {
-        let health = Arc::<StoreHealth>::default();
-        let store = Self {
+        health: Arc<StoreHealth>,
+        lease: Option<Lease>,
+    ) -> Self {
+        Self {
             storage,
             durability,
             environment,
             changed,
-            health: Arc::clone(&health),
-            lease_state: None,
-            last_renewal_attempt: Moment::default(),
-            revoked: VecDeque::new(),
+            health,
+            lease,
             is_verify_due: false,
             in_doubt: BTreeSet::new(),
             is_quarantine_timer_set: false,
             store_activity,
-            is_closed: false,
 
             pending: Vec::new(),
             pending_acks: BTreeMap::new(),
@@ -222,8 +117,7 @@ impl SessionStore {
             fenced: VecDeque::new(),
             is_commit_due: false,
             is_retry_due: false,
-        };
-        (store, health)
+        }
     }
 
     /// Returns the monotonic time since the node's clock started, as the `Duration` that
@@ -256,6 +150,7 @@ impl SessionStore {
     /// sessions, which are deferred. Returns the sessions whose writes or deletions failed.
     fn commit(&mut self, ctx: &mut Context<Self>) -> WriteFailures {
         self.is_commit_due = false;
+        self.check_verification_due();
         let quarantine = self.quarantine_remaining();
         let was_in_doubt = match quarantine.is_zero() {
             true => std::mem::take(&mut self.in_doubt),
@@ -304,6 +199,8 @@ impl SessionStore {
         // A retried deletion has its error in `errors` only.
         let error = self.failed.values().chain(errors.values()).next().filter(|_| is_failing);
         self.health.update(&self.environment.recorder, |it| it.commit = error.cloned());
+        let oversized = self.failed.iter().filter(|(_, error)| **error == StorageError::Full);
+        *self.health.oversized() = oversized.map(|(session, _)| *session).collect();
         // One acknowledgement per session and commit. It is dropped if the session has stopped.
         let send_acks = move || acks.into_iter().for_each(|(to, ack)| to.do_send(ack));
         match self.storage.commit_latency() {
@@ -381,14 +278,10 @@ impl SessionStore {
     /// acknowledge writes as durable again. By then any takeover of its sessions is visible in the
     /// store.
     fn quarantine_remaining(&self) -> Duration {
-        match &self.lease_state {
-            Some(lease_state)
-                if !self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease) =>
-            {
-                lease_state.quarantine_remaining(self.now())
-            }
-            _ => Duration::ZERO,
+        if self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease) {
+            return Duration::ZERO;
         }
+        self.health.with_lease(|it| it.quarantine_remaining(self.now())).unwrap_or_default()
     }
 
     /// Verifies the owned sessions against the storage, and notifies those that were taken over or
@@ -400,25 +293,29 @@ impl SessionStore {
         let found = self.storage.verify_owned();
         let mut found = found.map_err(|error| self.classify_error(error))?;
         self.is_verify_due = false;
-        if self.in_doubt.is_empty() {
-            self.lease_state.iter_mut().for_each(LeaseState::confirm_ownership);
-        }
+
         found.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
         for (session, error) in found {
+            // A session must learn of a takeover before the node serves requests again.
+            if error == StorageError::Fenced {
+                self.pending_acks.remove(&session);
+            }
             if self.notify_session(session, &error) {
                 self.failed.insert(session, error);
             }
+        }
+        if self.in_doubt.is_empty() {
+            self.health.with_lease(LeaseState::confirm_ownership);
         }
         // Repeat recent deletions, because the storage may have rolled them back.
         self.pending.extend(self.deleted.iter().copied().map(StorageWrite::Delete));
         Ok(())
     }
 
-    /// Reclassifies a storage failure as a partition if there are peers that could take over the
-    /// session.
+    /// Reclassifies a storage failure as a partition if another node could take over the session.
     fn classify_error(&self, error: StorageError) -> StorageError {
         match error {
-            StorageError::Failed(reason) if self.lease_state.is_some_and(|it| it.has_peers()) => {
+            StorageError::Failed(reason) if self.lease.is_some() => {
                 StorageError::Partitioned(reason)
             }
             error => error,
@@ -435,7 +332,7 @@ impl SessionStore {
                 environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
                     || environment.has_seeded_bug(SeededBug::IgnoresStoreDataLoss)
             }
-            StorageError::Failed(_) | StorageError::Partitioned(_) => false,
+            StorageError::Failed(_) | StorageError::Partitioned(_) | StorageError::Full => false,
         }
     }
 
@@ -458,72 +355,42 @@ impl SessionStore {
         }
     }
 
-    /// Renews the lease and schedules the next renewal after a third of the lease duration.
-    fn run_lease_renewal(&mut self, ctx: &mut Context<Self>) {
-        let Some(lease) = self.storage.lease().filter(|_| !self.is_closed) else { return };
-        self.renew_lease(lease, ctx);
-        run_later(ctx, &self.environment.clock, lease / 3, Self::run_lease_renewal);
+    /// Returns whether the owned sessions must be verified, and notes which of them are in doubt.
+    fn check_verification_due(&mut self) -> bool {
+        self.is_verify_due |=
+            self.health.with_lease(LeaseState::take_verification_due) == Some(true);
+        if self.is_verify_due && !self.quarantine_remaining().is_zero() {
+            self.in_doubt.extend(self.owned.keys());
+        }
+        self.is_verify_due
     }
 
-    fn renew_lease(&mut self, lease: Duration, ctx: &mut Context<Self>) {
-        // Renewing after the close would keep other nodes from taking over the released sessions.
-        if self.is_closed {
-            return;
+    /// Has the sessions that could not reach the store write again, and verifies all if that is due.
+    fn on_lease_renewed(&mut self, ctx: &mut Context<Self>) {
+        let partitioned = self.failed.iter().filter(|(_, error)| error.is_partitioned());
+        for (&session, _) in partitioned {
+            self.notify_session(session, &StorageError::DataLost);
         }
-        let sent = self.now();
-        self.store_activity.begin(sent);
-        let renewal = self.storage.renew_lease();
-        self.store_activity.end();
-        self.measure(StoreOperation::RenewLease, sent, renewal.is_err());
-        let error = renewal.as_ref().err().cloned();
-        self.health.update(&self.environment.recorder, |it| it.renewal = error);
-        self.last_renewal_attempt =
-            Moment::default().after(if renewal.is_ok() { sent } else { self.now() });
-        if let Ok(LeaseRenewal { local, peers, store_was_reset }) = renewal {
-            self.health.resets.fetch_add(store_was_reset.into(), Ordering::Relaxed);
-            let has_peers = !peers.is_empty();
-            let initial = || LeaseState::new(lease, sent, has_peers);
-            let mut lease_state = self.lease_state.unwrap_or_else(initial);
-            self.is_verify_due |= lease_state.renew(sent, store_was_reset, has_peers);
-            self.lease_state = Some(lease_state);
-            if self.is_verify_due && !self.quarantine_remaining().is_zero() {
-                self.in_doubt.extend(self.owned.keys());
-            }
-            self.update_membership(Membership { lease_state, own: local, others: peers });
-            let partitioned = self.failed.iter().filter(|(_, error)| error.is_partitioned());
-            let partitioned: Vec<SessionId> = partitioned.map(|(session, _)| *session).collect();
-            for session in partitioned {
-                self.notify_session(session, &StorageError::DataLost);
-            }
-            if self.is_verify_due {
-                self.commit(ctx);
-            }
+        if self.check_verification_due() {
+            self.commit(ctx);
         }
     }
 
-    fn update_membership(&mut self, membership: Membership) {
-        let others = membership.others.clone();
-        let previous = self.health.lock().replace(membership);
-        let previous = previous.map_or(vec![], |membership| membership.others);
-        let is_new =
-            |peer: &Peer, among: &[Peer]| among.iter().all(|it| it.address != peer.address);
-        let found = others.iter().filter(|peer| is_new(peer, &previous));
-        let lost = previous.iter().filter(|peer| is_new(peer, &others));
-        let (mut departed, now) = (self.health.departed(), self.environment.clock.now());
-        departed.retain(|(peer, _)| is_new(peer, &others));
-        lost.clone().for_each(|peer| departed.push_front((peer.clone(), now)));
-        departed.truncate(MAX_DEPARTED);
-        let found = found.map(|peer| Event::PeerFound { peer: peer.address.socket });
-        let lost = lost.map(|peer| Event::PeerLost { peer: peer.address.socket });
-        found.chain(lost).for_each(|event| self.environment.recorder.record(event));
+    fn close(&mut self) {
+        self.storage.close();
+        self.lease.iter().for_each(Lease::release);
     }
 }
 
 impl Actor for SessionStore {
     type Context = Context<Self>;
+}
 
-    fn started(&mut self, ctx: &mut Self::Context) {
-        self.run_lease_renewal(ctx);
+impl Handler<LeaseRenewed> for SessionStore {
+    type Result = ();
+
+    fn handle(&mut self, _: LeaseRenewed, ctx: &mut Self::Context) {
+        self.on_lease_renewed(ctx);
     }
 }
 
@@ -617,8 +484,7 @@ impl Handler<ReleaseAll> for SessionStore {
     fn handle(&mut self, _: ReleaseAll, ctx: &mut Self::Context) {
         if self.storage.lease().is_some() {
             self.commit(ctx);
-            self.is_closed = true;
-            self.storage.close();
+            self.close();
         }
     }
 }
@@ -628,38 +494,8 @@ impl Handler<CloseStore> for SessionStore {
 
     fn handle(&mut self, _: CloseStore, ctx: &mut Self::Context) -> usize {
         self.commit(ctx);
-        self.is_closed = true;
-        self.storage.close();
+        self.close();
         self.failed.len() + self.pending.len()
-    }
-}
-
-impl Handler<RefreshPeers> for SessionStore {
-    type Result = ();
-
-    fn handle(&mut self, message: RefreshPeers, ctx: &mut Self::Context) {
-        if let Some(lease) =
-            self.storage.lease().filter(|_| self.last_renewal_attempt <= message.since)
-        {
-            self.renew_lease(lease, ctx);
-        }
-    }
-}
-
-impl Handler<RevokeLease> for SessionStore {
-    type Result = ();
-
-    fn handle(
-        &mut self,
-        RevokeLease(Contact { address, key }): RevokeLease,
-        _: &mut Self::Context,
-    ) {
-        if !self.revoked.contains(&key) {
-            self.revoked.push_front(key);
-            self.revoked.truncate(MAX_REVOKED);
-            // If revocation fails, the lease still expires on its own.
-            let _ = self.storage.revoke_lease(address.socket, key);
-        }
     }
 }
 
@@ -683,9 +519,17 @@ impl Handler<SyncName> for SessionStore {
         _: &mut Self::Context,
     ) -> Self::Result {
         self.store_activity.begin(self.now());
-        let binding = self.storage.name(&key, change);
+        let bindings = self.storage.names(&[(key, change)]);
         self.store_activity.end();
-        binding
+        Ok(bindings?.pop().flatten())
+    }
+}
+
+impl Handler<RebindNames> for SessionStore {
+    type Result = Result<(), StorageError>;
+
+    fn handle(&mut self, RebindNames(names): RebindNames, _: &mut Self::Context) -> Self::Result {
+        self.storage.names(&names.owned_bindings()).map(drop)
     }
 }
 
@@ -717,10 +561,14 @@ impl Handler<ListOrphans> for SessionStore {
     type Result = Result<Vec<SessionId>, StorageError>;
 
     fn handle(&mut self, message: ListOrphans, ctx: &mut Self::Context) -> Self::Result {
-        match self.lease_permits(LeaseState::can_take_over, ctx) {
-            true => self.storage.orphans(message.0),
-            false => Ok(vec![]),
+        if !self.lease_permits(LeaseState::can_take_over, ctx) {
+            return Ok(vec![]);
         }
+        let Orphans { stored, lost } = self.storage.orphans(message.0)?;
+        for session in lost {
+            self.environment.recorder.record(Event::SessionLost { session });
+        }
+        Ok(stored)
     }
 }
 
@@ -781,11 +629,13 @@ impl SessionStore {
         check: fn(&LeaseState, Duration) -> bool,
         ctx: &mut Context<Self>,
     ) -> bool {
-        let Some(lease) = self.storage.lease() else { return true };
+        let Some(lease) = &self.lease else { return true };
         if self.environment.has_seeded_bug(SeededBug::TakesOverFromLiveOwner) {
             return true;
         }
-        self.renew_lease(lease, ctx);
-        self.lease_state.is_some_and(|lease_state| check(&lease_state, self.now()))
+        if lease.renew() {
+            self.on_lease_renewed(ctx);
+        }
+        self.health.with_lease(|state| check(state, self.now())) == Some(true)
     }
 }

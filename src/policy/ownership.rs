@@ -10,6 +10,7 @@
 //! durable after its own lease has expired. This gives the live nodes time to rewrite what the
 //! store has lost.
 
+use std::ops::Range;
 use std::time::Duration;
 
 /// A node's view of its lease in the shared store, which decides when it may take over sessions and
@@ -28,49 +29,54 @@ pub struct LeaseState {
     /// Time at which the lease expired, if the ownership of this node's sessions has not been
     /// confirmed since.
     unconfirmed_since: Option<Duration>,
-    has_peers: bool,
+    /// Whether the node's sessions must be verified against the store.
+    is_verification_due: bool,
     /// Whether this node has ever seen another node hold a lease in the store.
     has_seen_peers: bool,
 }
 
 impl LeaseState {
     /// Creates the state of a node that has just acquired its first lease and owns no sessions yet.
-    pub fn new(lease: Duration, now: Duration, has_peers: bool) -> Self {
+    pub fn new(lease: Duration, now: Duration) -> Self {
         Self {
             lease,
             renewed_at: now,
             held_since: now,
             quarantined_until: now,
             unconfirmed_since: None,
-            has_peers,
-            has_seen_peers: has_peers,
+            is_verification_due: false,
+            has_seen_peers: false,
         }
     }
 
-    /// Records a successful renewal that was sent at `sent_at`. `store_was_reset` means that the
-    /// store may have lost data.
-    ///
-    /// Returns whether the node must verify its sessions against the store.
-    pub fn renew(&mut self, sent_at: Duration, store_was_reset: bool, has_peers: bool) -> bool {
-        let has_expired = self.has_expired(sent_at);
-        if has_expired && (self.has_peers || has_peers) {
+    /// Records a successful renewal, from its request to its response. `store_was_reset` means that
+    /// the store may have lost data.
+    pub fn renew(&mut self, during: Range<Duration>, store_was_reset: bool, has_peers: bool) {
+        // The store may have received the request at any time up to the response.
+        let has_expired = self.has_expired(during.end);
+        if has_expired {
             self.unconfirmed_since.get_or_insert(self.renewed_at + self.lease);
         }
-        if self.unconfirmed_since.is_some() && (has_expired || store_was_reset) {
-            self.quarantined_until = sent_at + self.lease;
-        }
         if has_expired || store_was_reset {
-            self.held_since = sent_at;
+            (self.held_since, self.is_verification_due) = (during.end, true);
+            if self.unconfirmed_since.is_some() {
+                self.quarantined_until = during.end + self.lease;
+            }
         }
-        (self.renewed_at, self.has_peers) = (sent_at, has_peers);
+        self.renewed_at = during.start;
         self.has_seen_peers |= has_peers;
-        has_expired || store_was_reset
+    }
+
+    /// Returns whether a renewal since the last call requires the node to verify its sessions.
+    pub fn take_verification_due(&mut self) -> bool {
+        std::mem::take(&mut self.is_verification_due)
     }
 
     /// Records that this node's sessions were verified in the store, or are being rewritten to it,
-    /// after the waiting period that follows an expired lease.
+    /// after the waiting period that follows an expired lease. Has no effect if a renewal has
+    /// required another verification in the meantime.
     pub fn confirm_ownership(&mut self) {
-        self.unconfirmed_since = None;
+        self.unconfirmed_since.take_if(|_| !self.is_verification_due);
     }
 
     /// Returns whether the lease may have expired.
@@ -78,12 +84,11 @@ impl LeaseState {
         now >= self.renewed_at + self.lease
     }
 
-    /// Returns the time since the lease expired, if another node may have taken over this node's
-    /// sessions. A renewal alone does not end that state;
+    /// Returns the time since the lease expired, after which another node may have taken over. This
+    /// also holds for a node that was alone, because another may have started since. A renewal alone does not end that state;
     /// [`confirm_ownership`](Self::confirm_ownership) does.
     pub fn stale_for(&self, now: Duration) -> Option<Duration> {
-        let expiry = self.has_peers.then_some(self.renewed_at + self.lease);
-        now.checked_sub(self.unconfirmed_since.or(expiry)?)
+        now.checked_sub(self.unconfirmed_since.unwrap_or(self.renewed_at + self.lease))
     }
 
     /// Returns how long the node must still wait before it acknowledges writes as durable.
@@ -100,12 +105,6 @@ impl LeaseState {
     pub fn can_report_missing(&self, now: Duration) -> bool {
         !self.has_seen_peers || self.can_take_over(now)
     }
-
-    /// Returns whether other nodes held leases in the shared store when this node last renewed its
-    /// own.
-    pub fn has_peers(&self) -> bool {
-        self.has_peers
-    }
 }
 
 #[cfg(test)]
@@ -118,30 +117,41 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
+    /// Renews at `now`, and returns whether the sessions must be verified.
+    fn renew(state: &mut LeaseState, now: u64, store_was_reset: bool) -> bool {
+        state.renew(at(now)..at(now), store_was_reset, false);
+        state.take_verification_due()
+    }
+
     #[test]
     fn takeover_requires_holding_the_lease_for_a_full_period() {
-        let mut state = LeaseState::new(LEASE, at(10), true);
+        let mut state = LeaseState::new(LEASE, at(10));
         assert!(!state.can_take_over(at(10)) && state.quarantine_remaining(at(10)).is_zero());
-        assert!((11..=13).all(|now| !state.renew(at(now), false, true)));
+        assert!((11..=13).all(|now| !renew(&mut state, now, false)));
         assert!(!state.can_take_over(at(12)) && state.can_take_over(at(13)));
         // The store was briefly unavailable, or has lost the lease.
-        assert!(state.renew(at(14), true, true));
+        assert!(renew(&mut state, 14, true));
         assert!(!state.can_take_over(at(16)) && state.quarantine_remaining(at(14)).is_zero());
     }
 
     #[test]
-    fn expired_lease_quarantines_the_node_unless_it_has_no_peers() {
-        for (had_peers, has_peers) in [(true, false), (false, true), (false, false)] {
-            let mut state = LeaseState::new(LEASE, at(0), had_peers);
-            assert_eq!(state.stale_for(at(2)), None);
-            assert_eq!(state.stale_for(at(8)), had_peers.then_some(at(5)));
-            assert!(!state.can_take_over(at(8)));
-            assert!(state.renew(at(8), false, has_peers));
-            let quarantine = if had_peers || has_peers { LEASE } else { Duration::ZERO };
-            assert_eq!(state.quarantine_remaining(at(8)), quarantine);
-            assert_eq!(state.stale_for(at(9)), (had_peers || has_peers).then_some(at(6)));
-            state.confirm_ownership();
-            assert_eq!(state.stale_for(at(9)), None);
-        }
+    fn expired_lease_quarantines_even_a_node_without_peers() {
+        let mut state = LeaseState::new(LEASE, at(0));
+        assert_eq!((state.stale_for(at(2)), state.stale_for(at(8))), (None, Some(at(5))));
+        assert!(!state.can_take_over(at(8)) && renew(&mut state, 8, false));
+        assert_eq!(
+            (state.quarantine_remaining(at(8)), state.stale_for(at(9))),
+            (LEASE, Some(at(6)))
+        );
+        state.confirm_ownership();
+        assert_eq!(state.stale_for(at(9)), None);
+    }
+
+    #[test]
+    fn late_response_counts_as_an_expiry_and_overrides_a_verification_in_progress() {
+        let mut state = LeaseState::new(LEASE, at(0));
+        state.renew(at(2)..at(4), false, false);
+        state.confirm_ownership();
+        assert_eq!(state.stale_for(at(4)), Some(at(1)));
     }
 }

@@ -153,6 +153,8 @@ pub enum Event {
     /// This node serves none of its persisted sessions until `LeaseRegained`.
     LeaseExpired,
     LeaseRegained,
+    /// The store has lost all of its data, so the sessions that no node has in memory are lost.
+    StoreErased,
     /// The store has lost data of a session that is not in memory, and so cannot be written again.
     SessionLost {
         session: SessionId,
@@ -306,6 +308,7 @@ impl Event {
             | Self::MessageDenied(..)
             | Self::LeaseExpired
             | Self::LeaseRegained
+            | Self::StoreErased
             | Self::TlsCertificateChecked { .. }
             | Self::StoreFailing { .. }
             | Self::StoreRecovered
@@ -392,6 +395,7 @@ impl fmt::Display for Event {
             Self::StoreFailing { error } => write!(f, "store_failing {error}"),
             Self::StoreRecovered => write!(f, "store_recovered"),
             Self::LeaseExpired => write!(f, "lease_expired"),
+            Self::StoreErased => write!(f, "store_erased"),
             Self::LeaseRegained => write!(f, "lease_regained"),
             Self::SessionLost { session } => write!(f, "session_lost {session}"),
             Self::SlowIteration { session, elapsed, usual } => {

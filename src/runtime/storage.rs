@@ -8,6 +8,7 @@ pub mod redis;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -139,6 +140,54 @@ pub struct LeaseRenewal {
     /// Whether the store may have lost data, because the lease was missing or the connection was
     /// reestablished.
     pub store_was_reset: bool,
+    /// Whether the store has lost all of its data since the previous renewal.
+    pub was_erased: bool,
+    /// Whether the store rejects new data for lack of memory.
+    pub is_full: bool,
+}
+
+/// The leases in a shared store, reached independently of its data. Calls block on network I/O.
+pub trait LeaseStore: Send {
+    /// Renews this node's lease and returns the current cluster membership.
+    ///
+    /// # Errors
+    /// Fails if the store is unreachable.
+    fn renew(&mut self) -> Result<LeaseRenewal, StorageError>;
+
+    /// Ends the lease of the node at `address` early, provided that the lease still contains `key`.
+    ///
+    /// # Errors
+    /// Fails if the store is unreachable.
+    fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError>;
+}
+
+/// Sessions whose owner no longer has a lease.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Orphans {
+    pub stored: Vec<SessionId>,
+    /// Those whose records are gone. Each is reported once.
+    pub lost: Vec<SessionId>,
+}
+
+/// The secret with which the nodes of a store sign links. It changes only if a node started while
+/// the store had lost it. Clones share the value.
+#[derive(Clone)]
+pub struct SharedSecret(Arc<Mutex<[u8; 32]>>);
+
+impl SharedSecret {
+    pub fn get(&self) -> [u8; 32] {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set(&self, secret: [u8; 32]) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = secret;
+    }
+}
+
+impl From<[u8; 32]> for SharedSecret {
+    fn from(secret: [u8; 32]) -> Self {
+        Self(Arc::new(Mutex::new(secret)))
+    }
 }
 
 /// The error for each session whose writes could not be persisted.
@@ -198,17 +247,16 @@ pub trait Storage: Send {
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError>;
 
-    /// Applies `change`, if any, atomically, and returns the name's binding afterward.
+    /// Applies each change, if any, atomically, and returns each name's binding afterward.
     ///
     /// Only a shared store holds names. A standalone node rebuilds them from its sessions' records.
     ///
     /// # Errors
     /// Fails if the store is unreachable or not shared.
-    fn name(
+    fn names(
         &mut self,
-        _key: &NameKey,
-        _change: Option<NameChange>,
-    ) -> Result<Option<Binding>, StorageError> {
+        _changes: &[(NameKey, Option<NameChange>)],
+    ) -> Result<Vec<Option<Binding>>, StorageError> {
         Err(StorageError::new("only a shared store holds session names"))
     }
 
@@ -238,7 +286,7 @@ pub trait Storage: Send {
         None
     }
 
-    /// Closes the store cleanly and releases all sessions. A later call reopens it.
+    /// Closes the store cleanly. A later call reopens it.
     fn close(&mut self) {}
 
     /// Returns the lease duration, or `None` if the store cannot be shared between nodes.
@@ -246,22 +294,9 @@ pub trait Storage: Send {
         None
     }
 
-    /// Renews this node's lease and returns the current cluster membership.
-    ///
-    /// # Errors
-    /// Fails if the store is unreachable or does not support leases.
-    fn renew_lease(&mut self) -> Result<LeaseRenewal, StorageError> {
-        Err(StorageError::new(
-            "this store does not support leases; use a Redis `--store` to run a cluster",
-        ))
-    }
-
-    /// Ends the lease of the node at `address` early, provided that the lease still contains `key`.
-    ///
-    /// # Errors
-    /// Fails if the store is unreachable.
-    fn revoke_lease(&mut self, _address: SocketAddr, _key: PublicKey) -> Result<(), StorageError> {
-        Ok(())
+    /// Hands over the access to the leases of a shared store. Later calls return `None`.
+    fn take_leases(&mut self) -> Option<Box<dyn LeaseStore>> {
+        None
     }
 
     /// Checks this node's sessions against the store, and returns those that have changed, each
@@ -277,8 +312,8 @@ pub trait Storage: Send {
     ///
     /// # Errors
     /// Fails if the store is unreachable.
-    fn orphans(&mut self, _limit: usize) -> Result<Vec<SessionId>, StorageError> {
-        Ok(vec![])
+    fn orphans(&mut self, _limit: usize) -> Result<Orphans, StorageError> {
+        Ok(Orphans::default())
     }
 
     /// Returns the persistent secret shared by all nodes that use this store. If there is none yet,
@@ -286,8 +321,8 @@ pub trait Storage: Send {
     ///
     /// # Errors
     /// Fails if the store is unreachable.
-    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<[u8; 32], StorageError> {
-        Ok(candidate)
+    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError> {
+        Ok(candidate.into())
     }
 
     /// Returns warnings for the operator about the store's configuration.
@@ -313,6 +348,9 @@ pub enum StorageError {
         "the store has lost the session's records; check its persistence and eviction settings"
     )]
     DataLost,
+    /// The store has no room for the write. Reads and deletions still work.
+    #[error("the store is full")]
+    Full,
     /// Another node has taken over or ended the session.
     #[error("another node has taken over the session")]
     Fenced,

@@ -430,6 +430,8 @@ pub enum SessionError {
     Unreadable(SessionId),
     #[error("the server's lease has expired, so another server may have taken over the session")]
     LeaseExpired,
+    #[error("the store is full, so nothing was created or applied")]
+    StoreFull,
     #[error(transparent)]
     Version(#[from] VersionError),
     #[error(transparent)]

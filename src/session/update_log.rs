@@ -531,7 +531,10 @@ impl UpdateLog {
             }
             Err(error) => error,
         };
-        let is_shared = matches!(error, StorageError::Partitioned(_) | StorageError::DataLost);
+        let is_shared = matches!(
+            error,
+            StorageError::Partitioned(_) | StorageError::DataLost | StorageError::Full
+        );
         if store.checkpoint_ticket.is_none()
             && store.defers_replies
             && error == StorageError::DataLost
@@ -553,6 +556,7 @@ impl UpdateLog {
             return StoreEvent::DataLost;
         }
         match is_shared {
+            true if error == StorageError::Full => self.fail_in_doubt(Duration::ZERO, now, effects),
             true => self.fail_in_doubt(STORE_WAIT_TIMEOUT, now, effects),
             false => {
                 let sent_ticket = store.sent_ticket;
@@ -564,12 +568,16 @@ impl UpdateLog {
 
     /// Counts a store failure. Returns whether it is the first in a row, and the retry delay unless
     /// a retry is already scheduled.
-    pub fn record_failure(&mut self) -> (bool, Option<Duration>) {
+    pub fn record_failure(&mut self, error: &StorageError) -> (bool, Option<Duration>) {
         let store = &mut self.store;
         let is_first_failure = store.failures == 0;
         store.failures = store.failures.saturating_add(1);
         let was_retrying = mem::replace(&mut store.is_retrying, true);
         let backoff = match store.defers_replies {
+            // Updates are rejected meanwhile, and each attempt fills the store for a moment.
+            true if *error == StorageError::Full => {
+                durability::retry_backoff(store.failures.min(3))
+            }
             true => durability::RETRY_DELAY_WITH_WAITERS,
             false => durability::retry_backoff(store.failures),
         };

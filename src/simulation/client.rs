@@ -19,7 +19,7 @@ use crate::protocol::follow::Follow;
 use crate::protocol::frame::{EndReason, FrameBody};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::session::messages::OpenError;
+use crate::session::messages::{OpenError, QueryError, SessionError};
 use crate::session::prepared::PreparedSession;
 use crate::simulation::agents::Agents;
 use crate::simulation::audit::Auditor;
@@ -125,6 +125,9 @@ impl Client {
                 self.await_failover(&process).await;
                 self.on_session_lost("node is shutting down").await
             }
+            Some(Err(NodeError::Unavailable(QueryError::Session(
+                error @ (SessionError::StoreFull | SessionError::LeaseExpired),
+            )))) => self.on_session_lost(&format!("rejected: {error}")).await,
             Some(Err(error)) => self.on_rejected(&error),
             Some(Ok(OpenedSession { session, frames })) => {
                 self.trace.name_session(session, &self.plan.name);

@@ -235,6 +235,7 @@ impl CostSender {
                 | SessionError::Evicted
                 | SessionError::StoreUnavailable
                 | SessionError::LeaseExpired
+                | SessionError::StoreFull
                 | SessionError::InDoubt
                 | SessionError::Unreachable(_)
                 | SessionError::TooManyPending { .. }

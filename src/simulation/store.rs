@@ -20,8 +20,8 @@ use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{
-    AcquireOutcome, LeaseRenewal, NodeAddress, Peer, Storage, StorageError, StorageWrite,
-    StoredSession, WriteFailures, fail_all,
+    AcquireOutcome, LeaseRenewal, LeaseStore, NodeAddress, Orphans, Peer, Storage, StorageError,
+    StorageWrite, StoredSession, WriteFailures, fail_all,
 };
 
 /// A simulated store, which survives crashes of the processes that write to it. Clones share state.
@@ -633,14 +633,13 @@ impl Storage for MountedStore {
         Ok(roster.clone())
     }
 
-    fn name(
+    fn names(
         &mut self,
-        key: &NameKey,
-        change: Option<NameChange>,
-    ) -> Result<Option<Binding>, StorageError> {
+        changes: &[(NameKey, Option<NameChange>)],
+    ) -> Result<Vec<Option<Binding>>, StorageError> {
         let mut contents = self.store.contents();
         contents.check_access(self.writer)?;
-        Ok(contents.names.apply(key, change))
+        Ok(changes.iter().map(|(key, change)| contents.names.apply(key, *change)).collect())
     }
 
     fn persistent_names(
@@ -664,46 +663,13 @@ impl Storage for MountedStore {
         Ok(())
     }
 
-    fn close(&mut self) {
-        let mut contents = self.store.contents();
-        if contents.check_access(self.writer).is_ok() {
-            contents.leases.remove(&self.writer.node);
-        }
-    }
-
     fn lease(&self) -> Option<Duration> {
         self.store.contents().lease
     }
 
-    fn renew_lease(&mut self) -> Result<LeaseRenewal, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
-        let (now, length) = (contents.clock.now(), contents.lease.unwrap_or_default());
-        let Writer { node, process } = self.writer;
-        let lease = Lease { process, until: now.after(length), sessions: self.owned.len() };
-        let previous = contents.leases.insert(node, lease);
-        let was_held = previous.is_some_and(|it| it.process == process && it.until > now);
-        let is_new =
-            std::mem::replace(&mut self.losses_seen, contents.loss_count) != contents.loss_count;
-        let peer = |(node, lease): (&NodeId, &Lease)| Peer {
-            address: node_address(*node),
-            host: node.to_string(),
-            sessions: lease.sessions,
-            lease_remaining: lease.until.since(now),
-            key: Some(Writer { node: *node, process: lease.process }.key()),
-        };
-        let others = contents.leases.iter().filter(|(other, it)| **other != node && it.until > now);
-        let (local, peers) = (peer((&node, &lease)), others.map(peer).collect());
-        Ok(LeaseRenewal { local, peers, store_was_reset: is_new || !was_held })
-    }
-
-    fn revoke_lease(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
-        contents.leases.retain(|&node, &mut Lease { process, .. }| {
-            (socket_address(node), Writer { node, process }.key()) != (address, key)
-        });
-        Ok(())
+    fn take_leases(&mut self) -> Option<Box<dyn LeaseStore>> {
+        let (store, writer, losses_seen) = (self.store.clone(), self.writer, self.losses_seen);
+        Some(Box::new(MountedLeases { store, writer, losses_seen }))
     }
 
     fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {
@@ -728,7 +694,7 @@ impl Storage for MountedStore {
         Ok(failures)
     }
 
-    fn orphans(&mut self, limit: usize) -> Result<Vec<SessionId>, StorageError> {
+    fn orphans(&mut self, limit: usize) -> Result<Orphans, StorageError> {
         let mut contents = self.store.contents();
         contents.check_access(self.writer)?;
         let now = contents.clock.now();
@@ -740,7 +706,10 @@ impl Storage for MountedStore {
             let is_own = entry.owner.node == self.writer.node || entry.owner == NO_OWNER;
             !entry.snapshot.is_empty() && !is_own && is_orphaned(entry)
         });
-        Ok(orphans.map(|(session, _)| *session).take(limit).collect())
+        Ok(Orphans {
+            stored: orphans.map(|(session, _)| *session).take(limit).collect(),
+            lost: vec![],
+        })
     }
 }
 
@@ -797,5 +766,53 @@ mod tests {
                 (0..64).map(|seed| recovered_after(acks, seed)).collect();
             assert_eq!(found, (acks as usize..=4).collect(), "after {acks} acknowledgements");
         }
+    }
+}
+
+/// One node process's access to the leases in the simulated store.
+struct MountedLeases {
+    store: Store,
+    writer: Writer,
+    losses_seen: u64,
+}
+
+impl LeaseStore for MountedLeases {
+    fn renew(&mut self) -> Result<LeaseRenewal, StorageError> {
+        let mut contents = self.store.contents();
+        contents.check_access(self.writer)?;
+        let (now, length) = (contents.clock.now(), contents.lease.unwrap_or_default());
+        let Writer { node, process } = self.writer;
+        let owned =
+            contents.sessions.values().filter(|it| it.owner == self.writer && !it.has_ended);
+        let lease = Lease { process, until: now.after(length), sessions: owned.count() };
+        let previous = contents.leases.insert(node, lease);
+        let was_held = previous.is_some_and(|it| it.process == process && it.until > now);
+        let is_new =
+            std::mem::replace(&mut self.losses_seen, contents.loss_count) != contents.loss_count;
+        let peer = |(node, lease): (&NodeId, &Lease)| Peer {
+            address: node_address(*node),
+            host: node.to_string(),
+            sessions: lease.sessions,
+            lease_remaining: lease.until.since(now),
+            key: Some(Writer { node: *node, process: lease.process }.key()),
+        };
+        let others = contents.leases.iter().filter(|(other, it)| **other != node && it.until > now);
+        let (local, peers) = (peer((&node, &lease)), others.map(peer).collect());
+        Ok(LeaseRenewal {
+            local,
+            peers,
+            store_was_reset: is_new || !was_held,
+            was_erased: is_new && previous.is_none(),
+            is_full: false,
+        })
+    }
+
+    fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
+        let mut contents = self.store.contents();
+        contents.check_access(self.writer)?;
+        contents.leases.retain(|&node, &mut Lease { process, .. }| {
+            (socket_address(node), Writer { node, process }.key()) != (address, key)
+        });
+        Ok(())
     }
 }

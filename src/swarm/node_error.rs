@@ -110,6 +110,7 @@ impl From<NodeError> for SessionError {
             NodeError::Forbidden(permission) => Self::Forbidden(permission),
             NodeError::RestoreFailed { session, .. } => Self::Unreadable(session),
             NodeError::OwnedElsewhere { session, owner } => Self::OwnedElsewhere(session, owner),
+            NodeError::Store(StorageError::Full) => Self::StoreFull,
             NodeError::Store(_) | NodeError::Feed(_) | NodeError::DeleteFailed { .. } => {
                 Self::StoreUnavailable
             }

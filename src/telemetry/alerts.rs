@@ -51,6 +51,7 @@ const WORKER_PANIC: Kind = Kind::one_off("worker_panic", "A solver worker panick
 const CORRUPTION: Kind = Kind::one_off("memory_corruption", "A session's memory is corrupted");
 const RESTORE_FAILED: Kind = Kind::one_off("restore_failed", "A stored session is unreadable");
 const SESSION_LOST: Kind = Kind::one_off("session_lost", "The store has lost a session");
+const STORE_ERASED: Kind = Kind::one_off("store_erased", "The store has lost all of its data");
 const SLOW_ITERATION: Kind =
     Kind::one_off("slow_iteration", "An iteration was unusually slow").warning();
 const STORE_FAILING: Kind = Kind::condition("store_failing", "The store is failing");
@@ -113,6 +114,7 @@ impl Alerts {
             Event::DriftDetected { kind: DriftKind::Corrupted | DriftKind::Untracked, .. }
             | Event::ReplicaMismatch { .. } => raise(CORRUPTION),
             Event::RestoreFailed { .. } => raise(RESTORE_FAILED),
+            Event::StoreErased => raise(STORE_ERASED),
             Event::SessionLost { .. } => raise(SESSION_LOST),
             Event::SlowIteration { .. } => raise(SLOW_ITERATION),
             Event::StoreFailing { .. } => raise(STORE_FAILING),

@@ -23,6 +23,7 @@ pub fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::SessionEnded { reason, .. } => (end_level(*reason), "session_ended"),
         Event::RequestServed(request) => classify_request(request),
         Event::LeaseExpired => (Level::ERROR, "lease_expired"),
+        Event::StoreErased => (Level::ERROR, "store_erased"),
         Event::LeaseRegained => (Level::INFO, "lease_regained"),
         Event::SessionLost { .. } => (Level::ERROR, "session_lost"),
         Event::MessageDenied(..) => (Level::WARN, "request_denied"),
@@ -161,9 +162,10 @@ pub fn message(event: &Event) -> String {
         Event::LeaseExpired => {
             "the lease has expired, so no persisted session is served".to_owned()
         }
+        Event::StoreErased => "the store has lost all of its data".to_owned(),
         Event::LeaseRegained => "the lease is valid again".to_owned(),
         Event::SessionLost { .. } => {
-            "the store has lost an evicted session, or its latest updates".to_owned()
+            "the store has lost a session that is not in memory, or its latest updates".to_owned()
         }
         Event::MessageDenied(problem, _) => format!("message denied: {}", problem.title()),
         Event::RequestServed(request) => {
@@ -191,6 +193,7 @@ pub fn hint(event: &Event) -> Option<&'static str> {
         Event::SessionLost { .. } => {
             "have its client check or recreate it, and make Redis persist its data"
         }
+        Event::StoreErased => "have clients check their sessions, and make Redis persist its data",
         Event::LedgerFailed { .. } => "check the disk that holds the validator's key",
         Event::ReplicaMismatch { .. }
         | Event::DriftDetected { kind: DriftKind::Corrupted | DriftKind::Untracked, .. } => {

@@ -73,6 +73,7 @@ impl Metrics {
                 metrics.sessions_restored.inc();
                 metrics.takeovers.inc_by((*is_takeover).into());
             }
+            Event::StoreErased => metrics.store_erasures.inc(),
             Event::SessionLost { .. } => metrics.sessions_lost.inc(),
             Event::RestoreFailed { .. } => metrics.restore_failures.inc(),
             Event::SlowIteration { .. } => metrics.slow_iterations.inc(),

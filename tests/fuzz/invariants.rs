@@ -209,7 +209,8 @@ fn assert_finite(update: &Update) {
 pub fn access(bytes: &[u8]) -> bool {
     static AUTHENTICATOR: LazyLock<Authenticator> = LazyLock::new(|| {
         let source = KeySource { file: None, key: Some(API_KEY.to_owned()) };
-        Authenticator::new(source, [7; 32], Clock::system()).expect("an API key is configured")
+        Authenticator::new(source, [7; 32].into(), Clock::system())
+            .expect("an API key is configured")
     });
     let mut lines = bytes.splitn(3, |byte| *byte == b'\n');
     let [header, query, file] = [(); 3].map(|()| lines.next().unwrap_or_default());

@@ -59,7 +59,8 @@ impl Fixture {
             key: peer.key(),
         };
         let mut storage = RedisStorage::open(&redis.address(), hour, identity).unwrap();
-        let mut leases = std::iter::repeat_with(|| storage.renew_lease().unwrap().peers).flatten();
+        let mut lease = storage.take_leases().unwrap();
+        let mut leases = std::iter::repeat_with(|| lease.renew().unwrap().peers).flatten();
         Self { node, node_key: leases.next().unwrap().key.unwrap(), peer, redis }
     }
 

@@ -4,7 +4,7 @@
 mod feeds;
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +22,7 @@ use weir::runtime::storage::{
 };
 use weir_solver::{Change, Update};
 
+use crate::http::swarm::node::eventually;
 use crate::support::TestRng;
 
 /// A Redis server for one test, which syncs its append-only file after every write.
@@ -54,16 +55,79 @@ impl Redis {
         Self::new(true, vec![])
     }
 
-    /// Starts a Redis Cluster node that has not joined a cluster yet.
-    fn cluster_node() -> Self {
-        let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let settings = ["--cluster-enabled", "yes", "--cluster-port", &bus.to_string()];
-        Self::new(false, settings.map(str::to_owned).to_vec())
+    /// Starts a Redis Cluster of three primaries. With `has_replica`, a fourth server replicates the
+    /// first.
+    pub fn start_cluster(has_replica: bool) -> Vec<Self> {
+        let start = |_| {
+            let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+            let settings =
+                format!("--cluster-port {bus} --cluster-enabled yes --cluster-node-timeout 2000");
+            Self::with_settings(settings.split(' ').map(str::to_owned).collect())
+        };
+        let servers: Vec<Self> = (0..3 + usize::from(has_replica)).map(start).collect();
+        let slots = [["0", "8000"], ["8001", "12000"], ["12001", "16383"]];
+        for (server, [from, to]) in servers.iter().zip(slots) {
+            server.command(&["CLUSTER", "ADDSLOTSRANGE", from, to]);
+        }
+        let (port, bus) = (servers[0].port.to_string(), &servers[0].settings[1]);
+        servers
+            .iter()
+            .for_each(|it| drop(it.command(&["CLUSTER", "MEET", "127.0.0.1", &port, bus])));
+        servers.iter().for_each(|it| it.await_output(&["CLUSTER", "INFO"], "cluster_state:ok"));
+        if let Some(replica) = servers.get(3) {
+            let id = servers[0].command(&["CLUSTER", "MYID"]);
+            replica.await_output(&["CLUSTER", "REPLICATE", id.trim()], "OK");
+            replica.await_output(&["INFO", "replication"], "master_link_status:up");
+            servers.iter().for_each(|it| it.await_output(&["CLUSTER", "NODES"], "slave"));
+        }
+        servers
     }
 
-    fn start_replica(&self) -> Self {
+    /// Starts a replica of this server, and waits until it has the data.
+    pub fn start_replica(&self) -> Self {
         let settings = ["--replicaof", "127.0.0.1", &self.port.to_string()];
-        Self::new(false, settings.map(str::to_owned).to_vec())
+        let replica = Self::new(false, settings.map(str::to_owned).to_vec());
+        replica.await_output(&["INFO", "replication"], "master_link_status:up");
+        replica
+    }
+
+    /// Starts a Sentinel that monitors this server as `main`, and waits until it knows `replicas`.
+    pub fn start_sentinel(&self, replicas: usize) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let (path, primary) = (directory.path().join("sentinel.conf"), self.port);
+        let settings = format!(
+            "bind 127.0.0.1\nport {port}\nsentinel monitor main 127.0.0.1 {primary} 1\n\
+             sentinel down-after-milliseconds main 2000\nsentinel failover-timeout main 5000\n"
+        );
+        std::fs::write(&path, settings).unwrap();
+        let server =
+            Command::new("redis-server").arg(path).arg("--sentinel").stdout(Stdio::null()).spawn();
+        let sentinel =
+            Self { server: server.ok(), port, directory, certificates: None, settings: vec![] };
+        eventually("the Sentinel is ready", || sentinel.is_ready().then_some(()));
+        sentinel.await_output(&["INFO", "sentinel"], &format!("slaves={replicas}"));
+        sentinel
+    }
+
+    fn await_output(&self, arguments: &[&str], expected: &str) {
+        eventually(expected, || self.command(arguments).contains(expected).then_some(()));
+    }
+
+    /// Returns the number that follows `label` in the output of `INFO`, or 0.
+    pub fn statistic(&self, label: &str) -> usize {
+        let info = self.command(&["INFO", "everything"]);
+        let rest = info.lines().find_map(|line| line.strip_prefix(label)).unwrap_or("0");
+        rest.split(',').next().unwrap().trim().parse().unwrap()
+    }
+
+    /// Returns the key of a session's state, given its ID or its path.
+    pub fn session_key(session: &str) -> String {
+        format!("weir:session:{{{}}}", session.trim_start_matches("/api/v1/sessions/"))
+    }
+
+    pub fn socket(&self) -> SocketAddr {
+        ([127, 0, 0, 1], self.port).into()
     }
 
     /// Runs a command with `redis-cli` and returns its output.
@@ -232,16 +296,17 @@ fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>
         assert_eq!(storage.acquire(second, true).unwrap(), AcquireOutcome::Missing);
     }
     let mut storage = open();
+    storage.acquire(first, false).unwrap();
     let checkpoint = StorageWrite::Checkpoint {
         session: first,
-        epoch: 2,
+        epoch: 3,
         is_persistent: false,
         record: vec![5; 4],
     };
     storage.commit(&[checkpoint]).unwrap();
     let stored = storage.acquire(first, false).unwrap().acquired().unwrap();
     let expected = StoredSession {
-        epoch: 3,
+        epoch: 4,
         checkpoint: vec![5; 4],
         updates: vec![],
         is_truncated: false,
@@ -392,7 +457,7 @@ fn write_error(storage: &mut RedisStorage, write: StorageWrite) -> Option<Storag
 #[test]
 fn redis_satisfies_storage_contract() {
     let (redis, mut run) = (Redis::start(), 0);
-    check_contract(16 << 20, || {
+    check_contract(1 << 20, || {
         run += 1;
         Box::new(open_storage(&redis, 1, run))
     });
@@ -431,16 +496,40 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
 }
 
 #[test]
-fn repeated_deletion_makes_an_ended_stream_expire() {
+fn deletion_leaves_only_a_small_marker_that_expires() {
     let redis = Redis::start();
     let (mut storage, session) = (open_storage(&redis, 1, 1), SessionId::from_random_bits(1));
-    let key = format!("weir:session:{session}");
-    storage.commit(&[checkpoint_write(session, 0)]).unwrap();
-    storage.commit(&[StorageWrite::Delete(session)]).unwrap();
-    // A persistent session's stream is in this state if the first attempt timed out.
-    redis.command(&["PERSIST", &key]);
-    storage.commit(&[StorageWrite::Delete(session)]).unwrap();
+    let key = Redis::session_key(&session.to_string());
+    let record = vec![1; 1 << 20];
+    storage
+        .commit(&[StorageWrite::Checkpoint { session, epoch: 0, is_persistent: true, record }])
+        .unwrap();
+    (0..2).for_each(|_| storage.commit(&[StorageWrite::Delete(session)]).unwrap());
+    assert_eq!(redis.command(&["KEYS", "weir:[so]*"]).trim(), key);
+    assert_eq!(redis.command(&["HVALS", &key]), "0\nended\n0\n");
     assert!(redis.command(&["PTTL", &key]).trim().parse::<i64>().unwrap() > 0);
+    assert_eq!(write_error(&mut storage, checkpoint_write(session, 0)), Some(StorageError::Fenced));
+}
+
+#[test]
+fn large_write_is_invisible_until_it_is_complete() {
+    let redis = Redis::start();
+    let (mut storage, session) = (open_storage(&redis, 1, 1), SessionId::from_random_bits(1));
+    let limit = redis.statistic("used_memory:") + 3_000_000;
+    redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+    let large = StorageWrite::Checkpoint {
+        session,
+        epoch: 0,
+        is_persistent: false,
+        record: vec![1; 8 << 20],
+    };
+    assert_eq!(write_error(&mut storage, large.clone()), Some(StorageError::Full));
+    assert!(redis.statistic("cmdstat_rpush:calls=") > 1, "some parts were written");
+    assert_eq!(open_storage(&redis, 2, 1).acquire(session, true), Ok(AcquireOutcome::Missing));
+    // The other node has not fenced the session, and a failed write leaves the stored one intact.
+    storage.commit(&[checkpoint_write(session, 0)]).unwrap();
+    assert_eq!(write_error(&mut storage, large), Some(StorageError::Full));
+    assert_eq!(storage.acquire(session, false).unwrap().acquired().unwrap().checkpoint, [9; 4]);
 }
 
 #[test]
@@ -457,16 +546,17 @@ fn takeover_fences_the_previous_owner() {
         .unwrap();
     let owner = NodeAddress { socket: identity(1, 1).address, is_encrypted: false };
     assert_eq!(second.acquire(session, true).unwrap(), AcquireOutcome::OwnedBy(owner));
-    let renewal = second.renew_lease().unwrap();
+    let mut leases = second.take_leases().unwrap();
+    let renewal = leases.renew().unwrap();
     assert_eq!((renewal.peers[0].address, renewal.peers.len()), (owner, 1));
 
     // The first node stops renewing its lease. After the lease expires, the second takes over only
     // if `from_others` is set.
     let is_expired = |outcome: &AcquireOutcome| !matches!(outcome, AcquireOutcome::OwnedBy(_));
     while !is_expired(&second.acquire(session, false).unwrap()) {}
-    while !second.renew_lease().unwrap().peers.is_empty() {}
+    while !leases.renew().unwrap().peers.is_empty() {}
     assert_eq!(second.acquire(session, false).unwrap(), AcquireOutcome::RetryLater);
-    let mut orphans = second.orphans(8).unwrap();
+    let mut orphans = second.orphans(8).unwrap().stored;
     orphans.sort_unstable();
     assert_eq!(orphans, [session, other]);
     let stored = second.acquire(session, true).unwrap().acquired().unwrap();
@@ -474,7 +564,7 @@ fn takeover_fences_the_previous_owner() {
         (stored.epoch, stored.checkpoint, stored.updates),
         (1, vec![9; 4], vec![vec![1; 3]])
     );
-    assert_eq!(second.orphans(8).unwrap(), [other]);
+    assert_eq!(second.orphans(8).unwrap().stored, [other]);
 
     // The first node resumes. Its writes are fenced for the session that was taken over, and
     // succeed for the other one.
@@ -484,7 +574,8 @@ fn takeover_fences_the_previous_owner() {
     assert_eq!(write_error(&mut first, StorageWrite::Delete(session)), Some(StorageError::Fenced));
     assert_eq!(write_error(&mut second, update_write(session, 3)), None);
     assert!(
-        first.renew_lease().unwrap().store_was_reset && first.verify_owned().unwrap().is_empty()
+        first.take_leases().unwrap().renew().unwrap().store_was_reset
+            && first.verify_owned().unwrap().is_empty()
     );
     drop(second);
     let mut second = open_storage(&redis, 2, 2);
@@ -499,21 +590,29 @@ fn lease_is_revoked_only_if_key_matches() {
     let (old, current) = (identity(1, 1), NodeIdentity { lease: HOUR, ..identity(1, 2) });
     let (address, key) = (current.address, current.key);
     let _current = RedisStorage::open(&redis.address(), HOUR, current).unwrap();
-    let mut other = open_storage(&redis, 2, 3);
-    other.revoke_lease(address, old.key).unwrap();
-    assert_eq!(other.renew_lease().unwrap().peers[0].key, Some(key));
-    other.revoke_lease(address, key).unwrap();
-    assert!(other.renew_lease().unwrap().peers.is_empty());
+    let mut other = open_storage(&redis, 2, 3).take_leases().unwrap();
+    other.end(address, old.key).unwrap();
+    assert_eq!(other.renew().unwrap().peers[0].key, Some(key));
+    other.end(address, key).unwrap();
+    assert!(other.renew().unwrap().peers.is_empty());
 }
 
 /// The shared secret lets each server validate the signed links that the others create.
 #[test]
-fn nodes_of_one_redis_share_a_secret() {
+fn nodes_share_a_secret_that_survives_data_loss() {
     let redis = Redis::start();
-    for offered in 1..=3 {
-        let mut storage = open_storage(&redis, offered, 1);
-        assert_eq!(storage.get_or_init_secret([offered as u8; 32]), Ok([1; 32]));
-    }
+    let start = |port: u16| {
+        let mut storage = open_storage(&redis, port, 1);
+        (storage.get_or_init_secret([port as u8; 32]).unwrap(), storage.take_leases().unwrap())
+    };
+    let ((first, mut first_leases), (second, _)) = (start(1), start(2));
+    assert_eq!([first.get(), second.get()], [[1; 32]; 2]);
+    redis.command(&["FLUSHALL"]);
+    // This node starts before a running one has stored the secret again.
+    let (early, mut early_leases) = start(3);
+    assert!(first_leases.renew().unwrap().was_erased);
+    early_leases.renew().unwrap();
+    assert_eq!([first.get(), early.get(), start(4).0.get()], [[1; 32]; 3]);
 }
 
 #[test]
@@ -527,8 +626,9 @@ fn concurrent_takeover_has_one_winner() {
             let redis = &redis;
             move || {
                 let mut storage = open_storage(redis, port, 1);
+                let mut leases = storage.take_leases().unwrap();
                 loop {
-                    storage.renew_lease().unwrap();
+                    leases.renew().unwrap();
                     match storage.acquire(session, true).unwrap() {
                         AcquireOutcome::Acquired(stored) => {
                             is_acquired.store(true, Ordering::Relaxed);
@@ -552,17 +652,18 @@ fn redis_data_loss_is_detected() {
     let redis = Redis::start();
     let mut storage = open_storage(&redis, 1, 1);
     let session = SessionId::from_random_bits(1);
-    let key = format!("weir:session:{session}");
+    let key = Redis::session_key(&session.to_string());
+    let log = format!("{key}:log");
     for (command, expected) in [
         (vec!["FLUSHALL"], Some(StorageError::DataLost)),
-        // Deletes the session's last update.
-        (vec!["XDEL", &key, "0-9"], Some(StorageError::DataLost)),
+        // A rollback of the last write, and an eviction.
+        (vec!["HINCRBY", &key, "sequence", "-1"], Some(StorageError::DataLost)),
+        (vec!["DEL", &log], Some(StorageError::DataLost)),
         (vec!["PING"], None),
     ] {
         storage.commit(&[checkpoint_write(session, 0), update_write(session, 1)]).unwrap();
         redis.command(&command);
-        // Real data loss involves a restart or failover of Redis, which breaks the connection.
-        redis.command(&["CLIENT", "KILL", "TYPE", "normal"]);
+
         let found = storage.verify_owned().unwrap().remove(&session);
         assert_eq!(
             (found, write_error(&mut storage, update_write(session, 2))),
@@ -574,18 +675,9 @@ fn redis_data_loss_is_detected() {
 
 #[test]
 fn redis_cluster_satisfies_storage_contract() {
-    let servers = [0, 1, 2].map(|_| Redis::cluster_node());
-    let slots = [["0", "5000"], ["5001", "11000"], ["11001", "16383"]];
-    for (server, [from, to]) in servers.iter().zip(slots) {
-        server.command(&["CLUSTER", "ADDSLOTSRANGE", from, to]);
-        let bus = &servers[0].settings[3];
-        server.command(&["CLUSTER", "MEET", "127.0.0.1", &servers[0].port.to_string(), bus]);
-    }
-    let is_ready =
-        |server: &Redis| server.command(&["CLUSTER", "INFO"]).contains("cluster_state:ok");
-    while !servers.iter().all(is_ready) {}
+    let servers = Redis::start_cluster(false);
     let mut run = 0;
-    check_contract(16 << 20, || {
+    check_contract(1 << 20, || {
         run += 1;
         Box::new(open_storage(&servers[1], 1, run))
     });
@@ -610,11 +702,25 @@ fn commit_requires_the_configured_replicas() {
     let failures = open().commit(&[checkpoint_write(session, 0)]).unwrap_err();
     assert!(failures[&session].to_string().contains("0 of 1 Redis replicas"), "{failures:?}");
     let replica = redis.start_replica();
-    while !replica.command(&["INFO", "replication"]).contains("master_link_status:up") {}
+
     open().commit(&[checkpoint_write(SessionId::from_random_bits(2), 0)]).unwrap();
-    let error =
-        RedisStorage::open(&replica.address(), HOUR, identity(2, 1)).err().unwrap().to_string();
-    assert!(error.contains(&format!("127.0.0.1:{}", redis.port)), "{error}");
+    // The address of a replica leads to its primary.
+    assert_eq!(open_storage(&replica, 1, 2).sessions().unwrap().len(), 2);
+}
+
+#[test]
+fn the_manuals_acl_suffices() {
+    let redis = Redis::start();
+    let manual = include_str!("../../docs/operations/clustering.md");
+    let command = manual.lines().find(|line| line.starts_with("ACL SETUSER")).unwrap();
+    assert_eq!(redis.command(&Vec::from_iter(command.split(' '))), "OK\n");
+    let (url, mut run) = (format!("redis://weir:PASSWORD@{}", redis.socket()), 0);
+    let mut open = || {
+        run += 1;
+        RedisStorage::open(&url, HOUR, identity(1, run)).unwrap()
+    };
+    check_contract(1 << 20, || Box::new(open()));
+    feeds::check_contract(&open());
 }
 
 #[test]
@@ -637,7 +743,11 @@ fn redis_tls_trusts_only_system_certificates() {
 
 #[test]
 fn errors_never_print_the_store_password() {
-    for address in ["redis://user:secret@127.0.0.1:1", "redis://user:secret@:x/"] {
+    let schemes = ["redis", "valkey", "redis+sentinel", "redis+unix"];
+    let addresses = schemes.map(|scheme| {
+        ["127.0.0.1:1/0", ":x/"].map(|host| format!("{scheme}://user:secret@{host}"))
+    });
+    for address in addresses.as_flattened() {
         let output = Command::new(env!("CARGO_BIN_EXE_weir"))
             .args(["serve", "--port", "0", "--store", address])
             .output()

@@ -182,7 +182,7 @@ def test_states_continue_through_a_relay_when_the_owner_dies(
         start_node()
         owner.process.send_signal(signal.SIGSTOP)
         if is_lost:
-            subprocess.run(["redis-cli", "-u", redis, "DEL", f"weir:session:{session}"], check=True)
+            subprocess.run(["redis-cli", "-u", redis, "DEL", f"weir:session:{{{session}}}"], check=True)
         owner.stop()
         died = datetime.now(timezone.utc)
         system.add(0, 1)

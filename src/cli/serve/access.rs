@@ -78,8 +78,9 @@ impl AccessArguments {
             errln!("      or disable authentication with --no-auth");
             return Err(ExitCode::from(2));
         }
-        let candidate = Entropy::system(NodeId::default()).stream("links").random();
-        let secret = storage.map_or(Ok(candidate), |storage| storage.get_or_init_secret(candidate));
+        let candidate: [u8; 32] = Entropy::system(NodeId::default()).stream("links").random();
+        let secret =
+            storage.map_or(Ok(candidate.into()), |storage| storage.get_or_init_secret(candidate));
         let secret = secret.map_err(|error| {
             errln!(
                 "weir: cannot read or write the link-signing secret in the store: {error}; check \

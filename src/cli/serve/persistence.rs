@@ -16,13 +16,14 @@ use crate::ids::{NodeId, PublicKey};
 use crate::policy::durability::Durability;
 use crate::runtime::entropy::Entropy;
 use crate::runtime::storage::folder::FolderStorage;
-use crate::runtime::storage::redis::{NodeIdentity, RedisStorage};
+use crate::runtime::storage::redis::{NodeIdentity, RedisStorage, RedisUrl};
 use crate::runtime::storage::{Storage, StorageError};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Persistence and clustering")]
 pub struct PersistenceArguments {
-    /// Store for live sessions: a directory, a Redis URL (redis://HOST, rediss://HOST), or none
+    /// Store for live sessions: a directory, a Redis URL (redis://HOSTS, rediss://HOSTS or
+    /// redis+sentinel://HOSTS/NAME), or none
     /// [default: weir/PORT in $XDG_STATE_HOME or ~/.local/state; none with port 0]
     #[arg(long, value_name = "LOCATION", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<OsString>,
@@ -78,18 +79,19 @@ impl PersistenceArguments {
         max_duration: Duration,
     ) -> Result<Option<Box<dyn Storage>>, ExitCode> {
         let Some(store) = &self.store else { return Ok(default_storage(port)) };
-        let is_redis =
-            |address: &&str| ["redis:", "rediss:"].iter().any(|scheme| address.starts_with(scheme));
+
         let (opened, location): (Result<Box<dyn Storage>, StorageError>, _) = match store.to_str() {
             Some("none") => return Ok(None),
-            Some(address) if address.contains("://") && !is_redis(&address) => {
+            Some(address) if address.contains("://") && !RedisUrl::is_supported(address) => {
+                // The rest of the URL may contain a password.
+                let scheme = address.split(':').next().unwrap_or_default();
                 errln!(
-                    "weir: unsupported store {address}; expected a directory, redis://HOST or \
-                     rediss://HOST"
+                    "weir: unsupported store {scheme}://…; expected a directory, redis://HOST, \
+                     rediss://HOST or redis+sentinel://HOST/NAME"
                 );
                 return Err(ExitCode::from(2));
             }
-            Some(address) if is_redis(&address) => {
+            Some(address) if RedisUrl::is_supported(address) => {
                 let identity = NodeIdentity {
                     address: self
                         .advertise

@@ -12,7 +12,7 @@ use moka::Expiry;
 use moka::future::Cache;
 
 use crate::http::access::signatures;
-use crate::http::access::signed_link::{LinkSecret, SignedLink};
+use crate::http::access::signed_link::SignedLink;
 use crate::http::access::tokens::{self, AuthError, JwtValidator, VerifiedToken};
 use crate::ids::SessionId;
 use crate::policy::access::{Caller, Permission, Permissions, Tenant};
@@ -24,6 +24,7 @@ use crate::protocol::problem::{Problem, ProblemExtensions, ProblemKind};
 use crate::runtime::clock::Clock;
 use crate::runtime::file_version::FileVersion;
 use crate::runtime::moment::Moment;
+use crate::runtime::storage::SharedSecret;
 
 /// Maximum time for which a successful token verification is cached.
 const TOKEN_CACHE_TTL: Duration = Duration::from_secs(300);
@@ -129,7 +130,7 @@ impl KeySource {
 pub struct Authenticator {
     source: KeySource,
     state: RwLock<ReloadState>,
-    link_secret: LinkSecret,
+    link_secret: SharedSecret,
     rate_limiter: Mutex<RateLimiter>,
     clock: Clock,
 }
@@ -193,7 +194,7 @@ impl Authenticator {
     /// Fails if the file is unreadable or invalid, or if no credentials are configured.
     pub fn new(
         source: KeySource,
-        link_secret: LinkSecret,
+        link_secret: SharedSecret,
         clock: Clock,
     ) -> Result<Self, KeySourceError> {
         signatures::install_crypto_provider();
@@ -332,7 +333,7 @@ impl Authenticator {
     fn verify_link(&self, config: &AccessConfig, text: &str) -> Result<Identity, AuthError> {
         let invalid = |reason: &str| AuthError::Invalid(reason.to_owned());
         let SignedLink { session, expires_s, tenant, name, key } =
-            SignedLink::verify(text, &self.link_secret).ok_or_else(|| {
+            SignedLink::verify(text, &self.link_secret.get()).ok_or_else(|| {
                 invalid("the link is not signed by this server; create a new link")
             })?;
         if expires_s <= self.unix_seconds() {
@@ -381,7 +382,7 @@ impl Authenticator {
         };
         let tenant = tenant.as_str().to_owned();
         let link = SignedLink { session, expires_s, tenant, name, key: creator.key };
-        (link.sign(&self.link_secret), expires_s)
+        (link.sign(&self.link_secret.get()), expires_s)
     }
 
     fn unix_seconds(&self) -> u64 {

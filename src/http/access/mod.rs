@@ -29,7 +29,6 @@ pub use authenticator::{Authenticator, Credential, KeySource, KeySourceError, St
 pub use proxies::TrustedProxy;
 pub use request_context::{REQUEST_ID, RequestContext, RoutedRequest};
 pub use rule::{AccessRule, AccessRules};
-pub use signed_link::LinkSecret;
 
 use crate::http::access::authenticator::Identity;
 use crate::http::access::proxies::client_address;

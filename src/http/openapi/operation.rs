@@ -73,7 +73,7 @@ impl<'c> Operation<'c> {
         use ProblemKind::*;
         let mut operation = Self { json: json!({}), problems: vec![], components }
             .problems(&[HttpsRequired, HostNotAllowed, Internal, Draining, StoreUnavailable])
-            .problems(&[NotSessionOwner, OwnerUnreachable, LeaseExpired]);
+            .problems(&[NotSessionOwner, OwnerUnreachable, LeaseExpired, StoreFull]);
         if access.is_authenticated {
             let key = json!({ "key": access.permission.as_slice() });
             // A signed link can replace the API key for reading its session.

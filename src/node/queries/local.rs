@@ -56,6 +56,9 @@ impl Node {
                     updates = Box::pin(self.authenticate_reports(session, updates)).await?;
                 }
                 let handle = self.find_consistent(Permission::Change, session).await?;
+                if handle.is_persisted && !updates.is_empty() {
+                    self.check_writable(Some(session))?;
+                }
                 for replacement in updates.iter_mut().flat_map(|update| &mut update.replacement) {
                     replacement.allowance =
                         self.inner.directory.send(GetMemoryAllowance(session)).await?;

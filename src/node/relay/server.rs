@@ -36,7 +36,7 @@ impl Relay {
         let since = self.clock().now();
         self.clock().sleep(UNKNOWN_PEER_DELAY).await;
         self.clock()
-            .timeout(self.link_context.lease, self.store.address.send(RefreshPeers { since }))
+            .timeout(self.link_context.lease, self.renewer.send(RefreshPeers { since }))
             .await;
     }
 

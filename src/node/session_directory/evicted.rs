@@ -335,7 +335,13 @@ impl Handler<RestoreFailed> for SessionDirectory {
                 self.unreadable.extend(self.release_all.as_ref().map(|_| session));
             }
             RestoreError::Missing => {
-                self.evicted.remove(&session);
+                let entry = self.evicted.remove(&session);
+                if let Some(entry) = entry.filter(|it| it.status.is_some() && !it.is_reported_lost)
+                {
+                    self.environment
+                        .recorder
+                        .record_in(&entry.scope(), Event::SessionLost { session });
+                }
                 self.names.release(session);
             }
             RestoreError::OwnedElsewhere(_) => {

@@ -58,6 +58,7 @@ pub enum ProblemKind {
     TooManySubscriptions,
     TooManyStreams,
     StoreUnavailable,
+    StoreFull,
     OutcomeUnknown,
     NotSessionOwner,
     OwnerUnreachable,
@@ -110,7 +111,7 @@ impl TryFrom<ProblemType> for ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 67] = [
+    pub const ALL: [Self; 68] = [
         Self::MalformedBody,
         Self::InvalidRequest,
         Self::InvalidSystem,
@@ -158,6 +159,7 @@ impl ProblemKind {
         Self::TooManySubscriptions,
         Self::TooManyStreams,
         Self::StoreUnavailable,
+        Self::StoreFull,
         Self::OutcomeUnknown,
         Self::NotSessionOwner,
         Self::OwnerUnreachable,
@@ -576,6 +578,13 @@ impl ProblemKind {
                 "The request needs the persistent store, for example to restore an evicted \
                  session or to complete a deletion, but the store is not responding. Retry after \
                  the `Retry-After` interval.",
+            ),
+            Self::StoreFull => (
+                "store-full",
+                507,
+                "Store full",
+                "Redis has reached its `maxmemory`, so nothing was created or applied. Reads and \
+                 deletions still work. Delete sessions or feeds, or give Redis more memory.",
             ),
             Self::NotCertified => (
                 "not-certified",

@@ -22,7 +22,8 @@ use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::FeedLog;
 use crate::runtime::storage::local_feeds::LocalFeeds;
 use crate::runtime::storage::{
-    AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
+    AcquireOutcome, SharedSecret, Storage, StorageError, StorageWrite, StoredSession,
+    WriteFailures, fail_all,
 };
 
 /// Maximum number of files synced concurrently, which lets the file system batch its journal
@@ -414,14 +415,14 @@ impl Storage for FolderStorage {
         Ok(roster)
     }
 
-    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<[u8; 32], StorageError> {
+    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError> {
         let path = self.ensure_locked()?.join("secret");
         // A truncated secret is treated as missing.
         if let Ok(Ok(stored)) = std::fs::read(&path).map(<[u8; 32]>::try_from) {
-            return Ok(stored);
+            return Ok(stored.into());
         }
         write_atomic(&path, &candidate).map_err(StorageError::new)?;
-        Ok(candidate)
+        Ok(candidate.into())
     }
 
     fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
@@ -456,10 +457,10 @@ mod tests {
     fn first_secret_wins_and_is_persisted() {
         let folder = tempfile::tempdir().unwrap();
         let mut storage = FolderStorage::open(folder.path()).unwrap();
-        assert_eq!(storage.get_or_init_secret([1; 32]), Ok([1; 32]));
+        assert_eq!(storage.get_or_init_secret([1; 32]).unwrap().get(), [1; 32]);
         drop(storage);
         let mut storage = FolderStorage::open(folder.path()).unwrap();
-        assert_eq!(storage.get_or_init_secret([2; 32]), Ok([1; 32]));
+        assert_eq!(storage.get_or_init_secret([2; 32]).unwrap().get(), [1; 32]);
         let secret = std::fs::metadata(folder.path().join("secret")).unwrap();
         assert_eq!(secret.mode() & 0o777, 0o600);
         assert_eq!(storage.sessions(), Ok(vec![]));

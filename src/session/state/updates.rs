@@ -146,7 +146,7 @@ impl State {
     }
 
     fn report_store_failure(&mut self, error: &StorageError) {
-        let (is_new, retry) = self.log.record_failure();
+        let (is_new, retry) = self.log.record_failure(error);
         if is_new {
             self.record(Event::DurabilityLost { session: self.id, error: error.to_string() });
             let detail = Some(format!(

@@ -30,10 +30,11 @@ const USUAL_ENDS: [EndReason; 8] = [
     EndReason::MemoryBudget,
     EndReason::InternalError,
 ];
-const USUAL_REJECTIONS: [ProblemKind; 6] = [
+const USUAL_REJECTIONS: [ProblemKind; 7] = [
     ProblemKind::InvalidCosts,
     ProblemKind::TooManyUpdates,
     ProblemKind::StoreUnavailable,
+    ProblemKind::StoreFull,
     ProblemKind::LeaseExpired,
     ProblemKind::OwnerUnreachable,
     ProblemKind::OutcomeUnknown,
@@ -85,7 +86,9 @@ catalog! {
     restore_failures: IntCounter = counter("weir_restore_failures_total",
         "Attempts to restore a stored session that found it unreadable.");
     sessions_lost: IntCounter = counter("weir_sessions_lost_total",
-        "Evicted sessions whose data, or latest updates, the store has lost.");
+        "Evicted or orphaned sessions whose data, or latest updates, the store has lost.");
+    store_erasures: IntCounter = counter("weir_store_erasures_total",
+        "Times that Redis has lost all of its data.");
     solves: IntCounterVec = counters("weir_solves_total", &["method", "outcome"],
         "Solves from scratch by method, and incremental solves by strategy. The outcome is converged, unsolvable or an end reason.");
     solve_duration: Histogram = histogram("weir_solve_duration_seconds",

@@ -170,7 +170,7 @@ fn unsupported_store_url_is_rejected_without_creating_a_directory() {
         .unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{stderr}");
-    assert!(stderr.contains("http://store.example") && stderr.contains("redis://HOST"), "{stderr}");
+    assert!(stderr.contains("store http://") && stderr.contains("redis://HOST"), "{stderr}");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 

@@ -294,20 +294,22 @@ fn redis_outage_is_reported_and_durability_recovers() {
         (&json!("durable"), &json!("durable"))
     );
     redis.kill();
-    assert_eq!((send(), health()), ("not_durable".into(), "degraded".into()));
-    let not_durable = open_another();
-    assert_eq!(not_durable["durability"], "not_durable");
-    for session in [&durable, &not_durable, &durable] {
-        let problem = delete(session).json();
+    for _ in 0..2 {
+        let problem = delete(&durable).json();
         assert_eq!(problem["type"], "/problems/store-unavailable", "{problem}");
-        assert_eq!(problem["status"], 503);
     }
+    // Another node could start and take over, so a lone node does not acknowledge the update either.
+    assert_eq!((send(), health()), (Value::Null, "lease_expired".into()));
+    assert_eq!(open_another()["type"], "/problems/lease-expired");
     redis.restart();
     for is_durable in [false, true] {
         let event = frames.find(|frame| frame["type"] == "durability").unwrap();
         assert_eq!(event["durable"], is_durable, "{event}");
     }
-    assert_eq!((delete(&durable).status, delete(&not_durable).status), (404, 404));
+    crate::http::swarm::node::eventually("the node is healthy", || {
+        (health() == "ok").then_some(())
+    });
+    assert_eq!(delete(&durable).status, 404);
     assert_eq!((send(), health()), ("durable".into(), "ok".into()));
     server.kill();
     let server = Process::start(&args);

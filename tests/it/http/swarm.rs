@@ -13,6 +13,7 @@ mod names;
 pub mod node;
 mod outcomes;
 mod proxy;
+mod redis;
 mod relay;
 mod replacements;
 mod reports;

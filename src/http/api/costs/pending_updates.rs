@@ -244,6 +244,7 @@ impl PendingUpdates {
                     | SessionError::Evicted
                     | SessionError::StoreUnavailable
                     | SessionError::LeaseExpired
+                    | SessionError::StoreFull
                     | SessionError::Rejected(OpenError::Overloaded(_))
             )
         {

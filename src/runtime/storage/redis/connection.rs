@@ -1,163 +1,92 @@
-//! A pipelined connection to a standalone Redis or a Redis Cluster. Each command in a pipeline gets
-//! its own result.
+//! Blocking, pipelined calls to Redis. Each command in a pipeline gets its own result.
+//!
+//! Only the asynchronous clients of the library survive the loss of a cluster node, so all I/O runs
+//! on one background thread.
 
+use std::io;
+use std::sync::{Arc, LazyLock, mpsc};
 use std::time::Duration;
 
-use ::redis::cluster::{ClusterClient, ClusterConnection, cluster_pipe};
-use ::redis::{Client, Cmd, ConnectionLike, ErrorKind, RedisError, RedisResult, Value};
+use ::redis::cluster_routing::{MultipleNodeRoutingInfo, RoutingInfo};
+use ::redis::{Arg, Cmd, FromRedisValue, Pipeline, RedisError, RedisResult, Value, cmd};
+use futures_util::future::join_all;
+use tokio::runtime::{Builder, Handle};
 
+use super::endpoint::{Endpoint, Link};
+use super::server_info::ServerInfo;
+use super::url::RedisUrl;
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::StorageError;
 
-/// Timeout for connecting. Together with `REPLY_TIMEOUT`, it leaves time for a second attempt
-/// within the 10 s for which an update may wait.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
-
+/// Timeout for a small request. It leaves time for a second attempt within the 10 s for which an
+/// update may wait.
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
+/// Most bytes in one round trip, unless a single command is larger. Each multiple of it that a
+/// request has adds a [`REPLY_TIMEOUT`].
+pub const ROUND_TRIP_BYTES: usize = 512 << 10;
 /// Time after a timeout during which queries fail immediately, so that callers do not each wait for
 /// their own timeout.
 const TIMEOUT_COOLDOWN: Duration = Duration::from_secs(1);
-
-/// Oldest supported Redis version, which introduced `XADD … NOMKSTREAM` and `XTRIM … MINID`.
-const MIN_VERSION: (u32, u32) = (6, 2);
+/// Time for which a write waits for the replicas.
+const WAIT_TIMEOUT_MS: u64 = 2_000;
 
 pub type Reply = Result<Value, StorageError>;
 
-/// A Redis connection that connects on demand and reconnects after a failure.
+/// A Redis connection that connects on demand, and again after a failure or a failover.
 pub struct RedisConnection {
-    target: Target,
-    open: Option<OpenConnection>,
-    reconnected: bool,
+    endpoint: Arc<Endpoint>,
+    link: Option<Link>,
+    /// Whether `link` has failed. A cluster link stays in use until a new one can be opened, because
+    /// it knows more nodes than the URL lists.
+    has_failed: bool,
+    /// The number of links opened so far.
+    pub connects: u64,
     clock: Clock,
-    /// When a Redis command last timed out. Further commands fail immediately for a short cooldown
-    /// after it.
     timed_out_at: Option<Moment>,
-    pub warnings: Vec<String>,
-}
-
-#[derive(Clone)]
-enum Target {
-    Standalone(Client),
-    Cluster(ClusterClient),
-}
-
-enum OpenConnection {
-    Standalone(Box<::redis::Connection>),
-    Cluster(Box<ClusterConnection>),
 }
 
 impl RedisConnection {
-    /// Connects to `address`, checks the server's configuration and detects cluster mode.
+    /// Checks the deployment at `url`, and returns a connection with warnings about its settings.
     ///
     /// # Errors
-    /// Fails if the URL is invalid, or the server is unreachable, too old or a replica.
-    pub fn open(address: &str) -> Result<Self, StorageError> {
+    /// Fails if Redis is unreachable or unsupported.
+    pub fn open(url: RedisUrl) -> Result<(Self, Vec<String>), StorageError> {
         // This fails harmlessly if a crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let target = Target::Standalone(Client::open(address).map_err(to_storage_error)?);
-        let (clock, warnings) = (Clock::system(), vec![]);
-        let mut connection =
-            Self { target, open: None, reconnected: false, clock, timed_out_at: None, warnings };
-        let info: String = parse_reply(connection.query(&::redis::cmd("INFO"))?)?;
-        connection.warnings = check_server_info(&info)?;
-        if info_field(&info, "cluster_enabled") == Some("1") {
-            let client = ClusterClient::builder([address])
-                .connection_timeout(CONNECT_TIMEOUT)
-                .response_timeout(REPLY_TIMEOUT)
-                .build();
-            (connection.target, connection.open) =
-                (Target::Cluster(client.map_err(to_storage_error)?), None);
+        let (endpoint, info) = block_on(Endpoint::discover(url)).map_err(to_storage_error)?;
+        if endpoint.url.replicas > 0 && info.is_cluster() {
+            return Err(StorageError::new(
+                "the `replicas` parameter is not supported with Redis Cluster; remove it and set \
+                 `min-replicas-to-write` in Redis instead",
+            ));
         }
-        Ok(connection)
+        Ok((Self::to(endpoint), info.check()?))
+    }
+
+    fn to(endpoint: Arc<Endpoint>) -> Self {
+        let clock = Clock::system();
+        Self { endpoint, link: None, has_failed: false, connects: 0, clock, timed_out_at: None }
     }
 
     /// Returns a separate connection to the same Redis. It connects on first use.
     pub fn duplicate(&self) -> Self {
-        let (target, clock) = (self.target.clone(), self.clock.clone());
-        Self { target, open: None, reconnected: false, clock, timed_out_at: None, warnings: vec![] }
+        Self::to(Arc::clone(&self.endpoint))
     }
 
-    /// Waits until `replicas` Redis replicas have acknowledged all previous writes on this
-    /// connection.
-    ///
-    /// # Errors
-    /// Fails if too few do so within 2 s.
-    pub fn await_replicas(&mut self, replicas: u32) -> Result<(), StorageError> {
-        const WAIT_TIMEOUT_MS: u64 = 2_000;
-        if replicas == 0 {
-            return Ok(());
-        }
-        let mut wait = ::redis::cmd("WAIT");
-        wait.arg(replicas).arg(WAIT_TIMEOUT_MS);
-        let found: u32 = parse_reply(self.query(&wait)?)?;
-        let too_few = || {
-            StorageError::new(format!(
-                "only {found} of {replicas} Redis replicas acknowledged the write; check the \
-             replicas, or lower `replicas` in the `--store` URL"
-            ))
-        };
-        if found < replicas { Err(too_few()) } else { Ok(()) }
-    }
-
-    pub fn is_cluster(&self) -> bool {
-        matches!(self.target, Target::Cluster(_))
-    }
-
-    /// Returns whether earlier writes may have been lost. This is the case from a reconnect until
-    /// the next `take_reconnected`, and always for Redis Cluster, whose client reconnects silently.
-    pub fn may_have_lost_data(&self) -> bool {
-        self.reconnected || self.is_cluster()
-    }
-
-    /// Returns whether a new connection to Redis has been opened since the previous call, in which
-    /// case Redis may have restarted and lost writes.
-    pub fn take_reconnected(&mut self) -> bool {
-        std::mem::take(&mut self.reconnected)
-    }
-
-    /// Runs `commands` in order as one pipeline. They are resent if the connection turns out to be
-    /// broken, so they must be idempotent.
+    /// Runs `commands` in as few round trips as their size allows. They must be idempotent, because
+    /// they are sent again if the connection turns out to be broken, and independent, because a
+    /// cluster may reorder them.
     ///
     /// # Errors
     /// Fails on a connection error or timeout. Any of the commands may have been executed.
     pub fn query_all(&mut self, commands: &[Cmd]) -> Result<Vec<Reply>, StorageError> {
-        if commands.is_empty() {
-            return Ok(vec![]);
-        }
-        if self
-            .timed_out_at
-            .is_some_and(|timed_out_at| self.clock.now().since(timed_out_at) < TIMEOUT_COOLDOWN)
-        {
-            return Err(StorageError::new(
-                "Redis timed out less than a second ago; check that it is running and reachable",
-            ));
-        }
-        let replies = self.run(commands);
-        if replies.as_ref().is_err_and(RedisError::is_timeout) {
-            self.timed_out_at = Some(self.clock.now());
-        }
-        replies.map_err(to_storage_error)
+        self.run(commands, 0)
     }
 
-    fn run(&mut self, commands: &[Cmd]) -> RedisResult<Vec<Reply>> {
-        if let Some(mut open) = self.open.take() {
-            match open.run(commands) {
-                Err(error) if is_broken(&error) && !error.is_timeout() => {}
-                Err(error) if is_broken(&error) => return Err(error),
-                replies => {
-                    self.open = Some(open);
-                    return replies;
-                }
-            }
-        }
-        let mut open = self.target.connect()?;
-        self.reconnected = true;
-        let replies = open.run(commands);
-        if !replies.as_ref().is_err_and(is_broken) {
-            self.open = Some(open);
-        }
-        replies
+    /// Like [`query_all`](Self::query_all), but also waits for the configured number of replicas.
+    pub fn write_all(&mut self, commands: &[Cmd]) -> Result<Vec<Reply>, StorageError> {
+        self.run(commands, self.endpoint.url.replicas)
     }
 
     /// Runs one idempotent command.
@@ -165,146 +94,194 @@ impl RedisConnection {
     /// # Errors
     /// Fails if Redis rejects the command or its outcome is unknown.
     pub fn query(&mut self, command: &Cmd) -> Reply {
-        let reply = self.query_all(std::slice::from_ref(command))?.pop();
-        reply.unwrap_or_else(|| {
-            Err(StorageError::new("Redis sent no reply; check that it is running and reachable"))
-        })
+        self.query_all(std::slice::from_ref(command))?.swap_remove(0)
     }
-}
 
-impl Target {
-    fn connect(&self) -> RedisResult<OpenConnection> {
-        match self {
-            Self::Standalone(client) => {
-                let connection = client.get_connection_with_timeout(CONNECT_TIMEOUT)?;
-                connection.set_read_timeout(Some(REPLY_TIMEOUT))?;
-                connection.set_write_timeout(Some(REPLY_TIMEOUT))?;
-                Ok(OpenConnection::Standalone(Box::new(connection)))
+    /// Like [`query`](Self::query), but also waits for the configured number of replicas.
+    pub fn write(&mut self, command: &Cmd) -> Reply {
+        self.write_all(std::slice::from_ref(command))?.swap_remove(0)
+    }
+
+    /// Returns the `INFO` of every primary, or `None` unless all respond within `timeout`.
+    pub fn primaries(&mut self, timeout: Duration) -> Option<Vec<ServerInfo>> {
+        let link = self.link.clone()?;
+        let infos = block_on(within(timeout, async move {
+            match link {
+                Link::Primary { mut connection, .. } => {
+                    Ok(vec![cmd("INFO").query_async(&mut connection).await?])
+                }
+                Link::Cluster(mut connection) => {
+                    let all = RoutingInfo::MultiNode((MultipleNodeRoutingInfo::AllMasters, None));
+                    let reply = connection.route_command(cmd("INFO"), all).await?;
+                    let by_address: Vec<(String, String)> = ::redis::from_redis_value(reply)?;
+                    Ok(by_address.into_iter().map(|(_, info)| info).collect())
+                }
             }
-            Self::Cluster(client) => {
-                Ok(OpenConnection::Cluster(Box::new(client.get_connection()?)))
+        }));
+        // A cluster link learns that a silent node was replaced only by starting again.
+        self.has_failed |= infos.is_err() && matches!(self.link, Some(Link::Cluster(_)));
+        Some(infos.ok()?.into_iter().map(ServerInfo).collect())
+    }
+
+    fn run(&mut self, mut commands: &[Cmd], replicas: u32) -> Result<Vec<Reply>, StorageError> {
+        if self.timed_out_at.is_some_and(|at| self.clock.now().since(at) < TIMEOUT_COOLDOWN) {
+            return Err(StorageError::new(
+                "Redis timed out less than a second ago; check that it is running and reachable",
+            ));
+        }
+        let mut replies = vec![];
+        while !commands.is_empty() {
+            let mut bytes = 0;
+            let fits = |command: &&Cmd| {
+                bytes += command_bytes(command);
+                bytes <= ROUND_TRIP_BYTES
+            };
+            let batch;
+            (batch, commands) = commands.split_at(commands.iter().take_while(fits).count().max(1));
+            let was_open = self.usable_link().is_some();
+            let result = match self.round_trip(batch, replicas) {
+                // The connection may have been closed while it was idle.
+                Err(error) if was_open && !error.is_timeout() => self.round_trip(batch, replicas),
+                result => result,
+            };
+            if result.as_ref().is_err_and(RedisError::is_timeout) {
+                self.timed_out_at = Some(self.clock.now());
             }
+            let results = result.map_err(to_storage_error)?.into_iter();
+            replies.extend(results.map(|result| result.map_err(to_storage_error)));
+            if replicas > 0 {
+                check_replicas(replies.pop().expect("WAIT has a reply"), replicas)?;
+            }
+        }
+        Ok(replies)
+    }
+
+    fn usable_link(&self) -> Option<Link> {
+        self.link.clone().filter(|link| !self.has_failed && self.endpoint.is_current(link))
+    }
+
+    fn round_trip(&mut self, batch: &[Cmd], replicas: u32) -> RedisResult<Vec<RedisResult<Value>>> {
+        let link = self.usable_link().map_or_else(|| self.reconnect(), Ok)?;
+        let bytes: usize = batch.iter().map(command_bytes).sum();
+        let timeout = REPLY_TIMEOUT * (1 + bytes / (2 * ROUND_TRIP_BYTES)) as u32;
+        let replies = block_on(within(timeout, send(link, batch.to_vec(), replicas)));
+        self.has_failed = replies.is_err();
+        replies
+    }
+
+    fn reconnect(&mut self) -> RedisResult<Link> {
+        let endpoint = Arc::clone(&self.endpoint);
+        match (block_on(async move { endpoint.connect().await }), &self.link) {
+            (Ok(link), _) => {
+                self.connects += 1;
+                Ok(self.link.insert(link).clone())
+            }
+            (Err(_), Some(link @ Link::Cluster(_))) => Ok(link.clone()),
+            (Err(error), Some(Link::Primary { .. }) | None) => Err(error),
         }
     }
 }
 
-impl OpenConnection {
-    fn run(&mut self, commands: &[Cmd]) -> RedisResult<Vec<Reply>> {
-        let replies = match self {
-            Self::Standalone(connection) => {
-                let packed = commands.iter().map(Cmd::get_packed_command);
-                let packed = packed.collect::<Vec<_>>().concat();
-                connection.req_packed_commands(&packed, 0, commands.len())?
+/// Sends `commands`, followed by `WAIT` if there are `replicas`. Fails as a whole if the link does
+/// not lead to a working primary.
+async fn send(
+    link: Link,
+    commands: Vec<Cmd>,
+    replicas: u32,
+) -> RedisResult<Vec<RedisResult<Value>>> {
+    let replies: Vec<RedisResult<Value>> = match link {
+        Link::Primary { mut connection, .. } => {
+            let (mut pipeline, count) = (Pipeline::new(), commands.len());
+            for command in commands {
+                pipeline.add_command(command);
             }
-            Self::Cluster(connection) => {
-                let mut pipeline = cluster_pipe();
-                for command in commands {
-                    pipeline.add_command(command.clone());
-                }
-                match pipeline.query::<Vec<Value>>(connection) {
-                    Ok(replies) => replies,
-                    Err(error) if is_broken(&error) => return Err(error),
-                    // One command was rejected. Rerun them individually to get a result for each.
-                    Err(_) => return run_individually(connection, commands),
-                }
+            if replicas > 0 {
+                // `WAIT` covers only earlier writes of its own connection, and a repeated command
+                // writes nothing. This no-op is always replicated.
+                pipeline.cmd("EVAL").arg(MARK).arg(1).arg("weir:wait");
+                pipeline.cmd("WAIT").arg(replicas).arg(WAIT_TIMEOUT_MS);
             }
-        };
-        Ok(replies
-            .into_iter()
-            .map(|reply| reply.extract_error().map_err(to_storage_error))
-            .collect())
+            let mut replies = connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?;
+            replies.drain(count..replies.len().min(count + 1));
+            replies.into_iter().map(Value::extract_error).collect()
+        }
+        Link::Cluster(connection) => {
+            let query = async |command: Cmd| command.query_async(&mut connection.clone()).await;
+            join_all(commands.into_iter().map(query)).await
+        }
+    };
+    let is_link_error = |error: &&RedisError| {
+        error.is_io_error() || error.is_unrecoverable_error() || has_code(error, "READONLY")
+    };
+    match replies.iter().filter_map(|reply| reply.as_ref().err()).find(is_link_error) {
+        Some(error) => Err(error.clone()),
+        None => Ok(replies),
     }
 }
 
-fn run_individually(
-    connection: &mut ClusterConnection,
-    commands: &[Cmd],
-) -> RedisResult<Vec<Reply>> {
-    let replies = commands.iter().map(|command| match connection.req_command(command) {
-        Err(error) if is_broken(&error) => Err(error),
-        reply => Ok(reply.map_err(to_storage_error)),
+const MARK: &str = "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], '', 'PX', 1000)";
+
+fn check_replicas(reply: Reply, replicas: u32) -> Result<(), StorageError> {
+    match parse_reply::<u32>(reply?)? {
+        found if found < replicas => Err(StorageError::new(format!(
+            "only {found} of {replicas} Redis replicas acknowledged the write; check the replicas, \
+             or lower `replicas` in the `--store` URL"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn command_bytes(command: &Cmd) -> usize {
+    command.args_iter().map(|arg| if let Arg::Simple(bytes) = arg { bytes.len() } else { 0 }).sum()
+}
+
+/// Runs `future` on the Redis thread, and waits for its result.
+fn block_on<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> T {
+    static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.expect("a process can create an event loop at startup");
+        let (handle, thread) = (runtime.handle().clone(), std::thread::Builder::new());
+        let run = move || runtime.block_on(std::future::pending::<()>());
+        thread
+            .name("redis".to_owned())
+            .spawn(run)
+            .expect("a process can start a thread at startup");
+        handle
     });
-    replies.collect()
+    let (sender, receiver) = mpsc::channel();
+    RUNTIME.spawn(async move { sender.send(future.await) });
+    receiver.recv().expect("the Redis client does not panic")
+}
+
+#[expect(clippy::disallowed_methods, reason = "Redis is never used under virtual time")]
+pub async fn within<T>(
+    timeout: Duration,
+    future: impl Future<Output = RedisResult<T>>,
+) -> RedisResult<T> {
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "Redis did not respond in time");
+    tokio::time::timeout(timeout, future).await.map_err(timed_out)?
+}
+
+/// Returns an `EVAL` command to which the caller adds the script's arguments.
+pub fn script(source: &str, keys: &[String]) -> Cmd {
+    let mut command = cmd("EVAL");
+    command.arg(source).arg(keys.len()).arg(keys);
+    command
 }
 
 /// Converts a Redis reply to `T`.
 ///
 /// # Errors
 /// Fails if the reply has an unexpected type.
-pub fn parse_reply<T: ::redis::FromRedisValue>(reply: Value) -> Result<T, StorageError> {
+pub fn parse_reply<T: FromRedisValue>(reply: Value) -> Result<T, StorageError> {
     ::redis::from_redis_value(reply).map_err(StorageError::new)
 }
 
-/// Checks from its `INFO` output that the server is usable, and returns warnings about its
-/// configuration.
-fn check_server_info(info: &str) -> Result<Vec<String>, StorageError> {
-    let rejected = |message: String| Err(StorageError::Failed(message));
-    let version = info_field(info, "redis_version").unwrap_or("(unknown version)");
-    let mut parts = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
-    if (parts.next().unwrap_or(0), parts.next().unwrap_or(0)) < MIN_VERSION {
-        return rejected(format!("Redis {version} is not supported; upgrade to 6.2 or later"));
-    }
-    if info_field(info, "role") == Some("slave") {
-        let primary = [info_field(info, "master_host"), info_field(info, "master_port")];
-        let [host, port] = primary.map(Option::unwrap_or_default);
-        return rejected(format!(
-            "this Redis is a read-only replica; use its primary, {host}:{port}"
-        ));
-    }
-    let policy = info_field(info, "maxmemory_policy").unwrap_or("noeviction");
-    let is_limited = info_field(info, "maxmemory").is_some_and(|limit| limit != "0");
-    Ok(match is_limited && policy != "noeviction" {
-        true => vec![format!(
-            "Redis may evict sessions when its memory is full (maxmemory-policy is {policy}); set \
-             it to noeviction"
-        )],
-        false => vec![],
-    })
+/// Returns whether Redis reported `code`. Redis 6 wraps the errors of a script in `ERR`.
+fn has_code(error: &RedisError, code: &str) -> bool {
+    error.code() == Some(code) || error.detail().is_some_and(|it| it.contains(&format!("-{code} ")))
 }
 
-fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
-}
-
-/// Returns whether `error` leaves the connection unusable.
-fn is_broken(error: &RedisError) -> bool {
-    error.is_io_error() || error.is_timeout() || error.is_unrecoverable_error()
-}
-
-/// Converts a Redis client error to a `StorageError` without revealing the Redis URL, which may
-/// contain a password.
-pub fn to_storage_error(error: RedisError) -> StorageError {
-    match error.kind() {
-        ErrorKind::InvalidClientConfig => StorageError::new(
-            "invalid Redis URL: expected redis://[user:password@]host[:port][/database]",
-        ),
-        _ => StorageError::new(error),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unsupported_servers_are_rejected_and_eviction_policies_warn() {
-        let check =
-            |info: &str, expected: Result<usize, &str>| match (check_server_info(info), expected) {
-                (Ok(warnings), Ok(count)) => assert_eq!(warnings.len(), count, "{info}"),
-                (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
-                (found, _) => panic!("unexpected result {found:?} for {info}"),
-            };
-        let usual =
-            "redis_version:7.0.15\r\nrole:master\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction";
-        check(usual, Ok(0));
-        check(&usual.replace("noeviction", "allkeys-lru"), Ok(0));
-        check(&usual.replace("noeviction", "allkeys-lru").replace(":0\r", ":99\r"), Ok(1));
-        check(&usual.replace("7.0.15", "6.0.16"), Err("Redis 6.0.16 is not supported"));
-        check("redis_version:6.2.0", Ok(0));
-        check(
-            &usual.replace("master", "slave\r\nmaster_host:10.0.0.9\r\nmaster_port:6379"),
-            Err("use its primary, 10.0.0.9:6379"),
-        );
-        check("", Err("unknown version"));
-    }
+fn to_storage_error(error: RedisError) -> StorageError {
+    if has_code(&error, "OOM") { StorageError::Full } else { StorageError::new(error) }
 }

@@ -107,8 +107,6 @@ pub struct RedisFeeds {
     pub connection: RedisConnection,
     /// Time without a write after which a feed expires.
     pub time_to_live: Duration,
-    /// Number of Redis replicas that must acknowledge an append.
-    pub replicas: u32,
 }
 
 impl RedisFeeds {
@@ -130,9 +128,9 @@ impl FeedLog for RedisFeeds {
             script.arg(&key.to_le_bytes()[..]).arg(&content_digest.to_le_bytes()[..]).arg(record);
         }
         let reply: Option<ScriptReply<(u64, bool, bool)>> =
-            parse_reply(self.connection.query(&script)?)?;
+            parse_reply(self.connection.write(&script)?)?;
         let (head, found) = reply.ok_or_else(|| FeedError::TooMany(feed.name.clone()))?;
-        self.connection.await_replicas(self.replicas)?;
+
         let outcomes =
             found.into_iter().map(|(position, was_known, is_same)| match (was_known, is_same) {
                 (false, _) => AppendOutcome::Accepted(FeedPosition(position)),

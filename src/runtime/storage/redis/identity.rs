@@ -3,10 +3,12 @@
 use std::net::{Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use ::redis::{Client, ConnectionAddr};
+use ::redis::ConnectionAddr;
 use serde::{Deserialize, Serialize};
 
+use super::url::RedisUrl;
 use crate::ids::PublicKey;
+use crate::runtime::storage::{NodeAddress, Peer};
 
 /// What a node publishes about itself in Redis so that other nodes can find it: its address, host
 /// name, random process ID, lease duration and public key.
@@ -26,18 +28,16 @@ pub struct NodeIdentity {
     pub key: PublicKey,
 }
 
-/// The JSON value of the expiring Redis key that shows a node to be alive, with its process's
-/// random ID, host name, session count and public key. Unknown fields are ignored for forward
-/// compatibility.
+/// What a node's lease says about it, as stored in JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub run: u64,
     pub host: String,
     pub sessions: usize,
     pub lease_ms: u64,
-    #[serde(default)]
+
     pub is_encrypted: bool,
-    pub key: Option<PublicKey>,
+    pub key: PublicKey,
 }
 
 /// The server process that owns a session in Redis: the node's address and a random ID that changes
@@ -53,8 +53,8 @@ impl NodeIdentity {
     /// replaced by the local address that routes to Redis.
     pub fn advertised_address(redis: &str, bound: SocketAddr) -> SocketAddr {
         let local_ip = || {
-            let client = Client::open(redis).ok()?;
-            let target = match client.get_connection_info().addr() {
+            let url = RedisUrl::parse(redis).ok()?;
+            let target = match url.hosts[0].addr() {
                 ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
                     (host.clone(), *port)
                 }
@@ -72,11 +72,10 @@ impl NodeIdentity {
         }
     }
 
-    pub fn lease_json(&self, sessions: usize) -> String {
+    pub fn to_lease(&self, sessions: usize) -> Lease {
         let lease_ms = self.lease.as_millis() as u64;
         let (run, host, is_encrypted) = (self.run, self.host.clone(), self.is_encrypted);
-        let lease = Lease { run, host, sessions, lease_ms, is_encrypted, key: Some(self.key) };
-        serde_json::to_string(&lease).expect("a lease is always serializable")
+        Lease { run, host, sessions, lease_ms, is_encrypted, key: self.key }
     }
 
     pub fn owner(&self) -> Owner {
@@ -85,8 +84,10 @@ impl NodeIdentity {
 }
 
 impl Lease {
-    pub fn parse(text: &[u8]) -> Option<Self> {
-        serde_json::from_slice(text).ok()
+    pub fn to_peer(&self, socket: SocketAddr, lease_remaining: Duration) -> Peer {
+        let address = NodeAddress { socket, is_encrypted: self.is_encrypted };
+        let (host, sessions, key) = (self.host.clone(), self.sessions, Some(self.key));
+        Peer { address, host, sessions, lease_remaining, key }
     }
 }
 
@@ -97,8 +98,8 @@ impl std::fmt::Display for Owner {
 }
 
 impl Owner {
-    pub fn parse(text: &[u8]) -> Option<Self> {
-        let (address, run) = std::str::from_utf8(text).ok()?.split_once(' ')?;
+    pub fn parse(text: &str) -> Option<Self> {
+        let (address, run) = text.split_once(' ')?;
         Some(Self { address: address.parse().ok()?, run: run.parse().ok()? })
     }
 }

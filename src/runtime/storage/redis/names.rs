@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use ::redis::cmd;
+use ::redis::{Cmd, cmd};
 
 use crate::ids::SessionName;
 use crate::policy::access::Tenant;
@@ -41,11 +41,27 @@ return read()
 ";
 
 impl RedisStorage {
-    pub(super) fn apply_name_change(
+    pub(super) fn apply_name_changes(
         &mut self,
-        NameKey { tenant, name }: &NameKey,
-        change: Option<NameChange>,
-    ) -> Result<Option<Binding>, StorageError> {
+        changes: &[(NameKey, Option<NameChange>)],
+    ) -> Result<Vec<Option<Binding>>, StorageError> {
+        let commands: Vec<Cmd> =
+            changes.iter().map(|(key, change)| self.name_command(key, *change)).collect();
+        let replies = match changes.iter().any(|(_, change)| change.is_some()) {
+            true => self.connection.write_all(&commands)?,
+            false => self.connection.query_all(&commands)?,
+        };
+        let bindings = replies.into_iter().zip(changes).map(|(reply, (key, _))| {
+            let parse = |(value, is_persistent): (String, bool)| {
+                parse_binding(&value, is_persistent)
+                    .ok_or_else(|| malformed(&names_key(&key.tenant)))
+            };
+            parse_reply::<Option<_>>(reply?)?.map(parse).transpose()
+        });
+        bindings.collect()
+    }
+
+    fn name_command(&self, NameKey { tenant, name }: &NameKey, change: Option<NameChange>) -> Cmd {
         let (key, mut script) = (names_key(tenant), cmd("EVAL"));
         script.arg(APPLY).arg(2).arg(&key).arg(format!("{key}:{name}")).arg(name.as_str());
         match change {
@@ -61,14 +77,7 @@ impl RedisStorage {
                 }
             }
         };
-        let bound: Option<(String, bool)> = parse_reply(self.connection.query(&script)?)?;
-        if change.is_some() {
-            self.connection.await_replicas(self.replicas)?;
-        }
-        let parse = |(value, is_persistent): (String, bool)| {
-            parse_binding(&value, is_persistent).ok_or_else(|| malformed(&key))
-        };
-        bound.map(parse).transpose()
+        script
     }
 
     pub(super) fn read_persistent_names(

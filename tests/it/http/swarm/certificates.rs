@@ -481,17 +481,18 @@ fn node_after_data_loss(epoch: u64) -> (Node, String, Redis, ValidatorDir) {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
     let mut node = dir.start(&redis, 0, LONG_LEASE);
     let session = node.open(SYSTEM);
-    let key = session.replace("/api/v1/sessions/", "weir:session:");
+    let key = Redis::session_key(&session);
+    let keys = [(key.clone(), "state"), (format!("{key}:log"), "log")];
     node.kill();
-    assert_eq!(redis.command(&["COPY", &key, "earlier"]), "1\n");
+    keys.iter().for_each(|(key, copy)| assert_eq!(redis.command(&["COPY", key, copy]), "1\n"));
     // Simulate earlier takeovers, ending with a release in the previous epoch.
-    redis.command(&["XADD", &key, &format!("{}-99", epoch - 1), "owner", ""]);
+    redis.command(&["HSET", &key, "epoch", &(epoch - 1).to_string(), "owner", ""]);
     node.restart();
     node.add(&session, json!({}));
     let signed = node.get(&format!("{session}/certificate?settled=1")).json();
     assert_eq!(signed["statement"]["system_version"], epoch * NUMBERS_PER_EPOCH + 1);
     node.kill();
-    assert_eq!(redis.command(&["RENAME", "earlier", &key]), "OK\n");
+    keys.iter().for_each(|(key, copy)| assert_eq!(redis.command(&["RENAME", copy, key]), "OK\n"));
     node.restart();
     (node, session, redis, dir)
 }

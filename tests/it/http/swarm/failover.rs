@@ -48,8 +48,9 @@ fn refused_connection_triggers_takeover_before_lease_expires() {
     add(&other, &session, 1);
     // Extend the owner's lease, so that it cannot expire during the test.
     owner.process.signal("-STOP");
-    let lease = format!("weir:node:{}", owner.advertised);
-    assert_eq!(redis.command(&["EXPIRE", &lease, "3600"]).trim(), "1");
+    let (nodes, address) = ("weir:{nodes}", owner.advertised.to_string());
+    let lease = format!("9{}", redis.command(&["HGET", nodes, &address]).trim());
+    assert_eq!(redis.command(&["HSET", nodes, &address, &lease]).trim(), "0");
     owner.kill();
     await_restore(frames, add(&other, &session, 2));
     assert_eq!(other.get(&session).json()["owner"], other.name());
@@ -136,7 +137,7 @@ fn stream_ends_with_lost_when_session_no_longer_exists() {
     let session = owner.open(IDENTITY);
     let frames = subscribe(&other, &session);
     owner.process.signal("-STOP");
-    let key = session.replace("/api/v1/sessions/", "weir:session:");
+    let key = Redis::session_key(&session);
     assert_eq!(redis.command(&["DEL", &key]).trim(), "1");
     owner.kill();
     let end = frames.last().unwrap();

@@ -165,9 +165,6 @@ impl Cluster {
                 }
             }
             Fault::RedisRestart => {
-                // A node that knows of no peers would continue without Redis and report
-                // `not_durable`.
-                self.nodes.iter().for_each(|node| drop(node.await_nodes(NODES)));
                 self.redis.kill();
                 if number.is_multiple_of(2) {
                     self.redis.wipe_data();

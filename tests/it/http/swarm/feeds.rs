@@ -82,7 +82,7 @@ fn evicted_session_catches_up_and_reports_feed_gaps() {
         Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 1 --evictable-after 100ms"));
     let other = node.open(IDENTITY);
     assert!(
-        !redis.command(&["INFO", "commandstats"]).contains("eval"),
+        !redis.command(&["INFO", "commandstats"]).contains("xrange"),
         "no session follows a feed yet"
     );
     let body = system_with_feeds(json!(["prices"]));

@@ -67,7 +67,7 @@ fn persistent_session_never_expires_and_survives_failover_while_evicted() {
     eventually("the idle session is evicted", || {
         (other.get("/api/v1/sessions/grid").json()["state"] == "evicted").then_some(())
     });
-    let key = format!("weir:session:{}", created["internal_id"].as_str().unwrap());
+    let key = Redis::session_key(created["internal_id"].as_str().unwrap());
     assert_eq!(redis.command(&["PTTL", &key]).trim(), "-1");
     owner.kill();
     assert_eq!(list_names(other.address, 10), ["grid"]);

@@ -152,7 +152,7 @@ fn launch(address: SocketAddr, advertised: SocketAddr, flags: &str) -> (Option<P
 }
 
 /// Reserves a free port. It refuses connections until another socket listens on it.
-fn reserve_port() -> Socket {
+pub fn reserve_port() -> Socket {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.set_reuse_address(true).unwrap();
     socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();

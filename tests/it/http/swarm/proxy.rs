@@ -1,13 +1,16 @@
 //! A TCP proxy at a node's advertised address. Other nodes connect through it, so that tests can
-//! create network partitions.
+//! create network partitions. In front of Redis, it slows the link down.
 
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, OnceLock, Weak};
+use std::time::Duration;
 
 use socket2::SockRef;
+use weir::runtime::clock::Clock;
+use weir::runtime::moment::Moment;
 
 /// How a partition affects the connections that one process opens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +36,17 @@ struct Gate {
     changed: Condvar,
     connections: Mutex<Vec<Weak<Connection>>>,
     forwarded_bytes: AtomicU64,
+    throttle: Mutex<Option<Throttle>>,
+}
+
+/// The speed of a link that all connections share.
+struct Throttle {
+    bytes_per_second: f64,
+    latency: Duration,
+    clock: Clock,
+    busy_until: Moment,
+    /// The number of times that a client sent data.
+    sends: u64,
 }
 
 struct Connection {
@@ -72,6 +86,27 @@ impl Proxy {
         self.gate.set(Some((pid, partition)));
     }
 
+    pub fn address(&self) -> SocketAddr {
+        self.listener.local_addr().unwrap()
+    }
+
+    /// Limits the total rate of all connections, and delays data by `latency` in each direction.
+    pub fn throttle(&self, bytes_per_second: f64, latency: Duration) {
+        let (clock, busy_until) = (Clock::system(), Moment::default());
+        *self.gate.throttle.lock().unwrap() =
+            Some(Throttle { bytes_per_second, latency, clock, busy_until, sends: 0 });
+    }
+
+    /// Returns an upper bound on the number of round trips since the link was throttled.
+    pub fn round_trips(&self) -> u64 {
+        self.gate.throttle.lock().unwrap().as_ref().unwrap().sends
+    }
+
+    /// Refuses new connections.
+    pub fn refuse(&self) {
+        let _ = SockRef::from(&self.listener).shutdown(Shutdown::Both);
+    }
+
     pub fn heal(&self) {
         self.gate.set(None);
     }
@@ -89,7 +124,7 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        let _ = SockRef::from(&self.listener).shutdown(Shutdown::Both);
+        self.refuse();
         self.heal();
     }
 }
@@ -98,6 +133,17 @@ impl Gate {
     fn set(&self, partition: Option<(u32, PartitionMode)>) {
         *self.partition.lock().unwrap() = partition;
         self.changed.notify_all();
+    }
+
+    #[allow(clippy::disallowed_methods, reason = "a slow link takes wall-clock time")]
+    fn delay(&self, bytes: usize, direction: Direction) {
+        let delay = self.throttle.lock().unwrap().as_mut().map(|link| {
+            let (now, seconds) = (link.clock.now(), bytes as f64 / link.bytes_per_second);
+            link.sends += u64::from(matches!(direction, Direction::Upstream));
+            link.busy_until = link.busy_until.max(now).after(Duration::from_secs_f64(seconds));
+            link.busy_until.since(now) + link.latency
+        });
+        delay.into_iter().for_each(std::thread::sleep);
     }
 
     /// Blocks while the partition holds data back. Returns `true` to forward the data, `false` to
@@ -130,6 +176,7 @@ impl Connection {
         let mut bytes = vec![0; 64 << 10];
         loop {
             let count = from.read(&mut bytes).unwrap_or(0);
+            gate.delay(count, direction);
             // A partition also delays the end of the stream.
             if !gate.wait_to_forward(self, direction)
                 || count == 0

@@ -1,0 +1,153 @@
+//! The node's lease in a shared store. It is renewed on a thread and a connection of its own, so
+//! that a slow write cannot make it expire. `policy::ownership` decides what the lease permits.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use actix::{Actor, Context, Handler, WeakRecipient};
+
+use crate::ids::PublicKey;
+use crate::node::messages::{LeaseRenewed, RefreshPeers, RevokeLease};
+use crate::node::store_health::StoreHealth;
+use crate::runtime::environment::Environment;
+use crate::runtime::measurement::{Measurement, StoreOperation};
+use crate::runtime::moment::Moment;
+use crate::runtime::storage::{Contact, LeaseStore};
+use crate::session::timer::run_later;
+
+/// Number of revoked leases to remember, more than the number of nodes in any cluster.
+const MAX_REVOKED: usize = 1_000;
+
+/// Access to the lease. The store actor shares it with the [`LeaseRenewer`], because a takeover
+/// needs a renewal of its own. The lock is held only for calls to the [`LeaseStore`].
+#[derive(Clone)]
+pub struct Lease {
+    duration: Duration,
+    environment: Environment,
+    health: Arc<StoreHealth>,
+    connection: Arc<Mutex<Connection>>,
+}
+
+struct Connection {
+    /// `None` once the lease has been released.
+    store: Option<Box<dyn LeaseStore>>,
+    /// Start time of the last renewal, or its end time if it failed.
+    last_attempt: Moment,
+}
+
+impl Lease {
+    /// Attempts the first renewal, so that the node knows its peers from the start.
+    pub fn acquire(
+        store: Box<dyn LeaseStore>,
+        duration: Duration,
+        environment: Environment,
+        health: Arc<StoreHealth>,
+    ) -> Self {
+        let connection = Connection { store: Some(store), last_attempt: Moment::default() };
+        let lease =
+            Self { duration, environment, health, connection: Arc::new(Mutex::new(connection)) };
+        lease.renew();
+        lease
+    }
+
+    /// Renews the lease and rereads the peers. Returns whether that succeeded.
+    pub fn renew(&self) -> bool {
+        let Environment { clock, recorder, .. } = &self.environment;
+        let connection = &mut *self.connection();
+        let Some(store) = &mut connection.store else { return false };
+        let sent = clock.now();
+        let renewal = store.renew();
+        let (received, has_failed) = (clock.now(), renewal.is_err());
+        let (operation, elapsed) = (StoreOperation::RenewLease, received.since(sent));
+        recorder.measure(Measurement::StoreCall { operation, elapsed, has_failed });
+        connection.last_attempt = if has_failed { received } else { sent };
+        self.health.update(recorder, |it| it.renewal = renewal.as_ref().err().cloned());
+        if let Ok(renewal) = renewal {
+            self.health.record_renewal(recorder, renewal, self.duration, sent..received);
+        }
+        !has_failed
+    }
+
+    /// Ends the lease for good, so that other nodes can take over without waiting for its expiry.
+    pub fn release(&self) {
+        let own = self.health.membership().and_then(|membership| membership.own.contact());
+        if let Some((mut store, Contact { address, key })) = self.connection().store.take().zip(own)
+        {
+            // If this fails, the lease expires.
+            let _ = store.end(address.socket, key);
+        }
+    }
+
+    fn connection(&self) -> MutexGuard<'_, Connection> {
+        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The actor that renews the lease three times per lease period.
+pub struct LeaseRenewer {
+    lease: Lease,
+    store: WeakRecipient<LeaseRenewed>,
+    /// Peers whose leases this node has recently revoked. None is revoked twice: a peer that
+    /// regains its lease is alive, even though its port refuses connections.
+    revoked: VecDeque<PublicKey>,
+}
+
+impl LeaseRenewer {
+    pub fn new(lease: Lease, store: WeakRecipient<LeaseRenewed>) -> Self {
+        Self { lease, store, revoked: VecDeque::new() }
+    }
+
+    fn renew(&self) {
+        if let Some(store) = self.store.upgrade().filter(|_| self.lease.renew()) {
+            store.do_send(LeaseRenewed);
+        }
+    }
+
+    fn schedule_renewal(&self, ctx: &mut Context<Self>) {
+        let Lease { environment, duration, .. } = &self.lease;
+        run_later(ctx, &environment.clock, *duration / 3, |renewer: &mut Self, ctx| {
+            if renewer.lease.connection().store.is_some() {
+                renewer.renew();
+                renewer.schedule_renewal(ctx);
+            }
+        });
+    }
+}
+
+impl Actor for LeaseRenewer {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.schedule_renewal(ctx);
+    }
+}
+
+impl Handler<RefreshPeers> for LeaseRenewer {
+    type Result = ();
+
+    fn handle(&mut self, message: RefreshPeers, _: &mut Self::Context) {
+        if self.lease.connection().last_attempt <= message.since {
+            self.renew();
+        }
+    }
+}
+
+impl Handler<RevokeLease> for LeaseRenewer {
+    type Result = ();
+
+    fn handle(
+        &mut self,
+        RevokeLease(Contact { address, key }): RevokeLease,
+        _: &mut Self::Context,
+    ) {
+        if !self.revoked.contains(&key) {
+            self.revoked.push_front(key);
+            self.revoked.truncate(MAX_REVOKED);
+            if let Some(store) = &mut self.lease.connection().store {
+                // If revocation fails, the lease still expires on its own.
+                let _ = store.end(address.socket, key);
+            }
+        }
+    }
+}

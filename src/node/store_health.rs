@@ -1,0 +1,169 @@
+//! What a node knows about its store: whether it works, and which nodes share it.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crate::ids::SessionId;
+use crate::policy::ownership::LeaseState;
+use crate::runtime::event::Event;
+use crate::runtime::moment::Moment;
+use crate::runtime::recorder::Recorder;
+use crate::runtime::storage::{Contact, LeaseRenewal, NodeAddress, Peer, StorageError};
+
+const MAX_DEPARTED: usize = 32;
+
+/// The store's failure state and the cluster membership. The store actor and the lease
+/// write them, and any thread can read them.
+#[derive(Debug, Default)]
+pub struct StoreHealth {
+    failures: Mutex<Failures>,
+    /// The nodes that have recently lost their leases, with the time at which that was noticed.
+    departed: Mutex<VecDeque<(Peer, Moment)>>,
+    resets: AtomicU64,
+    membership: Mutex<Option<Membership>>,
+    /// Whether the last lease renewal found the store full.
+    is_full: AtomicBool,
+    /// The sessions whose last write did not fit into the store.
+    oversized: Mutex<BTreeSet<SessionId>>,
+}
+
+/// The current reasons why the store is not working.
+#[derive(Debug, Default)]
+pub struct Failures {
+    pub commit: Option<StorageError>,
+    pub renewal: Option<StorageError>,
+    full: Option<StorageError>,
+    /// Set from another thread, because the store's own is blocked.
+    pub stall: Option<StorageError>,
+}
+
+impl Failures {
+    fn first(&self) -> Option<&StorageError> {
+        [&self.commit, &self.renewal, &self.full, &self.stall].into_iter().flatten().next()
+    }
+}
+
+/// This node's latest view of the nodes that share its storage.
+#[derive(Debug, Clone)]
+pub struct Membership {
+    pub lease_state: LeaseState,
+    /// This node's own entry in the cluster's node list: its address, host name, session count,
+    /// lease and key.
+    pub own: Peer,
+    pub others: Vec<Peer>,
+}
+
+impl StoreHealth {
+    pub fn is_failing(&self) -> bool {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner).first().is_some()
+    }
+
+    /// Changes the reasons for a failure, and records an event if the store starts or stops failing.
+    pub fn update(&self, recorder: &Recorder, change: impl FnOnce(&mut Failures)) {
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let was_failing = failures.first().is_some();
+        change(&mut failures);
+        match (was_failing, failures.first()) {
+            (false, Some(error)) => {
+                recorder.record(Event::StoreFailing { error: error.to_string() })
+            }
+            (true, None) => recorder.record(Event::StoreRecovered),
+            (false, None) | (true, Some(_)) => {}
+        }
+    }
+
+    pub fn departed(&self) -> MutexGuard<'_, VecDeque<(Peer, Moment)>> {
+        self.departed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the number of lease renewals that found that the store may have lost data.
+    pub fn resets(&self) -> u64 {
+        self.resets.load(Ordering::Relaxed)
+    }
+
+    /// Returns the cluster membership, or `None` if the storage is not shared.
+    pub fn membership(&self) -> Option<Membership> {
+        self.lock().clone()
+    }
+
+    /// Returns this node's advertised address, if it is in a cluster.
+    pub fn own_address(&self) -> Option<NodeAddress> {
+        self.lock().as_ref().map(|membership| membership.own.address)
+    }
+
+    /// Returns the first peer that matches `predicate`, if it holds a lease and supports links.
+    /// Costs O(nodes).
+    pub fn find_peer(&self, predicate: impl Fn(&Peer) -> bool) -> Option<Contact> {
+        self.lock().as_ref()?.others.iter().find(|peer| predicate(peer))?.contact()
+    }
+
+    /// Returns the time since this node's lease expired, by the local clock, or `None` if no other
+    /// node can have taken over its sessions. See [`LeaseState`].
+    pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
+        self.lock().as_ref()?.lease_state.stale_for(now)
+    }
+
+    /// Returns whether the store has no room for new sessions, or for writes of `session`.
+    pub fn is_full(&self, session: Option<SessionId>) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+            || session.is_some_and(|it| self.oversized().contains(&it))
+    }
+
+    pub fn oversized(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
+        self.oversized.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Applies `action` to the state of the lease. Returns `None` before the first renewal.
+    pub fn with_lease<T>(&self, action: impl FnOnce(&mut LeaseState) -> T) -> Option<T> {
+        self.lock().as_mut().map(|membership| action(&mut membership.lease_state))
+    }
+
+    /// Records a successful renewal of a lease of the given duration.
+    pub fn record_renewal(
+        &self,
+        recorder: &Recorder,
+        renewal: LeaseRenewal,
+        lease: Duration,
+        during: Range<Moment>,
+    ) {
+        let LeaseRenewal { local: own, peers: others, store_was_reset, was_erased, is_full } =
+            renewal;
+        let [sent, received] = [during.start, during.end].map(|it| it.since(Moment::default()));
+        self.resets.fetch_add(store_was_reset.into(), Ordering::Relaxed);
+        self.is_full.store(is_full, Ordering::Relaxed);
+        self.update(recorder, |it| it.full = is_full.then_some(StorageError::Full));
+        if was_erased {
+            recorder.record(Event::StoreErased);
+        }
+        let mut membership = self.lock();
+        let (mut lease_state, previous) = match membership.take() {
+            Some(Membership { lease_state, others, .. }) => (lease_state, others),
+            None => (LeaseState::new(lease, sent), vec![]),
+        };
+        lease_state.renew(sent..received, store_was_reset, !others.is_empty());
+        *membership = Some(Membership { lease_state, own, others: others.clone() });
+        drop(membership);
+        self.record_peers(recorder, &previous, &others, during.end);
+    }
+
+    fn record_peers(&self, recorder: &Recorder, previous: &[Peer], peers: &[Peer], now: Moment) {
+        let is_new =
+            |peer: &Peer, among: &[Peer]| among.iter().all(|it| it.address != peer.address);
+        let found = peers.iter().filter(|peer| is_new(peer, previous));
+        let lost = previous.iter().filter(|peer| is_new(peer, peers));
+        let mut departed = self.departed();
+        departed.retain(|(peer, _)| is_new(peer, peers));
+        lost.clone().for_each(|peer| departed.push_front((peer.clone(), now)));
+        departed.truncate(MAX_DEPARTED);
+        let found = found.map(|peer| Event::PeerFound { peer: peer.address.socket });
+        let lost = lost.map(|peer| Event::PeerLost { peer: peer.address.socket });
+        found.chain(lost).for_each(|event| recorder.record(event));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Membership>> {
+        self.membership.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

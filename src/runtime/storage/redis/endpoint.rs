@@ -1,0 +1,161 @@
+//! Finding the current primary: at a fixed address or name, through Sentinel, or in a Redis Cluster.
+//!
+//! The client library asks the Sentinels and follows a cluster's topology. This module makes all
+//! connections of a node agree on one primary, because a lease in one server proves nothing about
+//! the data in another.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use ::redis::aio::MultiplexedConnection;
+use ::redis::cluster::ClusterClient;
+use ::redis::cluster_async::ClusterConnection;
+use ::redis::sentinel::{Sentinel, SentinelNodeConnectionInfo};
+use ::redis::{
+    AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, RedisResult, TlsMode, cmd,
+};
+
+use super::connection::{REPLY_TIMEOUT, within};
+use super::server_info::ServerInfo;
+use super::url::{RedisUrl, SentinelService};
+
+/// Timeout for connecting to one host.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for asking one Sentinel, and the interval at which they are asked.
+const SENTINEL_PERIOD: Duration = Duration::from_secs(1);
+/// How often the cluster client follows a redirection or reconnects for one command.
+const CLUSTER_RETRIES: u32 = 3;
+
+/// A Redis deployment, shared by all connections of a node.
+pub struct Endpoint {
+    pub url: RedisUrl,
+    cluster: Option<ClusterClient>,
+    /// The address and run ID of the primary that the latest connection reached.
+    primary: Mutex<Option<(ConnectionAddr, String)>>,
+}
+
+/// An open connection. Clones share its socket.
+#[derive(Clone)]
+pub enum Link {
+    Primary { connection: MultiplexedConnection, run_id: String },
+    Cluster(ClusterConnection),
+}
+
+impl Endpoint {
+    /// Reaches any of the hosts to find out what kind of deployment it belongs to.
+    pub async fn discover(url: RedisUrl) -> RedisResult<(Arc<Self>, ServerInfo)> {
+        let (_, _, info) = find_primary(&url).await?;
+        let builder = ClusterClient::builder(url.hosts.clone())
+            .connection_timeout(CONNECT_TIMEOUT)
+            .retries(CLUSTER_RETRIES)
+            .min_retry_wait(10)
+            .max_retry_wait(100);
+        let cluster = info.is_cluster().then(|| builder.build()).transpose()?;
+        let endpoint = Arc::new(Self { url, cluster, primary: Mutex::default() });
+        if endpoint.url.sentinel.is_some() {
+            tokio::spawn(watch_sentinels(Arc::downgrade(&endpoint)));
+        }
+        Ok((endpoint, info))
+    }
+
+    pub async fn connect(&self) -> RedisResult<Link> {
+        if let Some(cluster) = &self.cluster {
+            return within(REPLY_TIMEOUT, cluster.get_async_connection()).await.map(Link::Cluster);
+        }
+        let (connection, address, info) = find_primary(&self.url).await?;
+        let run_id = info.run_id().to_owned();
+        *self.primary() = Some((address, run_id.clone()));
+        Ok(Link::Primary { connection, run_id })
+    }
+
+    /// Returns whether `link` leads to the primary, as far as this node knows.
+    pub fn is_current(&self, link: &Link) -> bool {
+        match link {
+            Link::Primary { run_id, .. } => {
+                self.primary().as_ref().is_some_and(|it| it.1 == *run_id)
+            }
+            Link::Cluster(_) => true,
+        }
+    }
+
+    fn primary(&self) -> MutexGuard<'_, Option<(ConnectionAddr, String)>> {
+        self.primary.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+type Connected = (MultiplexedConnection, ConnectionAddr, ServerInfo);
+
+/// Connects through the first host that leads to a primary, or to any node of a cluster.
+async fn find_primary(url: &RedisUrl) -> RedisResult<Connected> {
+    let connect = async |host: &ConnectionInfo| match &url.sentinel {
+        Some(service) => open(ask_sentinel(host, service).await?).await,
+        None => follow_replica(host).await,
+    };
+    let (last, others) = url.hosts.split_last().expect("a URL has a host");
+    for host in others {
+        if let Ok(connected) = connect(host).await {
+            return Ok(connected);
+        }
+    }
+    connect(last).await
+}
+
+/// Connects to `host` or, if a failover has made it a replica, to its primary.
+async fn follow_replica(host: &ConnectionInfo) -> RedisResult<Connected> {
+    let (connection, mut address, info) = open(host.clone()).await?;
+    let Some(primary) = info.primary().filter(|_| !info.is_cluster()) else {
+        return Ok((connection, address, info));
+    };
+    if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =
+        &mut address
+    {
+        (*host, *port) = primary;
+    }
+    open(host.clone().set_addr(address)).await
+}
+
+async fn open(host: ConnectionInfo) -> RedisResult<Connected> {
+    let address = host.addr().clone();
+    // Callers set their own timeouts, which depend on the size of a request.
+    let config =
+        AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+    within(CONNECT_TIMEOUT, async {
+        let client = Client::open(host)?;
+        let mut connection = client.get_multiplexed_async_connection_with_config(&config).await?;
+        let info = ServerInfo(cmd("INFO").query_async(&mut connection).await?);
+        Ok((connection, address, info))
+    })
+    .await
+}
+
+/// Returns the primary that the Sentinel at `host` names.
+async fn ask_sentinel(
+    host: &ConnectionInfo,
+    service: &SentinelService,
+) -> RedisResult<ConnectionInfo> {
+    let mut settings = SentinelNodeConnectionInfo::default()
+        .set_redis_connection_info(service.template.redis_settings().clone());
+    if matches!(service.template.addr(), ConnectionAddr::TcpTls { .. }) {
+        settings = settings.set_tls_mode(TlsMode::Secure);
+    }
+    let mut sentinel = Sentinel::build(vec![host.clone()])?;
+    let client = within(SENTINEL_PERIOD, sentinel.async_master_for(&service.name, Some(&settings)));
+    Ok(client.await?.get_connection_info().clone())
+}
+
+/// Abandons the primary as soon as a Sentinel names another. The former primary accepts writes for
+/// several more seconds, and then discards them.
+#[expect(clippy::disallowed_methods, reason = "Redis is never used under virtual time")]
+async fn watch_sentinels(endpoint: Weak<Endpoint>) {
+    loop {
+        tokio::time::sleep(SENTINEL_PERIOD).await;
+        let Some(endpoint) = endpoint.upgrade() else { return };
+        let Some(service) = &endpoint.url.sentinel else { return };
+        for host in &endpoint.url.hosts {
+            if let Ok(named) = ask_sentinel(host, service).await {
+                endpoint.primary().take_if(|(address, _)| address != named.addr());
+                break;
+            }
+        }
+    }
+}

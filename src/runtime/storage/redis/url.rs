@@ -1,0 +1,128 @@
+//! The URL of a Redis store. It can list several hosts, which the client library's parser does not
+//! allow. No error repeats the URL, because it may contain a password.
+
+use ::redis::{ConnectionInfo, IntoConnectionInfo};
+
+use crate::runtime::storage::StorageError;
+
+/// Where Redis is, and how many of its replicas must have a write.
+#[derive(Clone)]
+pub struct RedisUrl {
+    /// The servers, seeds of a Redis Cluster, or Sentinels to try, in order. Never empty.
+    pub hosts: Vec<ConnectionInfo>,
+    pub sentinel: Option<SentinelService>,
+    pub replicas: u32,
+}
+
+/// A primary that Sentinels monitor.
+#[derive(Clone)]
+pub struct SentinelService {
+    pub name: String,
+    /// The credentials, database and TLS setting for the primary. The address is a Sentinel's.
+    pub template: ConnectionInfo,
+}
+
+impl RedisUrl {
+    const SCHEMES: [&str; 4] = ["redis", "rediss", "redis+sentinel", "rediss+sentinel"];
+
+    /// Returns whether `text` has one of the supported schemes.
+    pub fn is_supported(text: &str) -> bool {
+        text.split_once("://").is_some_and(|(scheme, _)| Self::SCHEMES.contains(&scheme))
+    }
+
+    /// Parses `redis[s]://[USER:PASSWORD@]HOSTS[/DATABASE]` or
+    /// `redis[s]+sentinel://[USER:PASSWORD@]HOSTS/NAME[/DATABASE]`, where `HOSTS` is separated by
+    /// commas. The query may set `replicas` and `sentinel_password`.
+    ///
+    /// # Errors
+    /// Fails if the URL is malformed or has another parameter.
+    pub fn parse(text: &str) -> Result<Self, StorageError> {
+        let (text, query) = text.split_once('?').unwrap_or((text, ""));
+        let (scheme, rest) = text.split_once("://").ok_or_else(malformed)?;
+        let (user, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
+        let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let (replicas, sentinel_user) = parse_query(query)?;
+        let parse = |scheme: &str, user: &str, host: &str, database: &str| {
+            let url = format!("{scheme}://{user}{host}/{database}");
+            url.into_connection_info().map_err(|_| malformed())
+        };
+        let Some(scheme) = scheme.strip_suffix("+sentinel") else {
+            let hosts = hosts.split(',').map(|host| parse(scheme, user, host, path));
+            return Ok(Self { hosts: hosts.collect::<Result<_, _>>()?, sentinel: None, replicas });
+        };
+        let (name, database) = path.split_once('/').unwrap_or((path, ""));
+        if name.is_empty() {
+            return Err(malformed());
+        }
+        let sentinels = hosts.split(',').map(|host| {
+            let has_port = !host.ends_with(']') && host.contains(':');
+            let port = if has_port { "" } else { ":26379" };
+            parse(scheme, &sentinel_user, &format!("{host}{port}"), "")
+        });
+        let template = parse(scheme, user, hosts.split(',').next().unwrap_or(hosts), database)?;
+        let sentinel = Some(SentinelService { name: name.to_owned(), template });
+        Ok(Self { hosts: sentinels.collect::<Result<_, _>>()?, sentinel, replicas })
+    }
+}
+
+/// Returns the number of replicas, and the user information of a Sentinel's URL.
+fn parse_query(query: &str) -> Result<(u32, String), StorageError> {
+    let (mut replicas, mut sentinel_user) = (0, String::new());
+    for parameter in query.split('&').filter(|it| !it.is_empty()) {
+        match parameter.split_once('=') {
+            Some(("replicas", count)) => {
+                let expected = "invalid `replicas` in the Redis URL: expected a whole number";
+                replicas = count.parse().map_err(|_| StorageError::new(expected))?;
+            }
+            Some(("sentinel_password", password)) => sentinel_user = format!(":{password}@"),
+            _ => {
+                return Err(StorageError::new(
+                    "unknown parameter in the Redis URL: expected `replicas` or \
+                     `sentinel_password`. Percent-encode any `?` in a password",
+                ));
+            }
+        }
+    }
+    Ok((replicas, sentinel_user))
+}
+
+fn malformed() -> StorageError {
+    StorageError::new(
+        "invalid Redis URL: expected redis://[USER:PASSWORD@]HOST[:PORT][,HOST…][/DATABASE] or \
+         redis+sentinel://[USER:PASSWORD@]HOST[:PORT][,HOST…]/NAME[/DATABASE]",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hosts(url: &RedisUrl) -> Vec<String> {
+        url.hosts.iter().map(|host| host.addr().to_string()).collect()
+    }
+
+    #[test]
+    fn every_host_gets_the_credentials() {
+        let url = RedisUrl::parse("redis://u:p%40ss@a,b:7000/2?replicas=1").unwrap();
+        assert_eq!((hosts(&url), url.replicas), (vec!["a:6379".into(), "b:7000".into()], 1));
+        let settings = url.hosts[1].redis_settings();
+        assert_eq!((settings.password(), settings.db()), (Some("p@ss"), 2));
+    }
+
+    #[test]
+    fn sentinels_have_their_own_port_and_password() {
+        let url = RedisUrl::parse("redis+sentinel://:p@a,b:1/main/3?sentinel_password=s").unwrap();
+        assert_eq!(hosts(&url), ["a:26379", "b:1"]);
+        assert_eq!(url.hosts[0].redis_settings().password(), Some("s"));
+        let SentinelService { name, template } = url.sentinel.unwrap();
+        let settings = template.redis_settings();
+        assert_eq!((name.as_str(), settings.password(), settings.db()), ("main", Some("p"), 3));
+    }
+
+    #[test]
+    fn malformed_urls_are_rejected() {
+        for url in ["redis://", "redis://a,", "redis+sentinel://a", "redis://a?replica=1"] {
+            assert!(RedisUrl::parse(url).is_err(), "{url}");
+        }
+    }
+}
