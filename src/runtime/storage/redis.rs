@@ -109,6 +109,7 @@ impl RedisStorage {
         &mut self,
         session: SessionId,
         writes: &[&StorageWrite],
+        has_staged: &mut bool,
     ) -> Result<Vec<Cmd>, StorageError> {
         let owner = self.identity.owner();
         let (mut kind, mut records) = (None, vec![]);
@@ -140,7 +141,10 @@ impl RedisStorage {
             kind: kind.unwrap_or(WriteKind::Append(previous)),
             records,
         };
-        let commit = write.stage(|command| self.connection.query(command));
+        let commit = write.stage(|command| {
+            *has_staged = true;
+            self.connection.query(command)
+        });
         if commit.as_ref().err() == Some(&StorageError::Full) {
             // Otherwise the parts expire.
             let _ = self.connection.query(&write.discard_command());
@@ -199,7 +203,9 @@ impl RedisStorage {
 
     /// Stops tracking sessions that this node no longer owns, and removes them from its set.
     fn disown(&mut self, sessions: &[SessionId]) {
-        self.owned.retain(|session, _| !sessions.contains(session));
+        for session in sessions {
+            self.owned.remove(session);
+        }
         let commands: Vec<Cmd> =
             sessions.iter().map(|it| unregister(self.identity.address, *it)).collect();
         // A stale hint is removed when it is next used.
@@ -247,18 +253,25 @@ impl Storage for RedisStorage {
         let mut by_session: BTreeMap<SessionId, Vec<&StorageWrite>> = BTreeMap::new();
         writes.iter().for_each(|write| by_session.entry(write.session()).or_default().push(write));
         let (mut failures, mut commands, mut counts) = (WriteFailures::new(), vec![], vec![]);
+        let (mut replies, fail) = (vec![], |error| fail_all(writes, &error));
         for (&session, writes) in &by_session {
-            match self.prepare(session, writes) {
+            let mut has_staged = false;
+            match self.prepare(session, writes, &mut has_staged) {
                 Ok(own) => {
                     counts.push((session, own.len()));
                     commands.extend(own);
                 }
                 Err(error) => drop(failures.insert(session, error)),
             }
+            // Staged parts would expire behind the large records of other sessions.
+            if has_staged {
+                replies.extend(
+                    self.connection.write_all(&std::mem::take(&mut commands)).map_err(fail)?,
+                );
+            }
         }
-        let replies = self.connection.write_all(&commands);
-        let mut replies = replies.map_err(|error| fail_all(writes, &error))?.into_iter();
-        let mut gone = vec![];
+        replies.extend(self.connection.write_all(&commands).map_err(fail)?);
+        let (mut replies, mut gone) = (replies.into_iter(), vec![]);
         for (session, count) in counts {
             let outcome = records::parse_outcome(replies.next().expect("each command has a reply"));
             let outcome =

@@ -45,7 +45,8 @@ if is_fenced then return 'fenced' end
 if is_own and tonumber(found[3]) >= tonumber(sequence) then return 'ok' end
 if previous ~= '' and not (is_own and is_complete and found[3] == previous)
   or redis.call('LLEN', KEYS[3]) ~= tonumber(count) then return 'lost' end
-redis.call('RPUSH', KEYS[3], part)
+local pushed = redis.pcall('RPUSH', KEYS[3], part)
+if type(pushed) == 'table' then redis.call('UNLINK', KEYS[3]) return pushed end
 if previous == '' then redis.call('RENAME', KEYS[3], log)
 else while redis.call('LMOVE', KEYS[3], log, 'LEFT', 'RIGHT') do end end
 redis.call('HSET', state, 'epoch', epoch, 'owner', owner, 'sequence', sequence, 'parts', redis.call('LLEN', log))
