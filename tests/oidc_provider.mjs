@@ -41,6 +41,7 @@ const requestCounts = { discovery: 0, jwks: 0, introspection: 0 };
 let responseGate = Promise.resolve();
 let openGate = () => {};
 let keys = [];
+let provider;
 let handleRequest;
 
 /** In-memory storage adapter. Its entries survive key rotation, which replaces the `Provider`. */
@@ -62,12 +63,12 @@ async function generateKey(alg) {
 }
 
 function createProvider({ include_alg }) {
-  const provider = new Provider(issuer, {
+  provider = new Provider(issuer, {
     adapter: Storage,
     jwks: { keys },
     clientDefaults: { id_token_signed_response_alg: 'RS256' },
-    extraTokenClaims: ({ oidc }) => oidc.body.tenant && { tenant: oidc.body.tenant },
-    ttl: { ClientCredentials: ({ oidc }) => Number(oidc.body.lifetime_s ?? 600) },
+    extraTokenClaims: context => context?.oidc.body.tenant && { tenant: context.oidc.body.tenant },
+    ttl: { Grant: 600, ClientCredentials: ({ oidc }) => Number(oidc.body.lifetime_s ?? 600) },
     features: {
       clientCredentials: { enabled: true },
       devInteractions: { enabled: false },
@@ -150,6 +151,13 @@ const commands = {
     const payload = { iss: issuer, aud: 'weir', sub: 'forger', iat: 0, exp: 600, ...claims };
     const text = `${encode({ typ: 'at+jwt', alg, kid, ...header })}.${encode(payload)}`;
     return `${text}.${signText(text).toString('base64url')}`;
+  },
+
+  /** Stores an opaque token with these fields, as the provider's other grant types would. */
+  async store_token({ kind, fields }) {
+    const grant = new provider.Grant({ accountId: 'user', clientId: 'client' });
+    const owner = { accountId: 'user', clientId: 'client', grantId: await grant.save() };
+    return new provider[kind]({ ...owner, expiresIn: 600, ...fields }).save();
   },
 
   async revoke(token) { await post('/token/revocation', 'revoker', { token }); },

@@ -71,6 +71,8 @@ pub enum Subject {
     User(Tenant, Arc<str>),
     /// The requests from this address that have no valid credential.
     Address(IpAddr),
+    /// The opaque tokens from this address that arrive while its quota is exhausted.
+    Introspection(IpAddr),
     All,
 }
 
@@ -89,7 +91,7 @@ impl Subject {
     pub fn policy(&self) -> &'static str {
         match self {
             Self::User(..) => "user",
-            Self::Address(_) => "address",
+            Self::Address(_) | Self::Introspection(_) => "address",
             Self::All => "all",
         }
     }

@@ -64,7 +64,7 @@ pub struct Introspection {
     pub url: String,
     pub client_id: String,
     pub client_secret: String,
-    /// Required audience, checked if the introspection response has an `aud` claim.
+    /// The value that the `aud` claim of the introspection response must contain.
     pub audience: Option<String>,
     pub grant: Grant,
 }
@@ -227,6 +227,10 @@ impl AccessSettings {
             let path = format!("issuers[{index}]");
             let RawIssuer { issuer: url, audience, tenant, tenant_claim, permissions } = issuer;
             check_url(&format!("{path}.issuer"), &url)?;
+            if settings.issuers.iter().any(|it| it.url == url && it.audience == audience) {
+                let expected = "an audience that no earlier entry for this issuer has";
+                return Err(invalid_value(&format!("{path}.audience"), expected, &audience));
+            }
             let grant = Grant::parse(&path, tenant, tenant_claim, &permissions)?;
             settings.issuers.push(Issuer { url, audience, grant });
         }
@@ -283,7 +287,7 @@ impl RawKey {
             return Err(invalid_value(&format!("{path}.name"), "a non-empty name", "none"));
         }
         let granted = parse_permissions(path, &permissions)?;
-        let tenant = tenant.as_deref().map(Tenant::new).unwrap_or_default();
+        let tenant = parse_tenant(path, tenant.as_deref())?;
         let caller =
             Caller { name: name.into(), tenant, permissions: granted, session_scope: None };
         let limit = limits.parse(&format!("{path}.limits"), defaults)?;
@@ -364,6 +368,13 @@ fn parse_quota(text: &str) -> Option<Quota> {
     Some(Quota { requests, window })
 }
 
+fn parse_tenant(path: &str, name: Option<&str>) -> Result<Tenant, AccessFileError> {
+    match name {
+        Some("") => Err(invalid_value(&format!("{path}.tenant"), "a non-empty name", "none")),
+        name => Ok(name.map(Tenant::new).unwrap_or_default()),
+    }
+}
+
 fn parse_permissions(path: &str, names: &[String]) -> Result<Permissions, AccessFileError> {
     const EXPECTED: &str = "one or more of read, change, solve, metrics and admin";
     let parse_one = |name: &String| {
@@ -400,7 +411,7 @@ impl Grant {
             let expected = "either `tenant` or `tenant_claim`";
             return Err(invalid_value(path, expected, "both"));
         }
-        let tenant = tenant.as_deref().map(Tenant::new).unwrap_or_default();
+        let tenant = parse_tenant(path, tenant.as_deref())?;
         Ok(Self { tenant, tenant_claim, permissions: parse_permissions(path, permissions)? })
     }
 
@@ -409,9 +420,9 @@ impl Grant {
     /// those.
     ///
     /// # Errors
-    /// Returns a message if the subject or tenant claim is missing or too long.
+    /// Returns a message if the subject or tenant claim is missing, empty or too long.
     pub fn caller(&self, claims: &serde_json::Value) -> Result<Caller, String> {
-        let text = |name: &str| claims.get(name).and_then(serde_json::Value::as_str);
+        let text = |name: &str| claims.get(name)?.as_str().filter(|text| !text.is_empty());
         let name = text("sub").or_else(|| text("username")).or_else(|| text("client_id"));
         let name = name.ok_or(
             "the token has no `sub`, `username` or `client_id` claim; configure the issuer to \
@@ -427,7 +438,8 @@ impl Grant {
                 }
                 None => {
                     return Err(format!(
-                        "the token lacks the tenant claim `{claim}`; configure the issuer to include it"
+                        "the token's tenant claim `{claim}` is missing or empty; configure the \
+                         issuer to include it"
                     ));
                 }
             },
@@ -507,6 +519,7 @@ limits:
         for text in ["", "limits: {}", "keys:", "keys: []\nissuers:\nlimits:"] {
             assert!(AccessSettings::from_yaml(text).unwrap().has_no_credentials(), "`{text}`");
         }
+        let issuer = "{issuer: 'https://login.example', audience: weir, permissions: [read]";
         for (text, expected) in [
             ("kyes: []".to_owned(), "kyes"),
             (key(", limits: {requests: 0/1h}"), "keys[0].limits.requests: expected"),
@@ -521,6 +534,9 @@ limits:
             ),
             (key("").replace("[read]", "[]"), "keys[0].permissions"),
             (key("").replace("name: a", "name: ''"), "keys[0].name"),
+            (key(", tenant: ''"), "keys[0].tenant"),
+            (format!("issuers: [{issuer}, tenant: ''}}]"), "issuers[0].tenant"),
+            (format!("issuers: [{issuer}}}, {issuer}}}]"), "issuers[1].audience"),
             (
                 format!(
                     "keys: [{{name: a, permissions: [read], hash: {HASH}}}, {{name: b, permissions: [read], hash: {HASH}}}]"

@@ -2,6 +2,7 @@
 //! authentication is disabled.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -32,6 +33,10 @@ const TOKEN_CACHE_TTL: Duration = Duration::from_secs(300);
 const NEGATIVE_CACHE_TTL: Duration = Duration::from_secs(3);
 /// Maximum number of bearer tokens whose verification result, successful or not, is cached.
 const MAX_CACHED_TOKENS: u64 = 100_000;
+/// Time between two introspections for an address whose quota is exhausted.
+const INTROSPECTION_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum number of tokens from such an address that wait for their introspection.
+const MAX_QUEUED_INTROSPECTIONS: u32 = 50;
 
 /// What an HTTP request presents to identify its caller: a bearer API key or token, or a signed
 /// link in the query string.
@@ -152,7 +157,7 @@ struct ReloadState {
 struct AccessConfig {
     text: String,
     settings: AccessSettings,
-    issuers: Vec<JwtValidator>,
+    issuers: Vec<Arc<JwtValidator>>,
     /// The caller identity or the error that verifying each recent bearer token produced, cached by
     /// the token's hash.
     tokens: Cache<KeyHash, Result<Identity, AuthError>>,
@@ -162,10 +167,21 @@ impl AccessConfig {
     fn parse(text: String, key: Option<&String>) -> Result<Self, KeySourceError> {
         let mut settings = AccessSettings::from_yaml(&text)?;
         key.into_iter().for_each(|key| settings.add_admin_key(key));
-        let issuers = settings.issuers.iter().cloned().map(JwtValidator::from).collect();
+        let issuers = JwtValidator::for_entries(&settings.issuers);
         let tokens =
             Cache::builder().max_capacity(MAX_CACHED_TOKENS).expire_after(TokenExpiry).build();
         Ok(Self { text, settings, issuers, tokens })
+    }
+
+    /// Returns the validator for a JWT that claims to come from a trusted issuer.
+    fn validator_for(&self, token: &str) -> Option<&Arc<JwtValidator>> {
+        let url = tokens::unverified_issuer(token)?;
+        self.issuers.iter().find(|issuer| issuer.url() == url)
+    }
+
+    fn needs_introspection(&self, credential: &Credential) -> bool {
+        self.settings.introspection.is_some()
+            && matches!(credential, Credential::Bearer(token) if self.validator_for(token).is_none())
     }
 }
 
@@ -207,7 +223,7 @@ impl Authenticator {
     }
 
     pub fn issuers(&self) -> Vec<String> {
-        self.config().settings.issuers.iter().map(|issuer| issuer.url.clone()).collect()
+        self.config().issuers.iter().map(|issuer| issuer.url().to_owned()).collect()
     }
 
     /// Returns the API keys, token issuers and limits in force, reloading the access file if it has
@@ -311,8 +327,7 @@ impl Authenticator {
         };
         let limit = config.settings.limits.user;
         let verification = async {
-            let issuer_url = tokens::unverified_issuer(token).unwrap_or_default();
-            let issuer = config.issuers.iter().find(|issuer| issuer.has_issuer(&issuer_url));
+            let issuer = config.validator_for(token);
             let VerifiedToken { caller, expires_s } = match (issuer, &config.settings.introspection)
             {
                 (Some(issuer), _) => issuer.validate(token, &self.clock).await?,
@@ -393,8 +408,8 @@ impl Authenticator {
     /// the state of those quotas.
     ///
     /// A valid credential is charged to its user, if `is_rate_limited`. A missing or invalid one is
-    /// always charged to the client address. An uncached token is verified only if that address has
-    /// quota left, which protects the issuer.
+    /// always charged to the client address. An uncached token is verified even if that address has
+    /// no quota left, because other clients may share the address.
     ///
     /// # Errors
     /// 401 if the credential is missing or invalid, 429 if a quota is exhausted, 503 if the issuer
@@ -413,22 +428,10 @@ impl Authenticator {
         let identity = match found {
             Some(Ok(identity)) => identity,
             unverified => {
-                let quotas = Vec::from_iter(address.cloned().zip(config.settings.limits.address));
-                let quota_states = match self.charge(&quotas) {
-                    Ok(quota_states) => quota_states,
-                    Err(problem) => return (Err(problem), vec![]),
-                };
-                let found = match (credential, unverified) {
-                    (None, _) => return (Err(missing_credential()), quota_states),
-                    (Some(_), Some(rejected)) => rejected,
-                    (Some(token), None) => self.verify_token(&config, token).await,
-                };
-                match found {
-                    Ok(identity) => {
-                        self.rate_limiter().refund(&quotas);
-                        identity
-                    }
-                    Err(error) => return (Err(auth_problem(error)), quota_states),
+                let rejection = unverified.and_then(Result::err);
+                match self.authenticate_unknown(&config, credential, rejection, address).await {
+                    Ok(identity) => identity,
+                    Err((problem, quota_states)) => return (Err(problem), quota_states),
                 }
             }
         };
@@ -440,6 +443,51 @@ impl Authenticator {
             Ok(quota_states) => (Ok(identity), quota_states),
             Err(problem) => (Err(problem), vec![]),
         }
+    }
+
+    /// Charges a request without a known valid credential to its address, and verifies its token
+    /// unless there already is a `rejection`. A valid token gets the charge refunded.
+    async fn authenticate_unknown(
+        &self,
+        config: &AccessConfig,
+        credential: Option<&Credential>,
+        rejection: Option<AuthError>,
+        address: Option<&Subject>,
+    ) -> Result<Identity, (Problem, Vec<QuotaState>)> {
+        let quotas = Vec::from_iter(address.cloned().zip(config.settings.limits.address));
+        let charged = self.charge(&quotas);
+        let found = match (credential, rejection) {
+            (None, _) => Err(missing_credential()),
+            (Some(_), Some(error)) => Err(auth_problem(error)),
+            (Some(token), None) => {
+                if let (Err(exceeded), Some(Subject::Address(address))) = (&charged, address)
+                    && config.needs_introspection(token)
+                {
+                    let delay = self.reserve_introspection(*address);
+                    self.clock.sleep(delay.ok_or_else(|| (exceeded.clone(), vec![]))?).await;
+                }
+                self.verify_token(config, token).await.map_err(auth_problem)
+            }
+        };
+        match (found, charged) {
+            (Ok(identity), charged) => {
+                if charged.is_ok() {
+                    self.rate_limiter().refund(&quotas);
+                }
+                Ok(identity)
+            }
+            (Err(problem), Ok(quota_states)) => Err((problem, quota_states)),
+            (Err(_), Err(exceeded)) => Err((exceeded, vec![])),
+        }
+    }
+
+    /// Reserves the next introspection for an address whose quota is exhausted, and returns the
+    /// time until it is due. Returns `None` if too many are waiting.
+    fn reserve_introspection(&self, address: IpAddr) -> Option<Duration> {
+        let requests = MAX_QUEUED_INTROSPECTIONS;
+        let quota = Quota { requests, window: INTROSPECTION_INTERVAL * requests };
+        let state = self.charge(&[(Subject::Introspection(address), quota)]).ok()?.pop()?;
+        Some(state.full_after.saturating_sub(INTROSPECTION_INTERVAL))
     }
 
     /// Charges one request to each of `quotas`, and returns their states.

@@ -2,7 +2,7 @@
 //! Connect discovery, and opaque tokens, which are checked by introspection.
 
 use std::pin::pin;
-use std::sync::{PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use actix_web::error::PayloadError;
@@ -17,10 +17,9 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header, Validation, 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
 use crate::policy::access::Caller;
-use crate::policy::quota::Quota;
 use crate::protocol::access_file::{Grant, Introspection, Issuer};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
@@ -33,9 +32,13 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Time after which an issuer's key set is fetched again, so that a revoked key soon stops being
 /// trusted.
 const JWKS_CACHE_TTL: Duration = Duration::from_secs(300);
-/// Rate limit on fetches of an issuer's key set. Without it, every token with an unknown key ID
-/// would trigger a fetch.
-const JWKS_FETCH_QUOTA: Quota = Quota { requests: 5, window: Duration::from_secs(60) };
+/// Minimum time between two fetches of an issuer's key set. A token with an unknown key ID waits for
+/// the next fetch, so forged tokens can neither flood the issuer nor hide a new key.
+const JWKS_FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after a failed fetch of a key set during which tokens do not wait for another attempt.
+const JWKS_FAILURE_BACKOFF: Duration = Duration::from_secs(5);
+/// Limits the concurrent introspection requests of this process, each of which takes a socket.
+static INTROSPECTION_SLOTS: Semaphore = Semaphore::const_new(32);
 /// How far an issuer's clock may be ahead of the local clock, in seconds.
 const MAX_CLOCK_SKEW_S: u64 = 10;
 
@@ -62,13 +65,20 @@ impl AuthError {
         Self::Invalid(reason.to_string())
     }
 
+    fn wrong_audience() -> Self {
+        Self::invalid("the token has the wrong audience (`aud`); get a token for this server")
+    }
+
+    fn not_an_access_token(evidence: &str) -> Self {
+        Self::invalid(format!(
+            "the token is not an access token ({evidence}); send an access token"
+        ))
+    }
+
     /// Describes why a JWT was rejected, and what the caller can do.
     fn from_jwt(error: JwtError) -> Self {
         match error.into_kind() {
             JwtErrorKind::ExpiredSignature => Self::invalid("the token has expired; get a new one"),
-            JwtErrorKind::InvalidAudience => Self::invalid(
-                "the token has the wrong audience (`aud`); get a token for this server",
-            ),
             JwtErrorKind::InvalidSignature => {
                 Self::invalid("the token's signature is invalid; get a new token from the issuer")
             }
@@ -86,11 +96,13 @@ impl AuthError {
 /// Validates the JWTs of one issuer and caches its signing keys (JWKS).
 #[derive(Debug)]
 pub struct JwtValidator {
-    issuer: Issuer,
+    url: String,
+    /// The entries of the access file for this issuer, each with another audience.
+    entries: Vec<Issuer>,
     keys: RwLock<Option<(Moment, JwkSet)>>,
-    /// Serializes key set fetches. Holds the time at which [`JWKS_FETCH_QUOTA`] is fully
-    /// replenished.
-    fetch_lock: Mutex<Duration>,
+    /// Serializes key set fetches. Holds the time before which a token must have arrived for the
+    /// last fetch to count as its own.
+    fetch_lock: Arc<Mutex<Option<Moment>>>,
 }
 
 /// An issuer's metadata (OpenID Connect Discovery 1.0 §3).
@@ -100,12 +112,6 @@ struct DiscoveryDocument {
     jwks_uri: String,
 }
 
-impl From<Issuer> for JwtValidator {
-    fn from(issuer: Issuer) -> Self {
-        Self { issuer, keys: RwLock::default(), fetch_lock: Mutex::default() }
-    }
-}
-
 /// Returns the `iss` claim of a JWT without verifying the signature.
 pub fn unverified_issuer(token: &str) -> Option<String> {
     let claims: Value = dangerous::insecure_decode_claims(token).ok()?;
@@ -113,25 +119,44 @@ pub fn unverified_issuer(token: &str) -> Option<String> {
 }
 
 impl JwtValidator {
-    pub fn has_issuer(&self, issuer: &str) -> bool {
-        self.issuer.url == issuer
+    /// Returns one validator for each distinct issuer in `entries`.
+    pub fn for_entries(entries: &[Issuer]) -> Vec<Arc<Self>> {
+        let mut validators: Vec<Arc<Self>> = vec![];
+        for Issuer { url, .. } in entries {
+            if validators.iter().all(|validator| validator.url != *url) {
+                let entries = entries.iter().filter(|it| it.url == *url).cloned().collect();
+                let (keys, fetch_lock) = Default::default();
+                validators.push(Arc::new(Self { url: url.clone(), entries, keys, fetch_lock }));
+            }
+        }
+        validators
+    }
+
+    pub fn url(&self) -> &str {
+        &self.url
     }
 
     /// Validates the signature and claims of a JWT from this issuer (RFC 7519, RFC 8725).
     ///
     /// # Errors
     /// Fails if the token is invalid or the issuer's keys cannot be fetched.
-    pub async fn validate(&self, token: &str, clock: &Clock) -> Result<VerifiedToken, AuthError> {
+    pub async fn validate(
+        self: &Arc<Self>,
+        token: &str,
+        clock: &Clock,
+    ) -> Result<VerifiedToken, AuthError> {
         let header = jsonwebtoken::decode_header(token).map_err(AuthError::from_jwt)?;
         if header.alg.family() == AlgorithmFamily::Hmac {
             return Err(AuthError::invalid(
                 "HMAC-signed tokens are not supported; use a token signed with RSA, ECDSA or EdDSA",
             ));
         }
+        check_jwt_type(&header)?;
         let keys = self.keys_for(&header, clock).await?;
         let mut validation = Validation::new(header.alg);
-        validation.set_audience(&[&self.issuer.audience]);
-        validation.set_issuer(&[&self.issuer.url]);
+        // The audience selects the entry, so `accept_claims` checks it.
+        validation.validate_aud = false;
+        validation.set_issuer(&[&self.url]);
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         validation.leeway = 0;
         let mut last_error = AuthError::invalid(
@@ -140,17 +165,23 @@ impl JwtValidator {
         );
         for key in keys {
             match jsonwebtoken::decode::<Value>(token, &key, &validation) {
-                Ok(token) => return validate_claims(&self.issuer.grant, &token.claims),
+                Ok(token) => return self.accept_claims(&token.claims),
                 Err(error) => last_error = AuthError::from_jwt(error),
             }
         }
         Err(last_error)
     }
 
+    /// Applies the first entry whose audience is among those of a token with a valid signature.
+    fn accept_claims(&self, claims: &Value) -> Result<VerifiedToken, AuthError> {
+        let entry = self.entries.iter().find(|it| has_audience(&it.audience, claims.get("aud")));
+        validate_claims(&entry.ok_or_else(AuthError::wrong_audience)?.grant, claims)
+    }
+
     /// Returns the candidate signing keys for a token with this header, fetching the key set if
     /// necessary.
     async fn keys_for(
-        &self,
+        self: &Arc<Self>,
         header: &Header,
         clock: &Clock,
     ) -> Result<Vec<DecodingKey>, AuthError> {
@@ -158,38 +189,47 @@ impl JwtValidator {
             return Ok(found);
         }
         // Only cache misses wait for the lock.
-        let mut full_at = self.fetch_lock.lock().await;
-        let cached = self.cached_keys(header, clock);
-        if let Some((true, found)) = cached {
-            return Ok(found);
-        }
-        let now = clock.now();
-        let since_start = now.since(Moment::default());
-        let full_after = JWKS_FETCH_QUOTA.refill_time_after_request(*full_at, since_start);
-        if full_after <= JWKS_FETCH_QUOTA.window {
-            *full_at = since_start + full_after;
-            match self.fetch_jwks(clock).await {
-                Ok(set) => {
-                    let found = matching_keys(&set, header);
-                    *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Some((now, set));
-                    return Ok(found);
+        let arrived = clock.now();
+        let mut last_fetch = Arc::clone(&self.fetch_lock).lock_owned().await;
+        let is_cached = matches!(self.cached_keys(header, clock), Some((true, _)));
+        if !is_cached && last_fetch.is_none_or(|at| at <= arrived) {
+            let (validator, clock) = (Arc::clone(self), clock.clone());
+            // In a task, so that a client that disconnects cannot cancel the fetch for all others.
+            let fetch = actix_web::rt::spawn(async move {
+                if let Some(at) = *last_fetch {
+                    clock.sleep(at.after(JWKS_FETCH_INTERVAL).since(clock.now())).await;
                 }
-                Err(error) => {
-                    tracing::warn!(
-                        event = "issuer_failing",
-                        "cannot fetch the signing keys of issuer {}: {error}; check the \
-                         issuer's URL in the access file, and that this server can reach it",
-                        self.issuer.url
-                    );
-                }
-            }
+                *last_fetch = Some(validator.refresh_keys(&clock).await);
+            });
+            // The task is cancelled only at shutdown, which counts as a failed fetch.
+            let _ = fetch.await;
         }
-        // Fall back to stale keys.
-        cached.map(|(_, found)| found).ok_or_else(|| {
+        // After a failed fetch, these keys are stale.
+        self.cached_keys(header, clock).map(|(_, found)| found).ok_or_else(|| {
             AuthError::Unavailable(
                 "cannot fetch the signing keys of the token's issuer; retry later".to_owned(),
             )
         })
+    }
+
+    /// Fetches and caches the key set. Returns the time from which a token calls for another fetch.
+    async fn refresh_keys(&self, clock: &Clock) -> Moment {
+        let started = clock.now();
+        match self.fetch_jwks(clock).await {
+            Ok(set) => {
+                *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Some((started, set));
+                started
+            }
+            Err(error) => {
+                tracing::warn!(
+                    event = "issuer_failing",
+                    "cannot fetch the signing keys of issuer {}: {error}; check the issuer's URL \
+                     in the access file, and that this server can reach it",
+                    self.url
+                );
+                clock.now().after(JWKS_FAILURE_BACKOFF)
+            }
+        }
     }
 
     /// Returns whether the cache can serve `header` (it is fresh and has a matching key), and the
@@ -204,7 +244,7 @@ impl JwtValidator {
     }
 
     async fn fetch_jwks(&self, clock: &Clock) -> Result<JwkSet, String> {
-        let url = &self.issuer.url;
+        let url = &self.url;
         let discovery_url =
             format!("{}/.well-known/openid-configuration", url.trim_end_matches('/'));
         let DiscoveryDocument { issuer, jwks_uri } =
@@ -220,6 +260,16 @@ impl JwtValidator {
         let keys = set.get("keys").and_then(Value::as_array).into_iter().flatten();
         let keys = keys.filter_map(|key| Jwk::deserialize(key).ok()).collect();
         Ok(JwkSet { keys })
+    }
+}
+
+/// Rejects a JWT that is explicitly typed as something other than an access token, such as
+/// `logout+jwt` (RFC 8725 §3.11, RFC 9068 §2.1). Many issuers use the generic type `JWT`.
+fn check_jwt_type(header: &Header) -> Result<(), AuthError> {
+    let media_type = header.typ.as_deref().unwrap_or_default().to_ascii_lowercase();
+    match media_type.trim_start_matches("application/").strip_suffix("+jwt") {
+        None | Some("at") => Ok(()),
+        Some(_) => Err(AuthError::not_an_access_token("its `typ` is not `at+jwt`")),
     }
 }
 
@@ -258,7 +308,11 @@ pub async fn introspect(
     let Introspection { url, client_id, client_secret, audience, grant } = config;
     let request = client().post(url).basic_auth(url_encode(client_id), url_encode(client_secret));
     let form = [("token", token), ("token_type_hint", "access_token")];
-    let response = receive_json(request.send_form(&form), clock).await;
+    let response = async {
+        let _slot = INTROSPECTION_SLOTS.acquire().await;
+        request.send_form(&form).await
+    };
+    let response = receive_json(response, clock).await;
     let IntrospectionResponse { active, claims } = response.map_err(|error| {
         tracing::warn!(
             event = "issuer_failing",
@@ -275,11 +329,44 @@ pub async fn introspect(
     if let Some(audience) = audience
         && !has_audience(audience, claims.get("aud"))
     {
+        return Err(AuthError::wrong_audience());
+    }
+    check_introspected_type(config, claims.get("token_type"))?;
+    validate_claims(grant, &Value::Object(claims))
+}
+
+/// Rejects an introspected token that may be a refresh token. Many issuers report those without a
+/// `token_type`, and some report no type at all, so the audience must then tell them apart.
+fn check_introspected_type(config: &Introspection, found: Option<&Value>) -> Result<(), AuthError> {
+    let is_bearer =
+        |name: &str| ["bearer", "access_token"].iter().any(|it| name.eq_ignore_ascii_case(it));
+    match found.and_then(Value::as_str) {
+        Some(name) if is_bearer(name) => Ok(()),
+        Some(_) => Err(AuthError::not_an_access_token("its `token_type` is not `Bearer`")),
+        None if config.audience.is_some() => Ok(()),
+        None => Err(AuthError::invalid(
+            "the issuer reports no `token_type`, so this may be a refresh token; send an access \
+             token, or ask the operator to set `introspection.audience`",
+        )),
+    }
+}
+
+/// Rejects claims that show that a token must not be used as a bearer access token.
+fn check_purpose(claims: &Value) -> Result<(), AuthError> {
+    if !claims["cnf"].is_null() {
         return Err(AuthError::invalid(
-            "the token has the wrong audience (`aud`); get a token for this server",
+            "the token is bound to a key (`cnf`), and this server cannot check its possession; get \
+             a bearer token",
         ));
     }
-    validate_claims(grant, &Value::Object(claims))
+    // A logout token need not have a `typ` (OpenID Connect Back-Channel Logout 1.0 §2.4).
+    if claims["events"].is_object() {
+        return Err(AuthError::not_an_access_token("it has an `events` claim"));
+    }
+    match claims["token_use"] == "refresh_token" {
+        true => Err(AuthError::not_an_access_token("its `token_use` is `refresh_token`")),
+        false => Ok(()),
+    }
 }
 
 /// Returns whether the `aud` claim, a string or an array, contains `audience`.
@@ -288,8 +375,9 @@ fn has_audience(audience: &str, claim: Option<&Value>) -> bool {
     claim.into_iter().chain(array_items).any(|value| value == audience)
 }
 
-/// Checks the `nbf` and `exp` claims and maps the claims to a caller.
+/// Checks a token's purpose and validity period, and maps its claims to a caller.
 fn validate_claims(grant: &Grant, claims: &Value) -> Result<VerifiedToken, AuthError> {
+    check_purpose(claims)?;
     let seconds = |name: &str| match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(at) => match at.as_f64() {
@@ -347,4 +435,24 @@ async fn receive_json<T: DeserializeOwned, S: Stream<Item = Result<Bytes, Payloa
 fn client() -> Client {
     thread_local!(static CLIENT: Client = Client::builder().timeout(ISSUER_TIMEOUT).finish());
     CLIENT.with(Clone::clone)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::protocol::access_file::AccessSettings;
+
+    /// The provider of the integration tests sends none of these types.
+    #[test]
+    fn introspected_refresh_token_is_rejected_despite_its_audience() {
+        let text = "introspection: {url: 'https://login.example', client_id: weir, \
+                    client_secret: secret, audience: weir, permissions: [read]}";
+        let config = AccessSettings::from_yaml(text).unwrap().introspection.unwrap();
+        assert!(check_introspected_type(&config, None).is_ok());
+        assert!(check_introspected_type(&config, Some(&json!("access_token"))).is_ok());
+        assert!(check_introspected_type(&config, Some(&json!("refresh_token"))).is_err());
+        assert!(check_purpose(&json!({ "token_use": "refresh_token" })).is_err());
+    }
 }

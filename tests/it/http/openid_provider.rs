@@ -136,6 +136,11 @@ impl OpenIdProvider {
         self.call("forge", json!({ "signature": signature, "header": header, "claims": claims }))
     }
 
+    /// Creates an opaque token of the provider's class `kind`, such as `RefreshToken`.
+    pub fn store_token(&self, kind: &str, fields: &Value) -> String {
+        self.call("store_token", json!({ "kind": kind, "fields": fields }))
+    }
+
     /// Revokes an opaque token. JWTs cannot be revoked.
     pub fn revoke(&self, token: &str) {
         self.call("revoke", token)

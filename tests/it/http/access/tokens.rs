@@ -2,11 +2,15 @@
 //! revocation.
 
 use serde_json::json;
+use tempfile::TempDir;
+use weir::runtime::clock::Clock;
 
 use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
+use crate::http::client::request;
 use crate::http::openid_provider::{
     Algorithm, KeyRotation, OpenIdProvider, RequestCounts, Signature, TokenRequest,
 };
+use crate::http::process::Process;
 
 /// Starts a server that verifies the provider's signed tokens and introspects all other tokens.
 fn start_server(provider: &OpenIdProvider) -> AuthServer {
@@ -49,13 +53,6 @@ fn signed_tokens_are_accepted_across_key_rotation() {
         assert_eq!(status(&server, token), 200);
     }
     assert_eq!(provider.request_counts().jwks, 2);
-    // Unknown key IDs must not each trigger a JWKS request.
-    for index in 0..50 {
-        let good = Signature::Valid(Algorithm::Es256);
-        let token = provider.forge(good, &json!({ "kid": format!("none-{index}") }), &json!({}));
-        assert_eq!(status(&server, &token), 401);
-    }
-    assert!(provider.request_counts().jwks <= 6, "{:?}", provider.request_counts());
 }
 
 #[test]
@@ -126,4 +123,148 @@ limits: {{address: {{requests: 2/1h}}}}",
         assert_eq!(status(&server, &signed_token(&provider, Algorithm::EdDsa)), 200);
     }
     assert_eq!(["a", "b", "c"].map(|token| status(&server, token)), [401, 401, 429]);
+}
+
+/// A server process that has the given `access.yaml`.
+struct Server {
+    process: Process,
+    _dir: TempDir,
+}
+
+impl Server {
+    fn start(access_yaml: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("access.yaml");
+        std::fs::write(&file, access_yaml).unwrap();
+        let process = Process::start(&["--store", "none", "--access", file.to_str().unwrap()]);
+        Self { process, _dir: dir }
+    }
+
+    fn status(&self, token: &str) -> u16 {
+        self.status_of("GET /api/v1/status", token)
+    }
+
+    fn status_of(&self, line: &str, token: &str) -> u16 {
+        request(self.process.address, line, &[("authorization", &format!("Bearer {token}"))], b"")
+            .status
+    }
+
+    /// Sends all tokens at once, and returns the statuses.
+    fn statuses(&self, tokens: &[String]) -> Vec<u16> {
+        std::thread::scope(|scope| {
+            let threads = Vec::from_iter(tokens.iter().map(|it| scope.spawn(|| self.status(it))));
+            threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+        })
+    }
+}
+
+fn issuer_entry(provider: &OpenIdProvider, fields: &str) -> String {
+    format!("- {{issuer: \"{}\", {fields}}}\n", provider.issuer)
+}
+
+/// Returns an access file that accepts the provider's JWTs and opaque tokens.
+fn trusting(provider: &OpenIdProvider, limits: &str) -> String {
+    format!(
+        "issuers:\n{}introspection: {{url: \"{}\", client_id: weir, client_secret: secret, permissions: [read]}}\n{limits}",
+        issuer_entry(provider, "audience: weir, tenant_claim: tenant, permissions: [read]"),
+        provider.introspection_url()
+    )
+}
+
+#[test]
+fn strangers_cannot_lock_out_new_tokens_or_flood_the_issuer() {
+    let provider = OpenIdProvider::start();
+    let server = Server::start(&trusting(&provider, "limits: {address: {requests: 5/1h}}"));
+    let anonymous = || request(server.process.address, "GET /api/v1/status", &[], b"").status;
+    assert_eq!([(); 6].map(|()| anonymous()), [401, 401, 401, 401, 401, 429]);
+    let check_new_tokens = || {
+        assert_eq!(server.status(&signed_token(&provider, Algorithm::EdDsa)), 200);
+        assert_eq!(server.status(&provider.token(&TokenRequest::default())), 200);
+    };
+    check_new_tokens();
+
+    let clock = Clock::system();
+    let started = clock.now();
+    let guesses = Vec::from_iter((0..150).map(|index| format!("guess-{index}")));
+    assert_eq!(server.statuses(&guesses), [429; 150]);
+    let introspections = f64::from(provider.request_counts().introspection);
+    let seconds = clock.now().since(started).as_secs_f64();
+    assert!(introspections <= 2.0 + 10.0 * seconds, "{introspections} in {seconds} s");
+    check_new_tokens();
+    assert_eq!(anonymous(), 429);
+}
+
+#[test]
+fn unknown_key_ids_neither_hide_a_new_key_nor_flood_the_issuer() {
+    let provider = OpenIdProvider::start();
+    let server = Server::start(&trusting(&provider, UNLIMITED));
+    let forge = |index: u32| {
+        let header = json!({ "kid": format!("unknown-{index}") });
+        provider.forge(Signature::Valid(Algorithm::Es256), &header, &json!({}))
+    };
+    let forged = Vec::from_iter((0..56).map(forge));
+    let clock = Clock::system();
+    let started = clock.now();
+    forged[..6].iter().for_each(|token| assert_eq!(server.status(token), 401));
+    assert_eq!(server.statuses(&forged[6..]), [401; 50]);
+    provider.rotate_keys(KeyRotation { retain_old_keys: false, include_alg: true });
+    assert_eq!(server.status(&signed_token(&provider, Algorithm::Es256)), 200);
+    let fetches = f64::from(provider.request_counts().jwks);
+    let seconds = clock.now().since(started).as_secs_f64();
+    assert!(fetches <= 1.0 + seconds && fetches < 20.0, "{fetches} in {seconds} s");
+}
+
+#[test]
+fn only_bearer_access_tokens_with_a_tenant_are_accepted() {
+    let provider = OpenIdProvider::start();
+    let server = Server::start(&trusting(&provider, UNLIMITED));
+    let logout = json!({ "http://schemas.openid.net/event/backchannel-logout": {} });
+    for (typ, claims, expected) in [
+        (json!("application/AT+JWT"), json!({ "tenant": "grid" }), 200),
+        (json!("JWT"), json!({ "tenant": "grid" }), 200),
+        (json!(null), json!({ "tenant": "grid" }), 200),
+        (json!("logout+jwt"), json!({ "tenant": "grid" }), 401),
+        (json!("JWT"), json!({ "tenant": "grid", "events": logout }), 401),
+        (json!("at+jwt"), json!({ "tenant": "grid", "cnf": { "jkt": "thumbprint" } }), 401),
+        (json!("at+jwt"), json!({ "tenant": "" }), 401),
+    ] {
+        let token =
+            provider.forge(Signature::Valid(Algorithm::Es256), &json!({ "typ": typ }), &claims);
+        assert_eq!(server.status(&token), expected, "{typ}, {claims}");
+    }
+    for (kind, fields, expected) in [
+        ("AccessToken", json!({}), 200),
+        ("RefreshToken", json!({}), 401),
+        ("AccessToken", json!({ "jkt": "thumbprint" }), 401),
+        ("AccessToken", json!({ "x5t#S256": "thumbprint" }), 401),
+    ] {
+        let token = provider.store_token(kind, &fields);
+        let header = format!("Bearer {token}");
+        let response = request(
+            server.process.address,
+            "GET /api/v1/status",
+            &[("authorization", &header)],
+            b"",
+        );
+        assert_eq!(response.status, expected, "{kind}, {fields}");
+        assert!(!response.text().contains("inactive"), "the provider should accept the {kind}");
+    }
+}
+
+#[test]
+fn audience_selects_among_the_entries_of_one_issuer() {
+    let provider = OpenIdProvider::start();
+    let server = Server::start(&format!(
+        "issuers:\n{}{}",
+        issuer_entry(&provider, "audience: weir, permissions: [read]"),
+        issuer_entry(&provider, "audience: monitor, permissions: [metrics]"),
+    ));
+    let statuses = |audience| {
+        let algorithm = Some(Algorithm::EdDsa);
+        let token =
+            provider.token(&TokenRequest { algorithm, audience, ..TokenRequest::default() });
+        ["GET /api/v1/status", "GET /metrics"].map(|line| server.status_of(line, &token))
+    };
+    assert_eq!(["weir", "monitor", "other"].map(statuses), [[200, 403], [403, 200], [401, 401]]);
+    assert_eq!(provider.request_counts().jwks, 1);
 }
