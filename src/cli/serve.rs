@@ -146,6 +146,14 @@ struct LimitArguments {
     /// Idle timeout for HTTP connections, and for WebSockets whose client sends nothing
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_interval, env = "WEIR_KEEP_ALIVE")]
     keep_alive: Duration,
+    /// Time within which a client must complete the headers of a request, including any TLS
+    /// handshake
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_interval, env = "WEIR_HEADER_TIMEOUT")]
+    header_timeout: Duration,
+    /// Maximum number of connections from one IPv4 address or IPv6 /64 network. Does not apply to a
+    /// --trusted-proxy, nor to localhost if authentication is disabled
+    #[arg(long, value_name = "COUNT", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..), env = "WEIR_MAX_CONNECTIONS_PER_ADDRESS")]
+    max_connections_per_address: u32,
     /// Maximum lifetime of a session that is not persistent
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_limit, env = "WEIR_MAX_SESSION_DURATION")]
     max_session_duration: Duration,
@@ -208,6 +216,8 @@ impl ServeArguments {
             max_body_bytes,
             max_total_body_bytes: max_total_body_bytes.max(max_body_bytes),
             keep_alive: limits.keep_alive,
+            header_timeout: limits.header_timeout,
+            max_connections_per_address: limits.max_connections_per_address as usize,
             cors_origins: cors_origin.clone(),
             allowed_hosts: allow_host.clone(),
             proxies: access.trusted_proxy.clone(),

@@ -2,7 +2,7 @@
 
 use socket2::{Domain, Socket, Type};
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use actix_http::error::DispatchError;
 use actix_http::{ConnectionType, HttpService};
 use actix_server::Server;
 use actix_service::{IntoServiceFactory, ServiceFactoryExt, fn_service, map_config};
-use actix_web::body::{BodySize, EitherBody, MessageBody};
+use actix_web::body::{BodySize, MessageBody};
 use actix_web::dev::{AppConfig, ServerHandle, ServiceRequest, ServiceResponse};
 use actix_web::http::{Method, Version};
 use actix_web::middleware::Next;
@@ -32,6 +32,8 @@ use crate::http::request::decoder::RequestDecoder;
 use crate::http::state::AppState;
 use crate::http::transport::acceptor::PortAcceptor;
 use crate::http::transport::connection::{Connection, CountedBody};
+use crate::http::transport::connection_limits::ConnectionLimits;
+use crate::http::transport::request_timer::Timeouts;
 use crate::http::transport::tls::{TlsAcceptor, Transport};
 use crate::http::{mcp, router};
 use crate::node::Node;
@@ -72,6 +74,11 @@ pub struct HttpConfig {
     /// Idle timeout for connections. Also closes a WebSocket whose client sends nothing, not even a
     /// pong.
     pub keep_alive: Duration,
+    /// Time from the first byte of a request, or of a TLS handshake, to the end of its headers.
+    pub header_timeout: Duration,
+    /// Maximum number of connections from one IPv4 address or IPv6 /64 network. Does not apply to
+    /// trusted proxies, nor to loopback addresses if authentication is disabled.
+    pub max_connections_per_address: usize,
     /// Maximum number of subscriptions per WebSocket.
     pub max_subscriptions: usize,
     /// Interval between WebSocket pings.
@@ -104,6 +111,8 @@ impl HttpConfig {
             max_queued_decodes: 256,
             body_idle_timeout: Duration::from_secs(30),
             keep_alive: Duration::from_secs(60),
+            header_timeout: Duration::from_secs(10),
+            max_connections_per_address: 256,
             max_subscriptions: 256,
             ping_interval: Duration::from_secs(15),
             cors_origins: vec![],
@@ -177,9 +186,10 @@ pub fn serve_on_socket(
     listen(&socket)?;
     let listener = TcpListener::from(socket);
     let address = listener.local_addr()?;
+    let connections_per_thread = max_connections_per_thread(config.threads);
     let server = Server::build()
         .workers(config.threads)
-        .max_concurrent_connections(max_connections_per_thread(config.threads))
+        .max_concurrent_connections(connections_per_thread)
         .disable_signals()
         .shutdown_timeout(1);
     let (shutdown_signal, keep_alive) = (server.graceful_shutdown_signal(), config.keep_alive);
@@ -187,6 +197,9 @@ pub fn serve_on_socket(
         tls: config.tls.clone(),
         links: config.links.clone(),
         node: node.clone(),
+        limits: connection_limits(config, config.threads * connections_per_thread),
+        timeouts: Timeouts { idle: keep_alive, header: config.header_timeout },
+        clock: state.clock.clone(),
     });
     if let Some(tls) = &config.tls {
         actix_rt::spawn(watch_certificate(Arc::clone(tls), node.clone()));
@@ -209,6 +222,8 @@ pub fn serve_on_socket(
         let shutdown_signal = shutdown_signal.clone();
         let http = HttpService::build()
             .keep_alive(keep_alive)
+            // Disabled in favor of `RequestTimer`, which covers every request.
+            .client_request_timeout(Duration::ZERO)
             // With half-close allowed (the default), a disconnect is noticed only at the next
             // write.
             .h1_allow_half_closed(false)
@@ -224,13 +239,10 @@ pub fn serve_on_socket(
                 extensions.insert(io.connection());
             })
             .finish(map_config(app, |()| AppConfig::default()));
-        let (clock, acceptor) = (state.clock.clone(), Arc::clone(&acceptor));
+        let acceptor = Arc::clone(&acceptor);
         let accept = move |socket| {
-            let (clock, acceptor) = (clock.clone(), Arc::clone(&acceptor));
-            async move {
-                let accepted = clock.timeout(keep_alive, acceptor.accept(socket)).await;
-                Ok(accepted.ok_or(DispatchError::SlowRequestTimeout)??)
-            }
+            let acceptor = Arc::clone(&acceptor);
+            async move { acceptor.accept(socket).await.map_err(DispatchError::from) }
         };
         fn_service(accept).and_then(http)
     };
@@ -290,6 +302,14 @@ async fn watch_certificate(tls: Arc<TlsAcceptor>, node: Node) {
     }
 }
 
+fn connection_limits(config: &HttpConfig, capacity: usize) -> Arc<ConnectionLimits> {
+    let (proxies, trusts_loopback) = (config.proxies.clone(), config.authenticator.is_none());
+    ConnectionLimits::new(capacity, config.max_connections_per_address, move |peer: IpAddr| {
+        trusts_loopback && peer.to_canonical().is_loopback()
+            || proxies.iter().any(|proxy| proxy.contains(peer))
+    })
+}
+
 /// Raises the soft limit on open files to the hard limit, and returns the connection limit per
 /// thread that fits within it.
 fn max_connections_per_thread(threads: usize) -> usize {
@@ -300,17 +320,15 @@ fn max_connections_per_thread(threads: usize) -> usize {
     connections.clamp(1, MAX_CONNECTIONS_PER_THREAD) as usize
 }
 
-/// Middleware that counts open HTTP/2 requests, drains their unread bodies, and closes HTTP/1
+/// Middleware that counts open requests, drains unread HTTP/2 bodies, and closes HTTP/1
 /// connections that cannot be reused. That is the case if the request body was not read to the end,
 /// or after a streamed HTTP/1.0 response, which has no chunked encoding (RFC 9112 §6.1).
 async fn manage_connection<B: MessageBody + 'static>(
     mut request: ServiceRequest,
     next: Next<B>,
-) -> Result<ServiceResponse<EitherBody<B, CountedBody>>, Error> {
+) -> Result<ServiceResponse<CountedBody>, Error> {
     let version = request.version();
-    // HTTP/1.1 has only one open request at a time.
-    let multiplexed = request.conn_data::<Connection>().filter(|_| version >= Version::HTTP_2);
-    let request_guard = multiplexed.map(Connection::track_request);
+    let request_guard = request.conn_data::<Connection>().map(|it| it.track_request(version));
     let may_stream_body = request.method() == Method::POST;
     let body = TrackedBody::wrap(&mut request);
     let mut response = next.call(request).await?;
@@ -346,12 +364,7 @@ async fn manage_connection<B: MessageBody + 'static>(
         head.no_chunking(is_close_delimited);
         head.set_connection_type(ConnectionType::Close);
     }
-    Ok(match request_guard {
-        None => response.map_into_left_body(),
-        request_guard => response.map_body(|_, body| {
-            EitherBody::right(CountedBody { body: body.boxed(), _request: request_guard })
-        }),
-    })
+    Ok(response.map_body(|_, body| CountedBody { body: body.boxed(), _request: request_guard }))
 }
 
 impl RunningServer {

@@ -24,8 +24,8 @@ pub struct AccessArguments {
     /// Disable authentication, even on a non-loopback address: every client has all permissions
     #[arg(long, env = "WEIR_NO_AUTH", conflicts_with = "access")]
     no_auth: bool,
-    /// Proxy address or network whose X-Forwarded-For header is trusted. Repeat the flag or
-    /// separate values with commas
+    /// Proxy address or network whose X-Forwarded-For header is trusted, and whose connections are
+    /// not limited per address. Repeat the flag or separate values with commas
     #[arg(long, value_name = "ADDRESS[/BITS]", env = "WEIR_TRUSTED_PROXY", value_delimiter = ',')]
     pub trusted_proxy: Vec<TrustedProxy>,
 }

@@ -34,6 +34,7 @@ use crate::http::access::authenticator::Identity;
 use crate::http::access::proxies::client_address;
 use crate::http::error::HttpProblem;
 use crate::http::state::AppState;
+use crate::http::transport::connection::Connection;
 use crate::ids::{SessionId, SessionName, SystemVersion};
 use crate::node::{Node, NodeError};
 use crate::policy::access::{Caller, Permission, Tenant};
@@ -222,6 +223,14 @@ impl Access {
     }
 
     async fn authenticate(request: &HttpRequest) -> Result<Self, Problem> {
+        let access = Self::for_request(request).await?;
+        if let Some(connection) = request.conn_data::<Connection>() {
+            connection.mark_authenticated();
+        }
+        Ok(access)
+    }
+
+    async fn for_request(request: &HttpRequest) -> Result<Self, Problem> {
         let (control, state) =
             (request.app_data::<Data<AccessControl>>(), request.app_data::<Data<AppState>>());
         let (control, state) =

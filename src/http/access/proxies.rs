@@ -32,7 +32,7 @@ impl FromStr for TrustedProxy {
 }
 
 impl TrustedProxy {
-    fn contains(&self, address: IpAddr) -> bool {
+    pub fn contains(&self, address: IpAddr) -> bool {
         let differs = match (self.address, address.to_canonical()) {
             (IpAddr::V4(network), IpAddr::V4(other)) => {
                 (network.to_bits() ^ other.to_bits()).leading_zeros() < u32::from(self.prefix_len)

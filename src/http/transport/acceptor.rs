@@ -13,8 +13,11 @@ use socket2::TcpKeepalive;
 use tokio_rustls::LazyConfigAcceptor;
 
 use crate::http::transport::connection::ConnectionIo;
+use crate::http::transport::connection_limits::ConnectionLimits;
+use crate::http::transport::request_timer::Timeouts;
 use crate::http::transport::tls::{TLS_HANDSHAKE_BYTE, TlsAcceptor, Transport, reject_plaintext};
 use crate::node::Node;
+use crate::runtime::clock::Clock;
 use crate::runtime::links::tls::TlsLinks;
 
 /// Limit on unsent data in the kernel's socket buffer (`TCP_NOTSENT_LOWAT`). By default the kernel
@@ -26,11 +29,14 @@ const MAX_UNSENT_BYTES: u32 = 128 << 10;
 /// TCP keepalive time, and the timeout for unacknowledged data (`TCP_USER_TIMEOUT`).
 const TCP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Detects the protocol of incoming connections and performs TLS handshakes.
+/// Admits incoming connections, detects their protocol and performs TLS handshakes.
 pub struct PortAcceptor {
     pub tls: Option<Arc<TlsAcceptor>>,
     pub links: Option<Arc<TlsLinks>>,
     pub node: Node,
+    pub limits: Arc<ConnectionLimits>,
+    pub timeouts: Timeouts,
+    pub clock: Clock,
 }
 
 impl PortAcceptor {
@@ -38,49 +44,52 @@ impl PortAcceptor {
     /// address.
     ///
     /// # Errors
-    /// Fails if the connection is not to be served as HTTP: it is broken, uses the wrong protocol,
-    /// or is a link from another node.
+    /// Fails if the connection is not to be served as HTTP: it is broken, exceeds a limit, times
+    /// out, uses the wrong protocol, or is a link from another node.
     pub async fn accept(
         &self,
         socket: TcpStream,
     ) -> io::Result<(Transport, Protocol, Option<SocketAddr>)> {
         /// The start of the HTTP/2 connection preface (RFC 9113 §3.4), enough to identify it.
         const PREFACE: &[u8; 12] = b"PRI * HTTP/2";
-        let mut first = [0; PREFACE.len()];
+        let peer = socket.peer_addr()?;
+        let slot = self.limits.admit(peer.ip());
+        let slot = slot.ok_or_else(|| io::Error::other("the address has too many connections"))?;
+        let io = ConnectionIo::new(socket);
+        let connection = io.connection();
+        connection.supervise(slot, self.timeouts, &self.clock);
+        let (socket, mut first) = (connection.socket(), [0; PREFACE.len()]);
         socket.peek(&mut first).await?;
         socket.set_nodelay(true)?;
         // Drop dead and stalled peers to free their connection slots.
-        let options = socket2::SockRef::from(&socket);
+        let options = socket2::SockRef::from(socket);
         options.set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_TIMEOUT))?;
         #[cfg(target_os = "linux")]
         {
             options.set_tcp_user_timeout(Some(TCP_TIMEOUT))?;
             options.set_tcp_notsent_lowat(MAX_UNSENT_BYTES)?;
         }
-        let peer = socket.peer_addr().ok();
         let supports_tls = self.tls.is_some() || self.links.is_some();
         let (transport, protocol) = match self.tls {
-            _ if supports_tls && first[0] == TLS_HANDSHAKE_BYTE => {
-                self.tls_handshake(socket).await?
-            }
+            _ if supports_tls && first[0] == TLS_HANDSHAKE_BYTE => self.tls_handshake(io).await?,
             Some(_) => {
-                reject_plaintext(socket).await?;
+                reject_plaintext(io).await?;
                 return Err(io::Error::other("the client sent plain HTTP to a TLS port"));
             }
-            None if first == *PREFACE => {
-                (Transport::Left(ConnectionIo::new(socket)), Protocol::Http2)
-            }
-            None => (Transport::Left(ConnectionIo::new(socket)), Protocol::Http1),
+            None if first == *PREFACE => (Transport::Left(io), Protocol::Http2),
+            None => (Transport::Left(io), Protocol::Http1),
         };
-        Ok((transport, protocol, peer))
+        Ok((transport, protocol, Some(peer)))
     }
 
-    async fn tls_handshake(&self, socket: TcpStream) -> io::Result<(Transport, Protocol)> {
-        let handshake =
-            LazyConfigAcceptor::new(Acceptor::default(), ConnectionIo::encrypted(socket)).await?;
+    async fn tls_handshake(&self, io: ConnectionIo) -> io::Result<(Transport, Protocol)> {
+        let connection = io.connection();
+        connection.mark_encrypted();
+        let handshake = LazyConfigAcceptor::new(Acceptor::default(), io).await?;
         match (&self.links, &self.tls) {
             (Some(links), _) if TlsLinks::is_peer_hello(&handshake.client_hello()) => {
                 let ((stream, key), node) = (links.accept(handshake).await?, self.node.clone());
+                connection.end_supervision();
                 actix_web::rt::spawn(async move { node.serve_link(stream, key).await });
                 Err(io::Error::other("the connection was handed over as a link between nodes"))
             }

@@ -2,18 +2,25 @@
 //! write directly to the socket, and lets a watchdog close the connection of a stalled client. A
 //! response body cannot do that, because it is polled only while the socket is writable.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io;
-use std::pin::Pin;
-use std::rc::Rc;
+use std::pin::{Pin, pin};
+use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, ready};
 
 use actix_web::body::{BodySize, BoxBody, MessageBody};
+use actix_web::http::Version;
 use actix_web::rt::net::TcpStream;
+use actix_web::rt::task::JoinHandle;
 use actix_web::web::Bytes;
+use futures_util::future::select;
 use rustix::net::{RecvFlags, Shutdown, recv, shutdown};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
+
+use crate::http::transport::connection_limits::ConnectionSlot;
+use crate::http::transport::request_timer::{RequestTimer, Timeouts};
+use crate::runtime::clock::Clock;
 
 /// Maximum number of open requests per connection.
 const MAX_OPEN_REQUESTS: usize = 1_000;
@@ -28,19 +35,26 @@ pub struct Connection(Rc<ConnectionInner>);
 
 struct ConnectionInner {
     socket: TcpStream,
-    is_encrypted: bool,
+    is_encrypted: Cell<bool>,
     streams: Cell<usize>,
-    requests: Cell<usize>,
+    /// `None` for a link between nodes, which has its own timeouts.
+    supervision: RefCell<Option<Supervision>>,
     /// Notified when actix's HTTP dispatcher has flushed its buffered response bytes to the socket,
     /// so that the next chunk of a stream can be written.
     flushed: Cell<Option<oneshot::Sender<()>>>,
 }
 
+/// The limits and timeouts of a connection, and the task that enforces them.
+struct Supervision {
+    slot: ConnectionSlot,
+    timer: RequestTimer,
+    watchdog: JoinHandle<()>,
+}
+
 /// The handle through which actix's HTTP dispatcher reads from and writes to a connection.
 pub struct ConnectionIo(Rc<ConnectionInner>);
 
-/// Counts an HTTP request toward its connection's limit on open requests until the guard is
-/// dropped.
+/// Counts an HTTP request as open until the guard is dropped.
 pub struct RequestGuard(Connection);
 
 /// Marks a connection as in use by a streaming request or WebSocket until the guard is dropped, so
@@ -55,7 +69,33 @@ impl Connection {
     }
 
     pub fn is_encrypted(&self) -> bool {
-        self.0.is_encrypted
+        self.0.is_encrypted.get()
+    }
+
+    /// Marks the connection as carrying TLS, so that responses are never written to the socket
+    /// directly.
+    pub fn mark_encrypted(&self) {
+        self.0.is_encrypted.set(true);
+    }
+
+    /// Shuts down the connection when `slot` is evicted, or when the next request is overdue.
+    pub fn supervise(&self, slot: ConnectionSlot, timeouts: Timeouts, clock: &Clock) {
+        let watchdog = watch(Rc::downgrade(&self.0), slot.evicted(), clock.clone());
+        let (timer, watchdog) =
+            (RequestTimer::new(clock.clone(), timeouts), actix_web::rt::spawn(watchdog));
+        self.0.supervision.replace(Some(Supervision { slot, timer, watchdog }));
+    }
+
+    /// Exempts the connection from the limits and timeouts of HTTP clients.
+    pub fn end_supervision(&self) {
+        self.0.supervision.take();
+    }
+
+    /// Protects the connection from eviction, because a request on it has been authenticated.
+    pub fn mark_authenticated(&self) {
+        if let Some(supervision) = &mut *self.0.supervision.borrow_mut() {
+            supervision.slot.mark_authenticated();
+        }
     }
 
     /// Returns a receiver that resolves when the dispatcher has flushed its output to the kernel.
@@ -68,9 +108,11 @@ impl Connection {
 
     /// Counts an open request until the guard is dropped. Shuts down the connection if too many are
     /// open, since HTTP/2 sets no limit of its own.
-    pub fn track_request(&self) -> RequestGuard {
-        self.0.requests.set(self.0.requests.get() + 1);
-        if self.0.requests.get() > MAX_OPEN_REQUESTS {
+    pub fn track_request(&self, version: Version) -> RequestGuard {
+        if version >= Version::HTTP_2 {
+            self.0.with_timer(RequestTimer::mark_multiplexed);
+        }
+        if self.0.with_timer(RequestTimer::begin_request) > Some(MAX_OPEN_REQUESTS) {
             self.shut_down();
         }
         RequestGuard(self.clone())
@@ -100,6 +142,32 @@ impl Connection {
         if self.0.streams.get() == 0 {
             self.shut_down();
         }
+    }
+}
+
+impl ConnectionInner {
+    fn with_timer<T>(&self, action: impl FnOnce(&mut RequestTimer) -> T) -> Option<T> {
+        self.supervision.borrow_mut().as_mut().map(|supervision| action(&mut supervision.timer))
+    }
+}
+
+/// Shuts down `connection` when it is evicted or times out.
+async fn watch(connection: Weak<ConnectionInner>, evicted: impl Future<Output = ()>, clock: Clock) {
+    let next_check = || connection.upgrade()?.with_timer(|timer| timer.next_check())?;
+    let timed_out = async {
+        while let Some(delay) = next_check() {
+            clock.sleep(delay).await;
+        }
+    };
+    select(pin!(evicted), pin!(timed_out)).await;
+    if let Some(connection) = connection.upgrade() {
+        Connection(connection).shut_down();
+    }
+}
+
+impl Drop for Supervision {
+    fn drop(&mut self) {
+        self.watchdog.abort();
     }
 }
 
@@ -134,8 +202,7 @@ impl MessageBody for CountedBody {
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        let requests = &self.0.0.requests;
-        requests.set(requests.get() - 1);
+        self.0.0.with_timer(RequestTimer::end_request);
     }
 }
 
@@ -148,18 +215,8 @@ impl Drop for StreamGuard {
 
 impl ConnectionIo {
     pub fn new(socket: TcpStream) -> Self {
-        Self::with_encryption(socket, false)
-    }
-
-    /// Wraps a client's TCP socket and marks the connection as carrying TLS, so that responses are
-    /// never written to the socket directly.
-    pub fn encrypted(socket: TcpStream) -> Self {
-        Self::with_encryption(socket, true)
-    }
-
-    fn with_encryption(socket: TcpStream, is_encrypted: bool) -> Self {
-        let (streams, requests, flushed) = Default::default();
-        Self(Rc::new(ConnectionInner { socket, is_encrypted, streams, requests, flushed }))
+        let (is_encrypted, streams, supervision, flushed) = Default::default();
+        Self(Rc::new(ConnectionInner { socket, is_encrypted, streams, supervision, flushed }))
     }
 
     pub fn connection(&self) -> Connection {
@@ -176,7 +233,10 @@ impl ConnectionIo {
             ready!(self.0.socket.poll_write_ready(context))?;
             match write(&self.0.socket) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                written => return Poll::Ready(written),
+                written => {
+                    self.0.with_timer(RequestTimer::record_write);
+                    return Poll::Ready(written);
+                }
             }
         }
     }
@@ -192,7 +252,10 @@ impl AsyncRead for ConnectionIo {
             ready!(self.0.socket.poll_read_ready(context))?;
             match self.0.socket.try_read_buf(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                read => return Poll::Ready(read.map(drop)),
+                read => {
+                    self.0.with_timer(RequestTimer::record_read);
+                    return Poll::Ready(read.map(drop));
+                }
             }
         }
     }

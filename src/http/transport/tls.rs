@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::{fs, io};
 
 use actix_http::Protocol;
-use actix_web::rt::net::TcpStream;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::{self, PemObject};
@@ -193,7 +192,7 @@ fn read_pem<T>(
 }
 
 /// Responds to a plain HTTP request with a 400 error that tells the client to use HTTPS.
-pub async fn reject_plaintext(mut socket: TcpStream) -> io::Result<()> {
+pub async fn reject_plaintext(mut socket: ConnectionIo) -> io::Result<()> {
     let mut problem =
         Problem::new(ProblemKind::HttpsRequired, "this server does not accept plain HTTP")
             .with_hint("use `https://` instead of `http://` in the URL")

@@ -4,6 +4,7 @@ mod access;
 mod block_solves;
 mod browser;
 pub mod client;
+mod connections;
 pub mod contract;
 mod costs;
 mod curl;

@@ -113,7 +113,7 @@ fn start(
 /// Starts a tunnel that forwards plain connections to `server` over TLS, and returns its address.
 /// Each connection trusts only the certificate that is in the file at that time.
 #[allow(clippy::disallowed_methods, reason = "the tunnel thread ends with the test")]
-fn tunnel(server: SocketAddr, certificate: &Certificate) -> SocketAddr {
+pub fn tunnel(server: SocketAddr, certificate: &Certificate) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -360,7 +360,7 @@ fn plain_http_gets_https_required() {
 fn stalled_handshakes_time_out_without_blocking_others() {
     let certificate = Certificate::generate();
     let server = start(&certificate, |http, _| {
-        (http.threads, http.keep_alive) = (1, Duration::from_secs(3));
+        (http.threads, http.header_timeout) = (1, Duration::from_secs(3));
     });
     let address = server.url("").replace("https://", "");
     let silent: Vec<TcpStream> = (0..100)

@@ -1,0 +1,215 @@
+//! Limits on the number of connections, per client address and in total.
+//!
+//! A connection is *unauthenticated* until one of its requests has been authenticated. At a limit,
+//! the oldest unauthenticated connection is evicted in favor of the new one. Rejecting the new one
+//! instead would let stalled connections lock out probes, other nodes and clients with credentials.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::policy::quota::Subject;
+use crate::runtime::clock::Clock;
+use crate::runtime::moment::Moment;
+
+/// Minimum time between two warnings about connections that were closed at a limit.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Admits the connections of all HTTP threads.
+pub struct ConnectionLimits {
+    /// Number of connections at which the server stops accepting.
+    capacity: usize,
+    max_per_address: usize,
+    is_exempt: Box<dyn Fn(IpAddr) -> bool + Send + Sync>,
+    clock: Clock,
+    table: Mutex<Table>,
+}
+
+/// The open connections, identified by numbers that increase with the time of admission.
+#[derive(Default)]
+struct Table {
+    next_id: u64,
+    authenticated: usize,
+    unauthenticated: BTreeMap<u64, Entry>,
+    /// The connections of each address that is not exempt.
+    by_address: BTreeMap<Subject, BTreeSet<u64>>,
+    next_warning: Moment,
+}
+
+#[derive(Clone)]
+struct Entry {
+    /// `None` if the address is exempt.
+    address: Option<Subject>,
+    evicted: Arc<Notify>,
+}
+
+/// Counts a connection toward the limits until it is dropped.
+pub struct ConnectionSlot {
+    limits: Arc<ConnectionLimits>,
+    id: u64,
+    entry: Entry,
+    is_authenticated: bool,
+}
+
+impl ConnectionLimits {
+    /// Creates the limits. `max_per_address` does not apply to addresses that satisfy `is_exempt`.
+    pub fn new(
+        capacity: usize,
+        max_per_address: usize,
+        is_exempt: impl Fn(IpAddr) -> bool + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let (is_exempt, clock, table) = (Box::new(is_exempt), Clock::system(), Mutex::default());
+        Arc::new(Self { capacity, max_per_address, is_exempt, clock, table })
+    }
+
+    /// Admits a connection from `peer`, evicting others if necessary. Returns `None` if the address
+    /// is at its limit and all its connections are authenticated.
+    pub fn admit(self: &Arc<Self>, peer: IpAddr) -> Option<ConnectionSlot> {
+        let address = (!(self.is_exempt)(peer)).then(|| Subject::from_address(peer));
+        let mut table = self.table();
+        if let Some(ids) = address.as_ref().and_then(|address| table.by_address.get(address))
+            && ids.len() >= self.max_per_address
+        {
+            let oldest = ids.iter().copied().find(|id| table.unauthenticated.contains_key(id));
+            self.warn(&mut table, || {
+                format!(
+                    "{peer} has reached the limit of {} connections; if it is a proxy, pass it to \
+                     --trusted-proxy, or else consider raising --max-connections-per-address",
+                    self.max_per_address
+                )
+            });
+            table.evict(oldest?);
+        }
+        // A quarter of the remaining capacity stays free, so that accepting never has to pause.
+        let max_unauthenticated = self.capacity.saturating_sub(table.authenticated) * 3 / 4;
+        while table.unauthenticated.len() >= max_unauthenticated
+            && let Some(&oldest) = table.unauthenticated.keys().next()
+        {
+            table.evict(oldest);
+            self.warn(&mut table, || {
+                format!(
+                    "closing unauthenticated connections, because the server is near its limit of \
+                     {} connections; if they are legitimate, raise the limit on open files",
+                    self.capacity
+                )
+            });
+        }
+        let entry = Entry { address, evicted: Arc::default() };
+        let id = table.insert(entry.clone());
+        Some(ConnectionSlot { limits: Arc::clone(self), id, entry, is_authenticated: false })
+    }
+
+    fn warn(&self, table: &mut Table, message: impl FnOnce() -> String) {
+        let now = self.clock.now();
+        if now >= table.next_warning {
+            table.next_warning = now.after(WARNING_INTERVAL);
+            tracing::warn!(event = "connection_limit", "{}", message());
+        }
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        // Ignoring poison is safe: no panic can leave the table partially updated.
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Table {
+    fn insert(&mut self, entry: Entry) -> u64 {
+        let id = self.next_id;
+        self.next_id += 1;
+        if let Some(address) = &entry.address {
+            self.by_address.entry(address.clone()).or_default().insert(id);
+        }
+        self.unauthenticated.insert(id, entry);
+        id
+    }
+
+    fn evict(&mut self, id: u64) {
+        if let Some(entry) = self.unauthenticated.remove(&id) {
+            self.release_address(id, &entry);
+            entry.evicted.notify_one();
+        }
+    }
+
+    fn release_address(&mut self, id: u64, entry: &Entry) {
+        if let Some(address) = &entry.address
+            && let Some(ids) = self.by_address.get_mut(address)
+        {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.by_address.remove(address);
+            }
+        }
+    }
+}
+
+impl ConnectionSlot {
+    /// Protects the connection from eviction, unless it has been evicted already.
+    pub fn mark_authenticated(&mut self) {
+        if !self.is_authenticated {
+            let mut table = self.limits.table();
+            self.is_authenticated = table.unauthenticated.remove(&self.id).is_some();
+            table.authenticated += usize::from(self.is_authenticated);
+        }
+    }
+
+    /// Returns a future that resolves when the connection is evicted and must be closed.
+    pub fn evicted(&self) -> impl Future<Output = ()> + use<> {
+        let evicted = Arc::clone(&self.entry.evicted);
+        async move { evicted.notified().await }
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        let mut table = self.limits.table();
+        table.unauthenticated.remove(&self.id);
+        table.authenticated -= usize::from(self.is_authenticated);
+        table.release_address(self.id, &self.entry);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    fn admit(limits: &Arc<ConnectionLimits>, peer: &str) -> Option<ConnectionSlot> {
+        limits.admit(peer.parse().unwrap())
+    }
+
+    fn is_evicted(slot: &ConnectionSlot) -> bool {
+        slot.evicted().now_or_never().is_some()
+    }
+
+    #[test]
+    fn ipv6_network_shares_one_limit() {
+        let limits = ConnectionLimits::new(100, 2, |_| false);
+        let peers = ["2001:db8:0:1::1", "2001:db8::1", "2001:db8::2", "2001:db8::3"];
+        let mut slots = peers.map(|peer| admit(&limits, peer).unwrap());
+        assert_eq!(slots.each_ref().map(is_evicted), [false, true, false, false]);
+        slots.iter_mut().for_each(ConnectionSlot::mark_authenticated);
+        assert!(admit(&limits, "2001:db8::4").is_none());
+        drop(slots);
+        let table = limits.table();
+        assert!(table.by_address.is_empty() && table.unauthenticated.is_empty());
+        assert_eq!(table.authenticated, 0);
+    }
+
+    #[test]
+    fn unauthenticated_connections_never_fill_the_remaining_capacity() {
+        let limits = ConnectionLimits::new(8, 1, |_| true);
+        let authenticated = [(); 4].map(|()| {
+            let mut slot = admit(&limits, "10.0.0.1").unwrap();
+            slot.mark_authenticated();
+            slot
+        });
+        let others = [(); 5].map(|()| admit(&limits, "10.0.0.1").unwrap());
+        assert_eq!(others.each_ref().map(is_evicted), [true, true, false, false, false]);
+        assert!(!authenticated.iter().any(is_evicted));
+    }
+}

@@ -1,0 +1,198 @@
+//! Tests of the timeouts and limits that protect a server process from stalled connections.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use socket2::{Domain, Socket, Type};
+
+use crate::http::client::{Response, get, post_json, request};
+use crate::http::process::Process;
+use crate::http::swarm::node::{IDENTITY, eventually};
+use crate::http::tls::{Certificate, tunnel};
+use crate::storage::Redis;
+
+const KEY: &str = "weir_key-of-the-operator";
+const PARTIAL_HEADERS: &[u8] = b"GET /livez HTTP/1.1\r\nhost: localhost\r\nx-slow: ";
+const UPDATE: &str = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
+
+/// Connects from `source`. Reads time out long before the default `--keep-alive`.
+fn connect_from(source: impl Into<Ipv4Addr>, server: SocketAddr) -> TcpStream {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket.bind(&SocketAddr::from((source.into(), 0)).into()).unwrap();
+    socket.connect_timeout(&server.into(), Duration::from_secs(20)).unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    socket.into()
+}
+
+fn connect(server: SocketAddr) -> TcpStream {
+    connect_from(Ipv4Addr::LOCALHOST, server)
+}
+
+/// Sends a `GET` request with these header lines on an open connection, and expects success.
+fn fetch(socket: &mut TcpStream, path: &str, headers: &str) {
+    let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
+    socket.write_all(head.as_bytes()).unwrap();
+    let response = Response::read_from(&format!("GET {path}"), socket.try_clone().unwrap());
+    assert_eq!(response.status, 200);
+    response.bytes();
+}
+
+fn authenticated(mut socket: TcpStream) -> TcpStream {
+    fetch(&mut socket, "/api/v1/swarm", &format!("authorization: Bearer {KEY}\r\n"));
+    socket
+}
+
+/// Completes one request, and starts the headers of another.
+fn stalled(mut socket: TcpStream) -> TcpStream {
+    fetch(&mut socket, "/livez", "");
+    socket.write_all(PARTIAL_HEADERS).unwrap();
+    socket
+}
+
+#[track_caller]
+fn assert_closed(mut socket: &TcpStream) {
+    let read = socket.read_to_end(&mut vec![]).map_err(|error| error.kind());
+    assert!(matches!(read, Ok(_) | Err(ErrorKind::ConnectionReset)), "{read:?}");
+}
+
+fn check_header_timeout(server: SocketAddr) {
+    let session = post_json(server, "/api/v1/sessions", IDENTITY).json();
+    let session = format!("/api/v1/sessions/{}", session["session_id"].as_str().unwrap());
+    let mut frames = get(server, &format!("{session}/stream")).frames();
+    let mut idle = connect(server);
+    fetch(&mut idle, "/livez", "");
+
+    let mut first = connect(server);
+    first.write_all(PARTIAL_HEADERS).unwrap();
+    let (second, mut trickling) = (stalled(connect(server)), stalled(connect(server)));
+    eventually("a connection that sends one byte at a time is closed", || {
+        trickling.write_all(b"x").err()
+    });
+    assert_closed(&first);
+    assert_closed(&second);
+
+    // The older connections have outlived the timeout.
+    fetch(&mut idle, "/livez", "");
+    assert_eq!(post_json(server, &format!("{session}/costs"), UPDATE).status / 100, 2);
+    assert!(frames.any(|frame| frame["settled_version"] == 1));
+}
+
+#[test]
+fn incomplete_headers_time_out_on_every_request() {
+    let server = Process::start(&["--store", "none", "--header-timeout", "1s"]);
+    check_header_timeout(server.address);
+}
+
+#[test]
+fn incomplete_headers_and_handshakes_time_out_with_tls() {
+    let certificate = Certificate::generate();
+    let flags = ["--store", "none", "--header-timeout", "1s"];
+    let server = Process::start(&[flags, certificate.args()].concat());
+    let mut handshake = connect(server.address);
+    handshake.write_all(&[22, 3, 1]).unwrap();
+    check_header_timeout(tunnel(server.address, &certificate));
+    assert_closed(&handshake);
+}
+
+#[test]
+fn incomplete_pipelined_headers_time_out() {
+    let server = Process::start(&["--store", "none", "--keep-alive", "300ms"]);
+    let mut socket = connect(server.address);
+    socket.write_all(&[PARTIAL_HEADERS, b"no\r\n\r\n", PARTIAL_HEADERS].concat()).unwrap();
+    assert_closed(&socket);
+}
+
+#[test]
+fn http2_pings_do_not_keep_a_connection_without_requests_open() {
+    let server = Process::start(&["--store", "none", "--keep-alive", "1s"]);
+    let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
+        [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream], payload].concat()
+    };
+    let (data, headers, settings, ping) = (0, 1, 4, 6);
+    let mut socket = connect(server.address);
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    let get_livez = frame(headers, 0b101, 1, b"\x82\x86\x04\x06/livez\x01\x09localhost");
+    socket.write_all(&[preface, frame(settings, 0, 0, b""), get_livez].concat()).unwrap();
+    let (mut head, mut pings, mut body) = ([0; 9], 0, vec![]);
+    while socket.read_exact(&mut head).is_ok() {
+        let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+        socket.read_exact(&mut payload).unwrap();
+        if head[3] == data {
+            body.extend(payload);
+        } else if head[3] == ping {
+            pings += 1;
+            assert!(pings < 10, "the connection should have been closed");
+            // The server may be closing the connection.
+            let _ = socket.write_all(&frame(ping, 1, 0, &payload));
+        }
+    }
+    assert_eq!(body, b"yes\n");
+    assert_closed(&socket);
+}
+
+#[test]
+fn connections_per_address_are_limited_except_for_trusted_proxies() {
+    let server = Process::start_with_shell_prelude(
+        &format!("export WEIR_KEY={KEY} WEIR_MAX_CONNECTIONS_PER_ADDRESS=3"),
+        &["--store", "none", "--header-timeout", "60s", "--trusted-proxy", "127.0.0.3"],
+    );
+    let from = |host: u8| connect_from([127, 0, 0, host], server.address);
+    let strangers = [(); 3].map(|()| stalled(from(2)));
+    let clients = [(); 3].map(|()| authenticated(from(2)));
+    strangers.iter().for_each(assert_closed);
+    assert_closed(&from(2));
+    let _proxied = [(); 10].map(|()| authenticated(from(3))).map(authenticated);
+    authenticated(from(4));
+
+    let [closed, _open @ ..] = clients.map(authenticated);
+    drop(closed);
+    eventually("the address has a free slot", || {
+        let mut socket = from(2);
+        socket.write_all(&[PARTIAL_HEADERS, b"no\r\n\r\n"].concat()).ok()?;
+        socket.read_exact(&mut [0]).ok()
+    });
+}
+
+#[test]
+fn localhost_is_not_limited_without_authentication() {
+    let server = Process::start(&["--store", "none", "--max-connections-per-address", "1"]);
+    for mut socket in [(); 5].map(|()| connect(server.address)) {
+        fetch(&mut socket, "/livez", "");
+    }
+}
+
+#[test]
+fn thousand_stalled_connections_block_no_probe_link_or_client() {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    let header = format!("Bearer {KEY}");
+    let headers = [("authorization", header.as_str()), ("content-type", "application/json")];
+    // With one address, its own limit applies, and that address is the one of all other clients.
+    for addresses in [1, 250] {
+        let redis = Redis::start();
+        let start = || {
+            Process::start_with_shell_prelude(
+                &format!("ulimit -n 1024; export WEIR_KEY={KEY}"),
+                &["--store", &redis.address(), "--header-timeout", "60s", "--lease", "10s"],
+            )
+        };
+        let node = start();
+        let earlier = authenticated(connect(node.address));
+        let source = |index: usize| [127, 0, 0, 1 + (index % addresses) as u8];
+        let _stalled: Vec<TcpStream> =
+            (0..1_000).map(|index| stalled(connect_from(source(index), node.address))).collect();
+
+        assert_eq!(["/livez", "/health"].map(|path| get(node.address, path).status), [200; 2]);
+        authenticated(earlier);
+        let opened = request(node.address, "POST /api/v1/sessions", &headers, IDENTITY.as_bytes());
+        let session = format!("/api/v1/sessions/{}", opened.json()["session_id"].as_str().unwrap());
+        // This node has to open a new link to the owner.
+        let relay = start();
+        let line = format!("POST {session}/costs");
+        let updated = request(relay.address, &line, &headers, UPDATE.as_bytes()).json();
+        // A takeover would have started a new epoch, with much higher versions.
+        assert_eq!(updated["system_version"], 1, "{updated}");
+    }
+}
