@@ -14,7 +14,7 @@ pub(super) mod update;
 
 pub(super) use edits::{report_missing, skip_unknown_field};
 pub use lines::{Line, LineBuffer};
-pub use receipt::Receipt;
+pub use receipt::{CurrentValues, Receipt};
 pub use report::signed_bytes;
 pub use response::{
     CostAcknowledgement, CostAcknowledgements, CostOutcome, CostResponse, CostStreamEnd,

@@ -76,7 +76,8 @@ pub struct ProblemEntry {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub found: Option<String>,
     /// The current value of the entry of `A` or `b` that a rejected edit targets. Present if
-    /// `old_value` was stale or an addition would overflow.
+    /// `old_value` was stale or an addition would overflow, and the caller has the `read`
+    /// permission.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "finite")]
     pub current: Option<f64>,
 }

@@ -30,7 +30,7 @@ pub struct SessionStatus {
     #[serde(default, skip_serializing_if = "Tenant::is_default")]
     #[schemars(with = "String")]
     pub tenant: Tenant,
-    /// The node that owns the session. Present only in a cluster.
+    /// The node that owns the session. Present only in a cluster, and not for a signed link.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     pub state: SessionState,

@@ -39,6 +39,7 @@ use crate::ids::{SessionId, SessionName, SystemVersion};
 use crate::node::{Node, NodeError};
 use crate::policy::access::{Caller, Permission, Tenant};
 use crate::policy::quota::{QuotaState, Subject};
+use crate::protocol::costs::CurrentValues;
 use crate::protocol::frame::{End, EndReason};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::status::Health;
@@ -174,6 +175,19 @@ impl Access {
     /// unavailable.
     pub async fn authorize_session(&self, name: SessionName) -> Result<SessionId, NodeError> {
         self.node.resolve(self.rule.permission.unwrap_or(Permission::Read), name).await
+    }
+
+    /// Returns whether the caller has presented a signed link.
+    pub fn is_link_holder(&self) -> bool {
+        self.auth.as_ref().is_some_and(|auth| auth.identity.caller.session_scope.is_some())
+    }
+
+    /// Returns whether the caller may learn values of `A` and `b` from a rejected update.
+    pub fn current_values(&self) -> CurrentValues {
+        match self.node.require(Permission::Read) {
+            Ok(()) => CurrentValues::Shown,
+            Err(_) => CurrentValues::Hidden,
+        }
     }
 
     /// Makes reads and updates fail if system version `version` of their session has been lost (in

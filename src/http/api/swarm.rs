@@ -9,6 +9,7 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
 use crate::node::{Membership, NodeError};
+use crate::policy::access::Permission;
 use crate::protocol::problem::ProblemKind;
 use crate::protocol::status::{SwarmNode, SwarmStatus};
 use crate::runtime::storage::Peer;
@@ -23,7 +24,7 @@ pub const GET_SWARM: Endpoint = Endpoint {
             .named("getSwarm", Tag::Sessions, "List cluster nodes")
             .description(
                 "Returns the nodes that share this server's store, with their leases and session \
-                 counts.",
+                 counts. Not available with a signed link.",
             )
             .json::<SwarmStatus>(200, "The cluster status")
             .problems(&[ProblemKind::NotAcceptable])
@@ -32,6 +33,9 @@ pub const GET_SWARM: Endpoint = Endpoint {
 
 async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
+    if access.is_link_holder() {
+        return Err(NodeError::Forbidden(Permission::Metrics).into());
+    }
     // Session counts require the `metrics` permission.
     let sessions = match access.node.health().await {
         Err(NodeError::Forbidden(_)) => None,

@@ -174,7 +174,7 @@ async fn replace_system(
     let reply = apply_with_retry(access.clone(), session, updates, BACKPRESSURE_TIMEOUT).await;
     drop(memory);
     let UpdateVerdicts { mut verdicts, persistence } = reply.map_err(Problem::from)?;
-    let outcome = session_outcome(&receipt, verdicts.pop(), persistence);
+    let outcome = session_outcome(&receipt, verdicts.pop(), persistence, access.current_values());
     count_outcomes(&access, [&outcome]);
     if let CostOutcome::Rejected(problem) = outcome {
         return Err(HttpProblem(problem));

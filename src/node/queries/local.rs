@@ -114,7 +114,8 @@ impl Node {
     fn with_node_status(&self, status: SessionStatus) -> SessionStatus {
         let owner = self.inner.store.as_ref().and_then(|store| store.health.own_address());
         SessionStatus {
-            owner: owner.map(|it| it.to_string()),
+            // The holder of a signed link may be outside the operator's organization.
+            owner: owner.filter(|_| self.caller.session_scope.is_none()).map(|it| it.to_string()),
             outdated_ms: self.outdated_ms(),
             ..status
         }

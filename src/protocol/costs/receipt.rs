@@ -35,23 +35,35 @@ pub struct Receipt {
     pub entry_additions: usize,
 }
 
+/// Whether the problem for a rejected update may reveal current values of `A` and `b`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CurrentValues {
+    Shown,
+    /// The sender lacks the `read` permission.
+    Hidden,
+}
+
 impl Receipt {
     /// Returns the problem for an update with rejected edits: 409 if all errors are stale
     /// `old_value`s, otherwise 422.
-    pub fn edit_problem(&self, errors: &[UpdateError]) -> Problem {
+    pub fn edit_problem(&self, errors: &[UpdateError], values: CurrentValues) -> Problem {
         let is_stale = |error: &UpdateError| matches!(error.error, EditError::Stale { .. });
         let kind = match errors.iter().all(is_stale) {
             true => ProblemKind::StaleCosts,
             false => ProblemKind::InvalidCosts,
         };
         let mut field_errors = FieldErrors::default();
-        errors.iter().for_each(|error| field_errors.push(self.locate(error)));
+        errors.iter().for_each(|error| field_errors.push(self.locate(error, values)));
         let mut problem = Problem::from_field_errors(kind, &field_errors);
         for (entry, error) in problem.errors.iter_mut().zip(errors) {
-            entry.current = current_value(&error.error);
+            entry.current = current_value(&error.error).filter(|_| values == CurrentValues::Shown);
         }
-        match kind {
-            ProblemKind::StaleCosts => problem.with_hint(
+        match (kind, values) {
+            (ProblemKind::StaleCosts, CurrentValues::Hidden) => problem.with_hint(
+                "omit `old_value` to overwrite unconditionally, or use a key with the `read` \
+                 permission to receive the current value",
+            ),
+            (ProblemKind::StaleCosts, CurrentValues::Shown) => problem.with_hint(
                 "retry with `old_value` set to `current`, or omit `old_value` to overwrite \
                      unconditionally",
             ),
@@ -120,7 +132,7 @@ impl Receipt {
         Problem::from_field_errors(kind, &errors)
     }
 
-    fn locate(&self, error: &UpdateError) -> FieldError {
+    fn locate(&self, error: &UpdateError, values: CurrentValues) -> FieldError {
         let UpdateError { field, index, error } = error;
         let (index, additions) = (*index, self.additions);
         let (edit, is_addition) = match field {
@@ -141,7 +153,17 @@ impl Receipt {
             (true, "row" | "col") => format!("{edit}/{name}s/{index}"),
             (true, _) => format!("{edit}/values/{index}"),
         };
+        let is_hidden = values == CurrentValues::Hidden;
         let (pointer, expected, found) = match error {
+            EditError::Stale { expected, .. } if is_hidden => {
+                (pointer_to("old_value"), "the current value".to_owned(), expected.to_string())
+            }
+            // Both errors hold a value from which the current one can be computed.
+            EditError::Overflow { .. } | EditError::TooLarge { .. } if is_hidden => (
+                pointer_to("new_value"),
+                format!("a resulting magnitude of at most {MAX_VALUE:e}"),
+                "a larger one".to_owned(),
+            ),
             EditError::RowOutOfRange { row: found, order } => {
                 (pointer_to(row), format!("a row index less than {order}"), found.to_string())
             }
@@ -211,15 +233,22 @@ mod tests {
         let row = EditError::RowOutOfRange { row: 9, order: 3 };
         let overflow = EditError::Overflow { current: f64::MAX, added: f64::MAX };
         let stale = EditError::Stale { current: 1.5, expected: 2.5 };
-        let problem = receipt.edit_problem(&[
-            update_error(UpdateField::Rhs, 1, row),
-            update_error(UpdateField::Rhs, 0, overflow),
-            update_error(UpdateField::Rhs, 2, row),
-            update_error(UpdateField::Rhs, 3, stale),
-            update_error(UpdateField::Entries, 0, row),
-            update_error(UpdateField::Entries, 1, EditError::ColOutOfRange { col: 9, order: 3 }),
-            update_error(UpdateField::Entries, 2, EditError::TooManyEntries { max_entries: 4 }),
-        ]);
+        let problem = receipt.edit_problem(
+            &[
+                update_error(UpdateField::Rhs, 1, row),
+                update_error(UpdateField::Rhs, 0, overflow),
+                update_error(UpdateField::Rhs, 2, row),
+                update_error(UpdateField::Rhs, 3, stale),
+                update_error(UpdateField::Entries, 0, row),
+                update_error(
+                    UpdateField::Entries,
+                    1,
+                    EditError::ColOutOfRange { col: 9, order: 3 },
+                ),
+                update_error(UpdateField::Entries, 2, EditError::TooManyEntries { max_entries: 4 }),
+            ],
+            CurrentValues::Shown,
+        );
         assert_eq!(problem.kind, ProblemKind::InvalidCosts);
         assert_eq!(
             pointers(&problem),
@@ -239,8 +268,8 @@ mod tests {
     #[test]
     fn stale_value_conflict_reports_current_value() {
         let stale = EditError::Stale { current: 1.51, expected: 1.5 };
-        let problem =
-            Receipt::default().edit_problem(&[update_error(UpdateField::Entries, 0, stale)]);
+        let problem = Receipt::default()
+            .edit_problem(&[update_error(UpdateField::Entries, 0, stale)], CurrentValues::Shown);
         assert_eq!(problem.kind, ProblemKind::StaleCosts);
         let document: serde_json::Value = serde_json::from_slice(&problem.to_json()).unwrap();
         assert_eq!(document["errors"][0]["current"], 1.51);

@@ -369,7 +369,7 @@ impl ProblemKind {
                 "Stale update",
                 "An `old_value` differs from the current value, so the sender has missed an \
                  update. This update was not applied. Retry with the `current` values given in \
-                 `errors`.",
+                 `errors`, which require the `read` permission.",
             ),
             Self::IdempotencyConflict => (
                 "idempotency-conflict",

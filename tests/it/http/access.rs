@@ -1,5 +1,6 @@
 //! Tests of authentication, authorization and rate limits, and the helpers that they share.
 
+mod disclosure;
 mod operations;
 mod secrets;
 mod startup;

@@ -24,7 +24,7 @@ use crate::node::{FeedReceipt, NodeError};
 use crate::policy::access::Permission;
 use crate::policy::durability::Persistence;
 use crate::protocol::costs::{
-    CostOutcome, CostUpdate, InvalidUpdate, ParsedUpdate, Receipt, Target,
+    CostOutcome, CostUpdate, CurrentValues, InvalidUpdate, ParsedUpdate, Receipt, Target,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
@@ -55,7 +55,7 @@ type Verdicts = Result<UpdateVerdicts, SessionError>;
 /// The reply to a batch of updates to `A` or `b`: a session's verdict on each update, or a feed's
 /// receipt for publishing them.
 pub enum BatchResult {
-    Session(Verdicts),
+    Session(Verdicts, CurrentValues),
     Feed(Result<FeedReceipt, NodeError>),
 }
 
@@ -219,7 +219,9 @@ impl PendingUpdates {
             }
         }
         match result {
-            BatchResult::Session(verdicts) => self.record_verdicts(numbers, verdicts),
+            BatchResult::Session(verdicts, values) => {
+                self.record_verdicts(numbers, verdicts, values)
+            }
             BatchResult::Feed(published) => {
                 for (index, number) in numbers.iter().enumerate() {
                     let slot = &mut self.slots[(number - self.first_number) as usize];
@@ -229,7 +231,7 @@ impl PendingUpdates {
         }
     }
 
-    fn record_verdicts(&mut self, numbers: &[u64], verdicts: Verdicts) {
+    fn record_verdicts(&mut self, numbers: &[u64], verdicts: Verdicts, values: CurrentValues) {
         let unavailable = verdicts.as_ref().err().copied();
         let (verdicts, persistence) = match verdicts {
             Ok(UpdateVerdicts { verdicts, persistence }) => (verdicts, persistence),
@@ -255,7 +257,7 @@ impl PendingUpdates {
             let slot = &mut self.slots[(number - self.first_number) as usize];
             slot.outcome = Some(match unavailable {
                 Some(unavailable) => CostOutcome::Rejected(Box::new(unavailable.into())),
-                None => session_outcome(&slot.receipt, verdicts.next(), persistence),
+                None => session_outcome(&slot.receipt, verdicts.next(), persistence, values),
             });
         }
     }
@@ -318,8 +320,9 @@ pub fn deliver(
 ) -> LocalBoxFuture<'static, BatchResult> {
     match target {
         Target::Session(session) => {
+            let values = access.current_values();
             apply_with_retry(access.for_update_batch(), session, updates, timeout)
-                .map(BatchResult::Session)
+                .map(move |verdicts| BatchResult::Session(verdicts, values))
                 .boxed_local()
         }
         Target::Feed(feed) => {
@@ -356,6 +359,7 @@ pub fn session_outcome(
     receipt: &Receipt,
     verdict: Option<UpdateVerdict>,
     persistence: Option<Persistence>,
+    values: CurrentValues,
 ) -> CostOutcome {
     let reject = |problem| CostOutcome::Rejected(Box::new(problem));
     match verdict {
@@ -365,7 +369,7 @@ pub fn session_outcome(
         Some(UpdateVerdict::Duplicate { system_version }) => {
             CostOutcome::Duplicate(system_version, persistence)
         }
-        Some(UpdateVerdict::Rejected(errors)) => reject(receipt.edit_problem(&errors)),
+        Some(UpdateVerdict::Rejected(errors)) => reject(receipt.edit_problem(&errors, values)),
         Some(UpdateVerdict::KeyConflict { system_version }) => {
             reject(receipt.key_conflict(system_version))
         }
@@ -419,7 +423,12 @@ mod tests {
             let (sender, receiver) = oneshot::channel();
             self.requests.push((session.as_str().parse().unwrap(), updates.len(), sender));
             receiver
-                .map(|receiver| BatchResult::Session(receiver.expect("the test sends a reply")))
+                .map(|receiver| {
+                    BatchResult::Session(
+                        receiver.expect("the test sends a reply"),
+                        CurrentValues::Shown,
+                    )
+                })
                 .boxed_local()
         }
 
