@@ -8,12 +8,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
 use crate::http::client::{Response, get, post_json, request};
-use crate::http::process::Process;
+use crate::http::process::{OPERATOR_KEY, Process};
 use crate::http::swarm::node::{IDENTITY, eventually};
 use crate::http::tls::{Certificate, tunnel};
 use crate::storage::Redis;
 
-const KEY: &str = "weir_key-of-the-operator";
 const PARTIAL_HEADERS: &[u8] = b"GET /livez HTTP/1.1\r\nhost: localhost\r\nx-slow: ";
 const UPDATE: &str = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
 
@@ -40,7 +39,7 @@ fn fetch(socket: &mut TcpStream, path: &str, headers: &str) {
 }
 
 fn authenticated(mut socket: TcpStream) -> TcpStream {
-    fetch(&mut socket, "/api/v1/swarm", &format!("authorization: Bearer {KEY}\r\n"));
+    fetch(&mut socket, "/api/v1/swarm", &format!("authorization: Bearer {OPERATOR_KEY}\r\n"));
     socket
 }
 
@@ -135,7 +134,7 @@ fn http2_pings_do_not_keep_a_connection_without_requests_open() {
 #[test]
 fn connections_per_address_are_limited_except_for_trusted_proxies() {
     let server = Process::start_with_shell_prelude(
-        &format!("export WEIR_KEY={KEY} WEIR_MAX_CONNECTIONS_PER_ADDRESS=3"),
+        &format!("export WEIR_KEY={OPERATOR_KEY} WEIR_MAX_CONNECTIONS_PER_ADDRESS=3"),
         &["--store", "none", "--header-timeout", "60s", "--trusted-proxy", "127.0.0.3"],
     );
     let from = |host: u8| connect_from([127, 0, 0, host], server.address);
@@ -167,14 +166,14 @@ fn localhost_is_not_limited_without_authentication() {
 fn thousand_stalled_connections_block_no_probe_link_or_client() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let header = format!("Bearer {KEY}");
+    let header = format!("Bearer {OPERATOR_KEY}");
     let headers = [("authorization", header.as_str()), ("content-type", "application/json")];
     // With one address, its own limit applies, and that address is the one of all other clients.
     for addresses in [1, 250] {
         let redis = Redis::start();
         let start = || {
             Process::start_with_shell_prelude(
-                &format!("ulimit -n 1024; export WEIR_KEY={KEY}"),
+                &format!("ulimit -n 1024; export WEIR_KEY={OPERATOR_KEY}"),
                 &["--store", &redis.address(), "--header-timeout", "60s", "--lease", "10s"],
             )
         };

@@ -12,7 +12,7 @@ use crate::http::curl::curl;
 use crate::http::owner::{Owner, is_relayed};
 
 /// API key for reading the health statistics of a relay node that requires authentication.
-const OPERATOR_KEY: &str = "weir_operator-of-the-front";
+pub const OPERATOR_KEY: &str = "weir_operator-of-the-front";
 
 /// A child process, usually a server. Killed on drop.
 pub struct Process {
