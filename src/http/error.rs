@@ -117,8 +117,13 @@ impl From<NodeError> for HttpProblem {
                 Problem::new(ProblemKind::Draining, detail).with_retry_after(OVERLOAD_RETRY_AFTER)
             }
             NodeError::Feed(FeedError::TooMany(_)) => {
-                Problem::new(ProblemKind::TooManyFeeds, detail).with_hint("use an existing feed")
+                Problem::new(ProblemKind::TooManyFeeds, detail)
+                    .with_hint("use an existing feed, or delete one")
             }
+            NodeError::Feed(FeedError::OverQuota { .. }) => {
+                Problem::new(ProblemKind::TooManyFeeds, detail).with_hint("delete a feed")
+            }
+            NodeError::Feed(FeedError::Full) => SessionError::StoreFull.into(),
             NodeError::Store(StorageError::Full) => SessionError::StoreFull.into(),
             NodeError::Store(_) => Problem::new(ProblemKind::StoreUnavailable, detail)
                 .with_retry_after(OVERLOAD_RETRY_AFTER),

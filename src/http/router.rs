@@ -41,6 +41,8 @@ static ENDPOINTS: &[Endpoint] = &[
     sessions::GET_OVERVIEW,
     swarm::GET_SWARM,
     costs::UPDATE_SWARM_COSTS,
+    feeds::LIST_FEEDS,
+    feeds::DELETE_FEED,
     agents::JOIN_SWARM,
     agents::LIST_AGENTS,
     agents::REMOVE_AGENT,

@@ -11,9 +11,9 @@ use crate::ids::{FeedName, SessionId};
 use crate::node::{Node, NodeError};
 use crate::policy::access::Permission;
 use crate::policy::durability::Persistence;
-use crate::protocol::feeds::FeedCursor;
+use crate::protocol::feeds::{FeedCursor, FeedSummary};
 use crate::protocol::status::SessionStatus;
-use crate::runtime::feed_log::{AppendOutcome, FeedId};
+use crate::runtime::feed_log::{AppendOutcome, AppendResult, FeedId, MAX_FEED_BYTES, MAX_FEEDS};
 use crate::session::messages::{FeedProgress, GetSessionStatus, SessionError, SessionHandle};
 use crate::session::solve::SourcedUpdate;
 
@@ -38,19 +38,50 @@ impl Node {
         updates: Vec<SourcedUpdate>,
     ) -> Result<FeedReceipt, NodeError> {
         self.require(Permission::Change)?;
-        let feed = FeedId { tenant: self.caller.tenant.clone(), name: feed };
-        let verdicts = self.inner.feeds.append(&feed, updates).await?.outcomes;
+        let verdicts = self.append_to_feed(feed, updates).await?.outcomes;
         Ok(FeedReceipt { verdicts, persistence: self.inner.feeds.persistence() })
+    }
+
+    /// Returns the feeds of the caller's tenant, ordered by name.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`], [`NodeError::Feed`].
+    pub async fn feeds(&self) -> Result<Vec<FeedSummary>, NodeError> {
+        self.require(Permission::Read)?;
+        // A signed link grants access to one session only.
+        if self.caller.session_scope.is_some() {
+            return Err(NodeError::Forbidden(Permission::Read));
+        }
+        Ok(self.inner.feeds.list(self.caller.tenant.clone()).await?)
+    }
+
+    /// Deletes a feed of the caller's tenant, if it exists. Its followers continue with the updates
+    /// that are published later.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`], [`NodeError::Feed`].
+    pub async fn delete_feed(&self, name: FeedName) -> Result<(), NodeError> {
+        self.require(Permission::Solve)?;
+        Ok(self.inner.feeds.delete(FeedId { tenant: self.caller.tenant.clone(), name }).await?)
+    }
+
+    async fn append_to_feed(
+        &self,
+        name: FeedName,
+        updates: Vec<SourcedUpdate>,
+    ) -> Result<AppendResult, NodeError> {
+        let feed = FeedId { tenant: self.caller.tenant.clone(), name };
+        let max_bytes = (MAX_FEEDS * MAX_FEED_BYTES) as u64;
+        Ok(self.inner.feeds.append(&feed, updates, max_bytes).await?)
     }
 
     /// Sets a new session's read position in each feed (a shared log of updates) to the feed's
     /// current end, so that it receives only later updates.
     pub(super) async fn init_cursors(&self, cursors: &mut [FeedCursor]) -> Result<(), NodeError> {
         for cursor in cursors {
-            let feed = FeedId { tenant: self.caller.tenant.clone(), name: cursor.feed.clone() };
             // An empty append extends the feed's time to live, so that the feed outlives the
             // session.
-            cursor.position = self.inner.feeds.append(&feed, vec![]).await?.head;
+            cursor.position = self.append_to_feed(cursor.feed.clone(), vec![]).await?.head;
         }
         Ok(())
     }

@@ -45,7 +45,12 @@ pub enum EntriesSource {
     System { setup: EntrySetup, setup_elapsed: Duration },
     /// The entries of `x` came from a live session at `system_version`. `converged` is whether its
     /// `x` meets the tolerance.
-    Session { session: SessionName, system_version: SystemVersion, converged: bool },
+    Session {
+        session: SessionName,
+        system_version: SystemVersion,
+        converged: bool,
+        missed_feed_updates: bool,
+    },
 }
 
 impl ComputedEntries {

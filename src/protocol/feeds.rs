@@ -1,4 +1,4 @@
-//! Parsing of feed names, and a session's cursor in a feed. The feed's log is in
+//! Parsing of feed names, the list of feeds, and a session's cursor in a feed. The feed's log is in
 //! `runtime::feed_log`.
 
 use schemars::JsonSchema;
@@ -21,8 +21,25 @@ pub struct FeedCursor {
     pub position: FeedPosition,
     /// Number of updates from the feed that the session rejected.
     pub rejected: u64,
-    /// Number of times that updates may have been lost before the session read them.
+    /// Number of times that updates may have been lost before the session read them. Replacing the
+    /// system resets it.
     pub gaps: u64,
+}
+
+/// The feeds of a tenant, ordered by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct FeedList {
+    pub feeds: Vec<FeedSummary>,
+}
+
+/// The name, latest position and size of a feed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct FeedSummary {
+    pub feed: FeedName,
+    /// The feed's latest position. A session at this position has read all of its updates.
+    pub position: FeedPosition,
+    /// Size of the retained updates, as counted toward the limits.
+    pub bytes: u64,
 }
 
 /// Reads a feed name. If it is invalid, records a field error and returns `None`.

@@ -322,6 +322,10 @@ pub struct LastVerification {
 pub struct LiveStatus {
     /// Whether `x` meets the tolerance at the frame's `system_version`.
     pub converged: bool,
+    /// Present if the session may have missed updates of a feed, so that `x` may solve a different
+    /// system than its publishers intended. It remains until the system is replaced.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missed_feed_updates: bool,
     /// Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements.
     #[serde(default, skip_serializing_if = "is_default")]
     pub residual_is_bound: bool,
@@ -535,6 +539,10 @@ pub struct ConvergenceSignal {
     pub current_state: ConvergenceState,
     /// Whether the solve has converged. With validators, this includes their agreement.
     pub converged: bool,
+    /// Present if the session may have missed updates of a feed, so that `x` may solve a different
+    /// system than its publishers intended. It remains until the system is replaced.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missed_feed_updates: bool,
     /// In a live session, the system version that `x` solves, and to which `criteria` and
     /// `current_state` refer. It may be earlier than `system_version`. A version that is superseded
     /// before it is solved or put to a vote gets no signal.
@@ -587,6 +595,10 @@ pub struct Solution {
     pub residual_is_bound: bool,
     /// Whether `x` meets the tolerance.
     pub converged: bool,
+    /// Present if the session may have missed updates of a feed, so that `x` may solve a different
+    /// system than its publishers intended. It remains until the system is replaced.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missed_feed_updates: bool,
     /// Number of unknowns of the system.
     pub unknowns: u32,
     /// The indices of the entries in `x`, if the subscriber follows a list of entries.

@@ -158,8 +158,18 @@ fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
 }
 
 fn write_live(object: &mut JsonObject<'_>, live: &LiveStatus) {
-    let LiveStatus { converged, residual_is_bound, settled, strategy, error_bound } = live;
+    let LiveStatus {
+        converged,
+        missed_feed_updates,
+        residual_is_bound,
+        settled,
+        strategy,
+        error_bound,
+    } = live;
     object.boolean("converged", *converged);
+    if *missed_feed_updates {
+        object.boolean("missed_feed_updates", true);
+    }
     if *residual_is_bound {
         object.boolean("residual_is_bound", true);
     }

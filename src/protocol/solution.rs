@@ -21,6 +21,10 @@ pub struct SolutionResponse<'a> {
     /// Whether `x` meets the tolerance for the requested system version or a later one. If no
     /// version was requested, the current one is meant.
     pub settled: bool,
+    /// Present if the session may have missed updates of a feed, so that `x` may solve a different
+    /// system than its publishers intended. It remains until the system is replaced.
+    #[serde(skip_serializing_if = "is_default")]
+    pub missed_feed_updates: bool,
     pub system_version: SystemVersion,
     /// The latest system version for which `x` is known to meet the tolerance.
     #[serde(skip_serializing_if = "Option::is_none")]

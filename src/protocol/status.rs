@@ -40,6 +40,10 @@ pub struct SessionStatus {
     pub system_version: SystemVersion,
     /// Whether `x` meets the tolerance at `system_version`.
     pub settled: bool,
+    /// Present if the session may have missed updates of a feed, so that `x` may solve a different
+    /// system than its publishers intended. It remains until the system is replaced.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missed_feed_updates: bool,
     /// The latest system version for which `x` is known to meet the tolerance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<SystemVersion>,

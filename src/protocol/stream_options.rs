@@ -95,6 +95,11 @@ impl StreamOptions {
         self.linger.is_some() || !(self.persistent || self.live && self.name.is_some())
     }
 
+    /// Returns whether a feed has had a gap since the system was created or last replaced.
+    pub fn has_missed_feed_updates(&self) -> bool {
+        self.feeds.iter().any(|cursor| cursor.gaps > 0)
+    }
+
     /// Checks the options against each other, and against the number of `unknowns`.
     ///
     /// # Errors

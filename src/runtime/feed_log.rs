@@ -4,15 +4,22 @@
 //! Positions are strictly increasing timestamps in microseconds on the log's own clock, so a log
 //! that has lost entries never reuses their positions. Each entry stores the previous position,
 //! which lets readers detect every gap.
+//!
+//! A deleted feed leaves a tombstone with its head. A reader at that position has missed nothing,
+//! and a later entry follows it without a gap.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{FeedName, FeedPosition};
 use crate::policy::access::Tenant;
+use crate::protocol::feeds::FeedSummary;
 
 /// Maximum number of feeds per tenant. A feed expires if it is neither appended to nor followed
 /// for longer than the maximum session duration.
 pub const MAX_FEEDS: usize = 32;
+/// Maximum number of deleted feeds per tenant whose heads are remembered. The tombstone that would
+/// expire first is dropped beyond this number.
+pub const MAX_TOMBSTONES: usize = 128;
 /// Maximum size of one feed (a stored log of updates that sessions follow). Its oldest updates are
 /// dropped beyond this size.
 pub const MAX_FEED_BYTES: usize = 16 << 20;
@@ -24,14 +31,20 @@ pub const ENTRY_OVERHEAD_BYTES: usize = 192;
 pub const PAGE_BYTES: usize = 256 << 10;
 
 /// Storage for all tenants' feeds: named, append-only logs of updates that sessions follow. Calls
-/// block on disk or network I/O.
+/// block on disk or network I/O. Only `append` fails because Redis is full.
 pub trait FeedLog: Send {
     /// Appends `entries` in order, skipping those whose idempotency key is still in the feed.
-    /// Creates the feed if necessary.
+    /// Creates the feed if necessary. New entries are accepted only if the tenant's feeds then
+    /// take at most `max_bytes` in total.
     ///
     /// # Errors
     /// See [`FeedError`].
-    fn append(&mut self, feed: &FeedId, entries: Vec<NewEntry>) -> Result<AppendResult, FeedError>;
+    fn append(
+        &mut self,
+        feed: &FeedId,
+        entries: Vec<NewEntry>,
+        max_bytes: u64,
+    ) -> Result<AppendResult, FeedError>;
 
     /// Returns a page of the entries that follow `after`.
     ///
@@ -41,6 +54,32 @@ pub trait FeedLog: Send {
     /// # Errors
     /// Returns [`FeedError::Store`] if the store fails.
     fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Page, FeedError>;
+
+    /// Returns the head of each feed or its tombstone, or `None` if it has neither. Costs one round
+    /// trip, and one command per run of `feeds` with the same tenant.
+    ///
+    /// # Errors
+    /// Returns [`FeedError::Store`] if the store fails.
+    fn heads(&mut self, feeds: &[FeedId]) -> Result<Vec<Option<FeedPosition>>, FeedError>;
+
+    /// Extends the time to live of a feed or its tombstone, if there is one.
+    ///
+    /// # Errors
+    /// Returns [`FeedError::Store`] if the store fails.
+    fn keep_alive(&mut self, feed: &FeedId) -> Result<(), FeedError>;
+
+    /// Returns the feeds of `tenant`, ordered by name.
+    ///
+    /// # Errors
+    /// Returns [`FeedError::Store`] if the store fails.
+    fn list(&mut self, tenant: &Tenant) -> Result<Vec<FeedSummary>, FeedError>;
+
+    /// Replaces a feed with a tombstone, which frees its entries and idempotency keys. Does nothing
+    /// if there is no such feed.
+    ///
+    /// # Errors
+    /// Returns [`FeedError::Store`] if the store fails.
+    fn delete(&mut self, feed: &FeedId) -> Result<(), FeedError>;
 }
 
 /// The tenant and name that uniquely identify a feed.
@@ -109,6 +148,12 @@ pub enum FeedError {
     /// The tenant has reached [`MAX_FEEDS`]. Nothing was appended.
     #[error("cannot create feed `{0}`: the tenant has reached its limit of {MAX_FEEDS} feeds")]
     TooMany(FeedName),
+    /// The tenant's feeds would take more than `max_bytes`. Nothing was appended.
+    #[error("the tenant's feeds would exceed their limit of {max_bytes} bytes")]
+    OverQuota { max_bytes: u64 },
+    /// The store has no room for the entries. Nothing was appended.
+    #[error("the store is full, so nothing was appended to the feed")]
+    Full,
     /// The store that holds the feed could not be read or written. If updates were being appended,
     /// either all were appended or none.
     #[error("cannot access the feed in the store: {0}")]

@@ -368,6 +368,9 @@ impl StorageError {
 
 impl From<StorageError> for FeedError {
     fn from(error: StorageError) -> Self {
-        Self::Store(error.to_string())
+        match error {
+            StorageError::Full => Self::Full,
+            error => Self::Store(error.to_string()),
+        }
     }
 }

@@ -11,6 +11,7 @@ use crate::ids::SystemVersion;
 use crate::layout::picture::Picture;
 use crate::policy::verification::Verdict;
 use crate::protocol::entries::EntriesOptions;
+use crate::protocol::json::is_default;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::measurement::VerificationOutcome;
 
@@ -75,6 +76,9 @@ pub struct EntriesResult {
     pub nonzeros: usize,
     /// Whether the session's current `x` meets its tolerance.
     pub converged: bool,
+    /// Whether the session may have missed updates of a feed. Set by the session.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missed_feed_updates: bool,
     /// The requested entries of `x` in request order, each with its computation time.
     pub entries: Vec<(EntryResult, Duration)>,
     pub touched_entries: u64,

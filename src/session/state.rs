@@ -421,7 +421,12 @@ impl State {
             self.start_setup(job);
         }
         self.forward_to_coordinator(&report.updates);
+        let had_missed_feed_updates = self.stream.has_missed_feed_updates();
         self.persist(&mut report);
+        if self.stream.has_missed_feed_updates() && !had_missed_feed_updates {
+            // The state that subscribers have is not marked, and a gap alone does not change it.
+            solve.request_publish();
+        }
         self.summary.refresh(&solve);
         self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
         self.convergence.set_threshold(self.summary.residual_threshold);

@@ -96,6 +96,7 @@ fn split_off_snapshot(frame: &Frame, update: &IterationUpdate, x: &Arc<Vec<f64>>
         relative_residual: update.relative_residual,
         residual_is_bound: update.live.is_some_and(|live| live.residual_is_bound),
         converged: update.live.is_some_and(|live| live.converged),
+        missed_feed_updates: update.live.is_some_and(|live| live.missed_feed_updates),
         unknowns: x.len() as u32,
         indices: None,
         accuracy: update.live.map(|live| Accuracy::from_bound(live.error_bound).into()),

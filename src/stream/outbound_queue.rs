@@ -274,6 +274,7 @@ mod tests {
                 swarm_consensus: None,
             },
             converged: true,
+            missed_feed_updates: false,
             settled_version: None,
             skipped: 0,
         };

@@ -200,7 +200,7 @@ pub fn hint(event: &Event) -> Option<&'static str> {
             "test the machine's memory, and compare the session's system with its source"
         }
         Event::SlowIteration { .. } => "check whether the machine is short of CPU time or memory",
-        Event::FeedGap { .. } => "set the entries that the feed changes to their current values",
+        Event::FeedGap { .. } => "replace the session's system with its current values",
         Event::PeerLost { .. } => "unless it was stopped, check the node and the network",
         Event::QuorumMissed { .. } => "start the missing validators, or fix why they decline",
         Event::ValidatorUnverified { .. } => "use the same --validators file on all nodes",

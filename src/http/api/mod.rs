@@ -10,6 +10,7 @@ pub(super) mod costs;
 mod download;
 pub(super) mod entries;
 pub(super) mod examples;
+pub(super) mod feeds;
 pub(super) mod health;
 pub(super) mod monitoring;
 pub(super) mod pages;

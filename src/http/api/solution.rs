@@ -193,6 +193,9 @@ fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseB
         .insert_header(("weir-settled", is_settled.to_string()))
         .insert_header(("weir-system-version", status.system_version.0.to_string()))
         .insert_header(("weir-iteration", status.iteration.to_string()));
+    if status.missed_feed_updates {
+        response.insert_header(("weir-missed-feed-updates", "true"));
+    }
     if let Some(version) = status.settled_version {
         response.insert_header(("weir-settled-version", version.0.to_string()));
     }
@@ -249,6 +252,7 @@ fn document(result: &ReadResult, settled: bool, indices: Option<Vec<u32>>) -> So
     SolutionResponse {
         session_id: status.session_id,
         settled,
+        missed_feed_updates: status.missed_feed_updates,
         system_version: status.system_version,
         settled_version: status.settled_version,
         end_reason: status.end_reason,

@@ -12,6 +12,7 @@ use crate::http::request::params::DEFAULT_WAIT;
 use crate::ids::{SessionName, SystemVersion};
 use crate::policy::access::Permission;
 use crate::protocol::accuracy::ErrorBoundDef;
+use crate::protocol::json::is_default;
 use crate::protocol::problem::{Problem, ProblemKind};
 
 pub const TEMPLATE: &str = "weir://sessions/{session_id}/x{?start,version}";
@@ -38,6 +39,8 @@ struct Page<'a> {
     session_id: SessionName,
     system_version: SystemVersion,
     settled: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    missed_feed_updates: bool,
     unknowns: usize,
     #[serde(with = "ErrorBoundDef")]
     error_bound: ErrorBound,
@@ -74,6 +77,7 @@ pub async fn read(access: &Access, uri: &str) -> Result<String, HttpProblem> {
         session_id: status.session_id,
         system_version: status.system_version,
         settled,
+        missed_feed_updates: status.missed_feed_updates,
         unknowns,
         error_bound: state.accuracy.as_ref().map_or(ErrorBound::NONE, |it| it.error_bound),
         start,

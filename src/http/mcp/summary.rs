@@ -128,6 +128,9 @@ impl Summary {
             residual_norm, relative_residual, residual_is_bound, converged, ..
         } = *state;
         let mut notes = Vec::from_iter(warnings.iter().take(MAX_NOTES).map(describe_warning));
+        if status.missed_feed_updates {
+            notes.push("the session has missed updates of a feed, so `x` may be wrong".to_owned());
+        }
         if let Some(accuracy) = &state.accuracy {
             notes.extend(accuracy.accuracy_warning.clone());
             notes.extend(accuracy.undetermined.iter().take(MAX_NOTES).map(ToString::to_string));

@@ -1,5 +1,6 @@
-//! A node's access to the feed log. The hub polls each followed feed once for all its followers and
-//! caches the most recent updates. It is idle while no session follows a feed.
+//! A node's access to the feed log. One task polls the heads of all followed feeds together. When a
+//! head has moved, that feed's own task reads the new updates once for all its followers, and
+//! caches them. The hub is idle while no session follows a feed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -11,9 +12,11 @@ use rand_chacha::ChaCha8Rng;
 use tokio::sync::{Notify, watch};
 
 use crate::ids::{FeedPosition, UpdateKey, UpdateSource};
+use crate::policy::access::Tenant;
 use crate::policy::durability::Persistence;
 use crate::policy::idempotency;
 use crate::protocol::costs::MAX_NAME_BYTES;
+use crate::protocol::feeds::FeedSummary;
 use crate::protocol::record::{feed_update_from_bytes, feed_update_to_bytes};
 use crate::runtime::environment::Environment;
 use crate::runtime::feed_log::{
@@ -21,16 +24,20 @@ use crate::runtime::feed_log::{
 };
 use crate::runtime::storage::Storage;
 use crate::runtime::storage::local_feeds::LocalFeeds;
+use crate::runtime::tasks::race;
 use crate::session::messages::FeedStep;
 use crate::session::solve::SourcedUpdate;
 
-/// Polling interval for a feed to which other nodes can append.
+/// Polling interval for feeds to which other nodes can append.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Interval at which a feed is polled for new updates when only this node can append to it, and the
-/// delay before retrying a failed read or delivery.
+/// Polling interval when only this node can append to feeds, and the delay before retrying a failed
+/// read or delivery.
 pub const SLOW_INTERVAL: Duration = Duration::from_millis(500);
 /// Time by which an unused feed outlives the maximum session duration.
 const TTL_GRACE_PERIOD: Duration = Duration::from_secs(600);
+/// Interval at which the time to live of a followed feed is extended, because a persistent session
+/// exceeds it.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum total size of the recent updates that a node caches in memory per feed, counted in edits
 /// to entries of `A` or `b` (about 3 MB).
 const MAX_TAIL_WEIGHT: usize = 1 << 16;
@@ -42,7 +49,13 @@ pub struct FeedHub {
     log: Arc<tokio::sync::Mutex<Log>>,
     persistence: Option<Persistence>,
     interval: Duration,
-    followed: Mutex<BTreeMap<FeedId, Arc<FollowedFeed>>>,
+    followed: Mutex<Followed>,
+}
+
+#[derive(Default)]
+struct Followed {
+    feeds: BTreeMap<FeedId, Arc<FollowedFeed>>,
+    is_polling: bool,
 }
 
 struct Log {
@@ -103,20 +116,33 @@ impl FeedHub {
         &self,
         feed: &FeedId,
         updates: Vec<SourcedUpdate>,
+        max_bytes: u64,
     ) -> Result<AppendResult, FeedError> {
-        let appended = self.with_log(feed, move |log, feed| log.append(feed, &updates)).await;
+        let id = feed.clone();
+        let appended = self.with_log(move |log| log.append(&id, &updates, max_bytes)).await;
         self.wake(feed);
         appended
     }
 
-    /// Returns the latest position in a feed's log of updates, and wakes the feed's poller if it is
+    /// See [`FeedLog::list`].
+    pub async fn list(&self, tenant: Tenant) -> Result<Vec<FeedSummary>, FeedError> {
+        self.with_log(move |log| log.entries.list(&tenant)).await
+    }
+
+    /// See [`FeedLog::delete`].
+    pub async fn delete(&self, feed: FeedId) -> Result<(), FeedError> {
+        self.with_log(move |log| log.entries.delete(&feed)).await
+    }
+
+    /// Returns the latest position in a feed's log of updates, and wakes the feed's reader if it is
     /// past `known`, any position that the feed has already reached.
     pub async fn head(
         &self,
         feed: &FeedId,
         known: FeedPosition,
     ) -> Result<FeedPosition, FeedError> {
-        let head = self.with_log(feed, move |log, feed| log.entries.read(feed, known)).await?.head;
+        let id = feed.clone();
+        let head = self.with_log(move |log| log.entries.read(&id, known)).await?.head;
         if head > known {
             self.wake(feed);
         }
@@ -130,71 +156,103 @@ impl FeedHub {
         feed: &FeedId,
         after: FeedPosition,
     ) -> Result<Vec<FeedStep>, FeedError> {
-        self.with_log(feed, move |log, feed| log.read(feed, after)).await
+        let feed = feed.clone();
+        self.with_log(move |log| log.read(&feed, after)).await
     }
 
     /// Returns a receiver for the cache of a feed's most recent updates. The feed is polled for new
     /// updates for as long as a receiver exists.
     pub fn follow(self: &Arc<Self>, feed: &FeedId, start: FeedPosition) -> watch::Receiver<Tail> {
-        let mut feeds = self.followed();
-        let followed = feeds.entry(feed.clone()).or_insert_with(|| {
+        let mut state = self.followed();
+        if !std::mem::replace(&mut state.is_polling, true) {
+            actix_rt::spawn(Arc::clone(self).poll_heads());
+        }
+        let followed = state.feeds.entry(feed.clone()).or_insert_with(|| {
             let tail = watch::Sender::new(Tail { start, ..Tail::default() });
             let followed = Arc::new(FollowedFeed { tail, appended: Notify::new() });
-            actix_rt::spawn(Arc::clone(self).poll(feed.clone(), Arc::clone(&followed)));
+            actix_rt::spawn(Arc::clone(self).fill_tail(feed.clone(), Arc::clone(&followed)));
             followed
         });
         followed.tail.subscribe()
     }
 
-    async fn poll(self: Arc<Self>, feed: FeedId, followed: Arc<FollowedFeed>) {
-        let (mut was_failing, mut refreshed_at) = (false, self.environment.clock.now());
+    /// Wakes the reader of each feed whose head differs from the end of its cache, until no feed is
+    /// followed.
+    async fn poll_heads(self: Arc<Self>) {
+        let mut delay = self.interval;
+        loop {
+            self.environment.clock.sleep(delay).await;
+            let (ids, feeds): (Vec<_>, Vec<_>) = {
+                let mut state = self.followed();
+                state.is_polling = !state.feeds.is_empty();
+                state.feeds.iter().map(|(id, feed)| (id.clone(), Arc::clone(feed))).unzip()
+            };
+            if ids.is_empty() {
+                return;
+            }
+            let heads = self.with_log(move |log| log.entries.heads(&ids)).await;
+            delay = if heads.is_ok() { self.interval } else { SLOW_INTERVAL };
+            // After a failure, each reader tries for itself and logs its error.
+            let heads = heads.unwrap_or_else(|_| vec![None; feeds.len()]);
+            for (feed, head) in feeds.iter().zip(heads) {
+                if head != Some(feed.tail.borrow().end()) {
+                    feed.appended.notify_one();
+                }
+            }
+        }
+    }
+
+    /// Reads a feed's new updates into its cache whenever it is woken, until it has no follower.
+    async fn fill_tail(self: Arc<Self>, feed: FeedId, followed: Arc<FollowedFeed>) {
+        let clock = &self.environment.clock;
+        let (mut was_failing, mut kept_alive_at) = (false, clock.now());
         while !self.remove_if_unfollowed(&feed, &followed) {
-            // An empty append extends the feed's time to live, which a persistent session exceeds.
-            let now = self.environment.clock.now();
-            if now.since(refreshed_at) >= TTL_GRACE_PERIOD / 2
-                && self.append(&feed, vec![]).await.is_ok()
-            {
-                refreshed_at = now;
+            if clock.now().since(kept_alive_at) >= KEEP_ALIVE_INTERVAL {
+                let id = feed.clone();
+                if self.with_log(move |log| log.entries.keep_alive(&id)).await.is_ok() {
+                    kept_alive_at = clock.now();
+                }
             }
             let end = followed.tail.borrow().end();
             let read = self.read(&feed, end).await;
             let is_first_failure = !std::mem::replace(&mut was_failing, read.is_err());
-            let delay = match read {
-                Ok(steps) if steps.is_empty() => self.interval,
-                Ok(steps) => {
-                    followed.tail.send_modify(|tail| tail.extend(steps));
-                    continue;
+            match read {
+                Ok(steps) if steps.is_empty() => {
+                    let due = KEEP_ALIVE_INTERVAL.saturating_sub(clock.now().since(kept_alive_at));
+                    let woken = race(followed.appended.notified(), followed.tail.closed());
+                    clock.timeout(due.max(SLOW_INTERVAL), woken).await;
                 }
-                Err(error) if is_first_failure => {
-                    tracing::warn!(
-                        event = "feed_unreadable",
-                        tenant = feed.tenant.as_str(),
-                        "cannot read feed `{}`, retrying: {error}; if this persists, check the \
-                         store",
-                        feed.name
-                    );
-                    SLOW_INTERVAL
+                Ok(steps) => followed.tail.send_modify(|tail| tail.extend(steps)),
+                Err(error) => {
+                    if is_first_failure {
+                        tracing::warn!(
+                            event = "feed_unreadable",
+                            tenant = feed.tenant.as_str(),
+                            "cannot read feed `{}`, retrying: {error}; if this persists, check the \
+                             store",
+                            feed.name
+                        );
+                    }
+                    clock.sleep(SLOW_INTERVAL).await;
                 }
-                Err(_) => SLOW_INTERVAL,
-            };
-            self.environment.clock.timeout(delay, followed.appended.notified()).await;
+            }
         }
     }
 
     fn remove_if_unfollowed(&self, feed: &FeedId, followed: &FollowedFeed) -> bool {
         // Lock before checking, so that no follower can subscribe between the check and the
         // removal.
-        let mut feeds = self.followed();
-        followed.tail.is_closed() && feeds.remove(feed).is_some()
+        let mut state = self.followed();
+        followed.tail.is_closed() && state.feeds.remove(feed).is_some()
     }
 
     fn wake(&self, feed: &FeedId) {
-        if let Some(followed) = self.followed().get(feed) {
+        if let Some(followed) = self.followed().feeds.get(feed) {
             followed.appended.notify_one();
         }
     }
 
-    fn followed(&self) -> MutexGuard<'_, BTreeMap<FeedId, Arc<FollowedFeed>>> {
+    fn followed(&self) -> MutexGuard<'_, Followed> {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -202,11 +260,10 @@ impl FeedHub {
     /// `call` runs on the blocking pool.
     async fn with_log<T: Send + 'static>(
         &self,
-        feed: &FeedId,
-        call: impl FnOnce(&mut Log, &FeedId) -> Result<T, FeedError> + Send + 'static,
+        call: impl FnOnce(&mut Log) -> Result<T, FeedError> + Send + 'static,
     ) -> Result<T, FeedError> {
-        let (mut log, feed) = (Arc::clone(&self.log).lock_owned().await, feed.clone());
-        let result = self.environment.spawn_blocking(move || call(&mut log, &feed)).await;
+        let mut log = Arc::clone(&self.log).lock_owned().await;
+        let result = self.environment.spawn_blocking(move || call(&mut log)).await;
         result.map_err(|error| FeedError::Store(error.to_string()))?
     }
 }
@@ -222,13 +279,14 @@ impl Log {
         &mut self,
         feed: &FeedId,
         updates: &[SourcedUpdate],
+        max_bytes: u64,
     ) -> Result<AppendResult, FeedError> {
         let entries = updates.iter().map(|update| NewEntry {
             key: update.source.as_ref().map_or_else(|| self.key_rng.random(), idempotency_key),
             content_digest: idempotency::Content::digest(&update.update),
             record: feed_update_to_bytes(&update.update, update.source.as_ref()),
         });
-        let mut appended = self.entries.append(feed, entries.collect())?;
+        let mut appended = self.entries.append(feed, entries.collect(), max_bytes)?;
         for (verdict, update) in appended.outcomes.iter_mut().zip(updates) {
             if let (AppendOutcome::Duplicate(position), None) = (*verdict, &update.source) {
                 *verdict = AppendOutcome::Accepted(position);

@@ -10,7 +10,7 @@ use weir_solver::advanced::entries::{
 
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::entries::{ComputedEntries, EntriesSource};
-use crate::protocol::json::{finite, to_vec};
+use crate::protocol::json::{finite, is_default, to_vec};
 use crate::protocol::warning::Warning;
 
 /// The response to a request for individual entries of `x`: their values and error bounds in
@@ -41,6 +41,10 @@ struct SessionState {
     session_id: SessionName,
     system_version: SystemVersion,
     converged: bool,
+    /// Present if the session may have missed updates of a feed, so that `x` may solve a different
+    /// system than its publishers intended. It remains until the system is replaced.
+    #[serde(skip_serializing_if = "is_default")]
+    missed_feed_updates: bool,
 }
 
 /// The error bound that the client requested for each entry of `x`, either absolute or relative to
@@ -110,9 +114,15 @@ enum EntryBound {
 /// entry.
 pub fn to_json(result: &ComputedEntries) -> Vec<u8> {
     let (session, setup) = match result.source {
-        EntriesSource::Session { session, system_version, converged } => {
-            (Some(SessionState { session_id: session, system_version, converged }), None)
-        }
+        EntriesSource::Session {
+            session: session_id,
+            system_version,
+            converged,
+            missed_feed_updates,
+        } => (
+            Some(SessionState { session_id, system_version, converged, missed_feed_updates }),
+            None,
+        ),
         EntriesSource::System { ref setup, setup_elapsed } => {
             let (touched_entries, elapsed_ms) =
                 (setup.touched_entries, milliseconds(setup_elapsed));

@@ -640,9 +640,9 @@ impl ProblemKind {
                 "too-many-feeds",
                 409,
                 "Feed limit reached",
-                "The tenant has its maximum number of feeds. Use an existing feed, or wait for \
-                 one to expire. A feed without new updates or followers expires after the \
-                 maximum session duration plus ten minutes.",
+                "The tenant's feeds have reached their maximum number or total size. Delete a \
+                 feed, or wait for one to expire. A feed without new updates or followers expires \
+                 after the maximum session duration plus ten minutes.",
             ),
             Self::FeedUpdateRejected => (
                 "feed-update-rejected",
@@ -658,7 +658,7 @@ impl ProblemKind {
                 "Gap in feed",
                 "The session may have missed updates, because the feed discarded them before they \
                  were read or its store lost them. The session continues with the remaining \
-                 updates. Resend the current values if they may be affected.",
+                 updates, and reports `missed_feed_updates` until its system is replaced.",
             ),
             Self::Internal => (
                 "internal-error",

@@ -10,10 +10,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{FeedPosition, SessionId};
+use crate::policy::access::Tenant;
+use crate::protocol::feeds::FeedSummary;
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::{
     AppendOutcome, AppendResult, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog,
-    MAX_FEED_BYTES, MAX_FEEDS, NewEntry, PAGE_BYTES, Page,
+    MAX_FEED_BYTES, MAX_FEEDS, MAX_TOMBSTONES, NewEntry, PAGE_BYTES, Page,
 };
 use crate::runtime::storage::{Storage, StorageWrite, StoredSession};
 
@@ -30,6 +32,7 @@ pub struct LocalFeeds {
 #[derive(Default)]
 struct Feed {
     head: FeedPosition,
+    status: Status,
     /// Time of the last write to the feed, in microseconds since the Unix epoch, from which its
     /// expiry is computed.
     written_at: u64,
@@ -41,6 +44,14 @@ struct Feed {
     /// Bytes appended to a feed's on-disk journal since its last full snapshot, or `None` if the
     /// next write must be a full snapshot.
     journaled: Option<usize>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Status {
+    #[default]
+    Live,
+    /// A tombstone, which has a head but no entries.
+    Deleted,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -55,6 +66,7 @@ struct StoredEntry {
 struct JournalRecord {
     feed: FeedId,
     head: FeedPosition,
+    status: Status,
     written_at: u64,
     entries: Vec<StoredEntry>,
 }
@@ -95,19 +107,41 @@ impl LocalFeeds {
         Ok(())
     }
 
+    fn feeds_of(&self, tenant: &Tenant, status: Status) -> impl Iterator<Item = (&FeedId, &Feed)> {
+        self.feeds.iter().filter(move |(id, feed)| id.tenant == *tenant && feed.status == status)
+    }
+
+    /// Drops the tombstone of `tenant` that would expire first, if it has too many.
+    fn limit_tombstones(&mut self, tenant: &Tenant) -> Result<(), FeedError> {
+        let tombstones = || self.feeds_of(tenant, Status::Deleted);
+        let oldest = tombstones().min_by_key(|(_, feed)| feed.written_at).map(|(id, _)| id.clone());
+        let Some(id) = oldest.filter(|_| tombstones().count() > MAX_TOMBSTONES) else {
+            return Ok(());
+        };
+        if let Some(journal) = &mut self.journal {
+            commit(&mut **journal, StorageWrite::Delete(journal_key(&id)))?;
+        }
+        self.feeds.remove(&id);
+        Ok(())
+    }
+
     /// Appends `entries` to the journal and then to memory, so that readers see only durable
-    /// entries.
+    /// entries. [`Status::Deleted`] discards all entries instead.
     fn append_batch(
         &mut self,
         id: &FeedId,
         head: FeedPosition,
+        status: Status,
         entries: Vec<StoredEntry>,
     ) -> Result<(), FeedError> {
-        let batch = JournalRecord { feed: id.clone(), head, written_at: self.now(), entries };
+        let batch =
+            JournalRecord { feed: id.clone(), head, status, written_at: self.now(), entries };
         let feed = self.feeds.entry(id.clone()).or_default();
         if let Some(journal) = &mut self.journal {
             let session = journal_key(id);
-            let (journaled, write) = match feed.journaled.take().filter(|it| *it < MAX_FEED_BYTES) {
+            let is_live = status == Status::Live;
+            let journaled = feed.journaled.take().filter(|it| is_live && *it < MAX_FEED_BYTES);
+            let (journaled, write) = match journaled {
                 Some(before) => {
                     let record = batch.to_bytes();
                     (
@@ -116,7 +150,8 @@ impl LocalFeeds {
                     )
                 }
                 None => {
-                    let entries = feed.entries.iter().chain(&batch.entries).cloned().collect();
+                    let retained = feed.entries.iter().filter(|_| is_live);
+                    let entries = retained.chain(&batch.entries).cloned().collect();
                     let record = JournalRecord { entries, feed: id.clone(), ..batch }.to_bytes();
                     (
                         0,
@@ -138,13 +173,17 @@ impl LocalFeeds {
 }
 
 impl FeedLog for LocalFeeds {
-    fn append(&mut self, id: &FeedId, entries: Vec<NewEntry>) -> Result<AppendResult, FeedError> {
+    fn append(
+        &mut self,
+        id: &FeedId,
+        entries: Vec<NewEntry>,
+        max_bytes: u64,
+    ) -> Result<AppendResult, FeedError> {
         self.load()?;
         self.remove_expired()?;
         let (feed, now) = (self.feeds.get(id), self.now());
-        if feed.is_none()
-            && self.feeds.keys().filter(|it| it.tenant == id.tenant).count() >= MAX_FEEDS
-        {
+        let others = || self.feeds_of(&id.tenant, Status::Live).filter(|(other, _)| *other != id);
+        if feed.is_none_or(|feed| feed.status == Status::Deleted) && others().count() >= MAX_FEEDS {
             return Err(FeedError::TooMany(id.name.clone()));
         }
         let mut head = feed.map_or(FeedPosition(now), |feed| feed.head);
@@ -166,7 +205,13 @@ impl FeedLog for LocalFeeds {
                 }
             });
         }
-        self.append_batch(id, head, added)?;
+        let added_bytes: usize = added.iter().map(StoredEntry::bytes).sum();
+        let bytes = MAX_FEED_BYTES.min(feed.map_or(0, |feed| feed.bytes) + added_bytes);
+        let total = bytes + others().map(|(_, other)| other.bytes).sum::<usize>();
+        if !added.is_empty() && total as u64 > max_bytes {
+            return Err(FeedError::OverQuota { max_bytes });
+        }
+        self.append_batch(id, head, Status::Live, added)?;
         Ok(AppendResult { head, outcomes })
     }
 
@@ -174,7 +219,9 @@ impl FeedLog for LocalFeeds {
         self.load()?;
         let Some(feed) = self.feeds.get(id).filter(|feed| feed.head >= after) else {
             let head = next_position(after, self.now());
-            return self.append_batch(id, head, vec![]).map(|()| Page { head, entries: vec![] });
+            let status = self.feeds.get(id).map_or(Status::Live, |feed| feed.status);
+            self.append_batch(id, head, status, vec![])?;
+            return Ok(Page { head, entries: vec![] });
         };
         let (mut entries, mut bytes) = (vec![], 0);
         for stored in feed.entries.range(feed.entries.partition_point(|it| it.position <= after)..)
@@ -187,6 +234,36 @@ impl FeedLog for LocalFeeds {
             }
         }
         Ok(Page { head: feed.head, entries })
+    }
+
+    fn heads(&mut self, feeds: &[FeedId]) -> Result<Vec<Option<FeedPosition>>, FeedError> {
+        self.load()?;
+        Ok(feeds.iter().map(|id| self.feeds.get(id).map(|feed| feed.head)).collect())
+    }
+
+    fn keep_alive(&mut self, id: &FeedId) -> Result<(), FeedError> {
+        self.load()?;
+        let Some(&Feed { head, status, .. }) = self.feeds.get(id) else { return Ok(()) };
+        self.append_batch(id, head, status, vec![])
+    }
+
+    fn list(&mut self, tenant: &Tenant) -> Result<Vec<FeedSummary>, FeedError> {
+        self.load()?;
+        self.remove_expired()?;
+        let summaries = self.feeds_of(tenant, Status::Live).map(|(id, feed)| FeedSummary {
+            feed: id.name.clone(),
+            position: feed.head,
+            bytes: feed.bytes as u64,
+        });
+        Ok(summaries.collect())
+    }
+
+    fn delete(&mut self, id: &FeedId) -> Result<(), FeedError> {
+        self.load()?;
+        if let Some(&Feed { head, status: Status::Live, .. }) = self.feeds.get(id) {
+            self.append_batch(id, head, Status::Deleted, vec![])?;
+        }
+        self.limit_tombstones(&id.tenant)
     }
 }
 
@@ -203,7 +280,10 @@ impl Feed {
     }
 
     fn apply(&mut self, batch: JournalRecord) {
-        (self.head, self.written_at) = (batch.head, batch.written_at);
+        if batch.status == Status::Deleted {
+            *self = Self { journaled: self.journaled, ..Self::default() };
+        }
+        (self.head, self.status, self.written_at) = (batch.head, batch.status, batch.written_at);
         for stored in batch.entries {
             self.bytes += stored.bytes();
             self.by_key.insert(stored.entry.key, (stored.position, stored.entry.content_digest));

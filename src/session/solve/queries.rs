@@ -123,6 +123,7 @@ impl Solve {
             unknowns,
             nonzeros,
             converged,
+            missed_feed_updates: false,
             entries: results,
             touched_entries,
             elapsed: stopwatch.elapsed().saturating_sub(started),

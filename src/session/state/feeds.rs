@@ -93,9 +93,7 @@ fn gap_frame(feed: &FeedName, FeedPosition(after): FeedPosition) -> FrameBody {
             kind: ProblemKind::FeedGap,
             detail: format!("updates after position {after} of feed `{feed}` may be missing"),
             hint: Some(
-                "set the entries that the feed changes to their current values, or open a new \
-                 session"
-                    .to_owned(),
+                "replace the system with its current values, or open a new session".to_owned(),
             ),
         },
     }

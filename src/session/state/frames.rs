@@ -25,7 +25,7 @@ impl State {
         let Some(state) = self.current_state() else { return };
         self.lifecycle.solve_mut().into_iter().for_each(|solve| solve.mark_published(&state.x));
         // Subscribers must have `x` when the signal says that it is settled.
-        let mut bodies = vec![FrameBody::Solution(to_solution(&state))];
+        let mut bodies = vec![FrameBody::Solution(to_solution(&state, &self.stream))];
         if self.certification.is_none() {
             self.convergence.should_signal(state.system_version);
             let signal = self.signal(state.residual_norm, Some(state.system_version));
@@ -56,6 +56,7 @@ impl State {
                 swarm_consensus: None,
             },
             converged: true,
+            missed_feed_updates: self.stream.has_missed_feed_updates(),
             settled_version,
             skipped: 0,
         }
@@ -160,7 +161,12 @@ impl State {
             self.corrections.on_settled();
         }
         let verification = self.verification.last(is_settled);
-        let update = self.summary.iteration_update(state, observed.rate, self.memory_usage_mb());
+        let update = self.summary.iteration_update(
+            state,
+            observed.rate,
+            self.memory_usage_mb(),
+            &self.stream,
+        );
         let version = self.published.system_version;
         let swarm_consensus =
             self.certification.as_mut().map(|it| it.publish(version)).unwrap_or_default();

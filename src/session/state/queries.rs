@@ -84,6 +84,9 @@ impl State {
             if let Some(QueryResult::Probes(probe)) = &mut result {
                 probe.is_being_corrected = !is_ending && self.record_faults(probe);
             }
+            if let Some(QueryResult::Entries(entries)) = &mut result {
+                entries.missed_feed_updates = self.stream.has_missed_feed_updates();
+            }
             // A quantum that was cancelled before it started has no results.
             let result = result.ok_or(SessionError::Ended.into());
             self.effects.push(Effect::ReplyToQuery(reply_to, result));

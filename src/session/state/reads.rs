@@ -231,6 +231,7 @@ impl State {
             end_reason,
             system_version,
             settled: settled_version >= Some(system_version),
+            missed_feed_updates: self.stream.has_missed_feed_updates(),
             settled_version,
             unsolvable_reason: self.unsolvable_reason().cloned(),
             owner: None,

@@ -30,6 +30,7 @@ impl State {
         self.corrections = Corrections::default();
         self.run_costs = RunCostEstimator::default();
         self.stuck_reason = None;
+        self.stream.feeds.iter_mut().for_each(|cursor| cursor.gaps = 0);
         if let Some(checkpoint) = &report.checkpoint {
             self.send_replica(checkpoint, ToCoordinator::Replaced);
         }

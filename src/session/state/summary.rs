@@ -12,6 +12,7 @@ use crate::protocol::frame::{
     IterationUpdate, LiveStatus, Performance, SessionOpened, SettledVersion, Solution,
     StrategyStats, XPartial,
 };
+use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 use crate::session::messages::SolutionState;
 use crate::session::solve::{LiveReport, Solve, StateReport};
@@ -97,6 +98,7 @@ impl Summary {
         state: StateReport,
         convergence_rate: Option<f64>,
         memory_usage_mb: f64,
+        stream: &StreamOptions,
     ) -> IterationUpdate {
         let ChangedEntries { indices, values, is_truncated, largest, examined: _ } = state.changes;
         IterationUpdate {
@@ -112,17 +114,18 @@ impl Summary {
                 memory_usage_mb,
                 flops: state.flops,
             },
-            live: state.live.map(|live| live_status(live, state.residual_is_bound)),
+            live: state.live.map(|live| live_status(live, state.residual_is_bound, stream)),
             verification: Default::default(),
             swarm_consensus: Default::default(),
         }
     }
 }
 
-fn live_status(live: LiveReport, residual_is_bound: bool) -> LiveStatus {
+fn live_status(live: LiveReport, residual_is_bound: bool, stream: &StreamOptions) -> LiveStatus {
     let LiveReport { work_stats, error_bound, is_settled, settlement } = live;
     LiveStatus {
         converged: is_settled,
+        missed_feed_updates: stream.has_missed_feed_updates(),
         residual_is_bound,
         settled: settlement.map(|settlement| SettledVersion {
             version: SystemVersion(settlement.version),
@@ -139,13 +142,14 @@ fn live_status(live: LiveReport, residual_is_bound: bool) -> LiveStatus {
 }
 
 /// Converts a state to a frame body without copying `x`.
-pub fn to_solution(state: &SolutionState) -> Solution {
+pub fn to_solution(state: &SolutionState, stream: &StreamOptions) -> Solution {
     Solution {
         iteration: state.iteration,
         residual_norm: state.residual_norm,
         relative_residual: state.relative_residual,
         residual_is_bound: state.residual_is_bound,
         converged: state.converged,
+        missed_feed_updates: stream.has_missed_feed_updates(),
         unknowns: state.x.len() as u32,
         indices: None,
         accuracy: state.accuracy.clone().map(Into::into),

@@ -32,6 +32,17 @@ pub fn first_error(address: SocketAddr, session: &str) -> Value {
     frames.find(|frame| frame["type"] == "error").unwrap()["problem"].take()
 }
 
+/// Returns the names of the default tenant's feeds.
+pub fn feed_names(address: SocketAddr) -> Vec<String> {
+    let list = get(address, "/api/v1/feeds").json();
+    let feeds = list["feeds"].as_array().unwrap_or_else(|| panic!("{list}"));
+    feeds.iter().map(|it| it["feed"].as_str().unwrap().to_owned()).collect()
+}
+
+pub fn delete_feed(address: SocketAddr, name: &str) -> u16 {
+    request(address, &format!("DELETE /api/v1/feeds/{name}"), &[], b"").status
+}
+
 fn open(address: SocketAddr, query: &str, feeds: Value) -> String {
     session_path(
         &post_json(address, &format!("/api/v1/sessions{query}"), &system_with_feeds(feeds)).json(),
@@ -133,6 +144,34 @@ fn feed_is_tenant_scoped_and_requires_the_change_permission() {
     }
     let state = send_as(&reader, &format!("GET {session}/solution?settled=1"), "").json();
     assert_eq!(state["x"][0].as_f64().unwrap().round(), 2.0);
+
+    let link = send_as(&reader, &format!("POST {session}/link"), "").json();
+    let with_link = format!("GET /api/v1/feeds?link={}", link["link"].as_str().unwrap());
+    assert_eq!(server.request(&with_link, None, "").status, 403);
+    assert_eq!(send_as(&other, "DELETE /api/v1/feeds/prices", "").status, 204);
+    for (key, count) in [(&other, 0), (&reader, 1)] {
+        let list = send_as(key, "GET /api/v1/feeds", "").json();
+        assert_eq!(list["feeds"].as_array().unwrap().len(), count);
+    }
+}
+
+#[test]
+fn follower_that_is_up_to_date_continues_after_its_feed_is_deleted() {
+    let server = TestServer::start();
+    let address = server.address;
+    let session = open(address, "", json!(["prices", "loads"]));
+    let published = send(address, increment("prices", 1, None));
+    assert_eq!(sum(address, &session), 1.0);
+    assert_eq!(feed_names(address), ["loads", "prices"]);
+    assert_eq!(get(address, "/api/v1/feeds").json()["feeds"][1]["position"], published["position"]);
+
+    assert_eq!(["prices", "prices", "a%20b"].map(|it| delete_feed(address, it)), [204, 204, 404]);
+    assert_eq!(sum(address, &session), 1.0);
+    assert_eq!(feed_names(address), ["loads"]);
+    send(address, increment("prices", 2, None));
+    assert_eq!(sum(address, &session), 3.0);
+    assert_eq!(feed_names(address), ["loads", "prices"]);
+    assert_eq!(get(address, &session).json().get("missed_feed_updates"), None);
 }
 
 #[test]

@@ -93,6 +93,7 @@ fn live_update() -> FrameBody {
     let FrameBody::IterationUpdate(update) = update(1) else { unreachable!() };
     FrameBody::IterationUpdate(Box::new(IterationUpdate {
         live: Some(LiveStatus {
+            missed_feed_updates: false,
             residual_is_bound: true,
             converged: false,
             settled: Some(SettledVersion { version: SystemVersion(41), residual_norm: 2.5e-9 }),
@@ -180,6 +181,7 @@ fn bodies() -> Vec<FrameBody> {
             },
         })),
         FrameBody::ConvergenceSignal(ConvergenceSignal {
+            missed_feed_updates: false,
             criteria: ConvergenceCriteria {
                 residual_threshold: 1e-8,
                 consecutive_iterations: 10,
@@ -196,6 +198,7 @@ fn bodies() -> Vec<FrameBody> {
         }),
         FrameBody::VerificationResult(Box::new(verification_result())),
         FrameBody::Solution(Solution {
+            missed_feed_updates: false,
             residual_is_bound: false,
             accuracy: None,
             iteration: 55,
@@ -207,6 +210,7 @@ fn bodies() -> Vec<FrameBody> {
             x: Arc::new(vec![0.08333333333333333, 0.6666666666666666, -0.0, 1e300]),
         }),
         FrameBody::Snapshot(Solution {
+            missed_feed_updates: false,
             residual_is_bound: false,
             accuracy: None,
             iteration: 7,
@@ -262,6 +266,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
         undetermined_omitted: 3,
     };
     let solution = |accuracy: Accuracy| Solution {
+        missed_feed_updates: true,
         residual_is_bound: false,
         iteration: 2,
         residual_norm: f64::INFINITY,
@@ -280,6 +285,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             skipped: 2,
 
             live: Some(LiveStatus {
+                missed_feed_updates: true,
                 residual_is_bound: false,
                 converged: false,
                 settled: None,
@@ -307,6 +313,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             },
         })),
         FrameBody::ConvergenceSignal(ConvergenceSignal {
+            missed_feed_updates: true,
             criteria: ConvergenceCriteria {
                 residual_threshold: f64::INFINITY,
                 consecutive_iterations: 10,
@@ -457,6 +464,7 @@ fn encode(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> Vec<u8> 
 
 fn solution(entries: u32) -> FrameBody {
     FrameBody::Solution(Solution {
+        missed_feed_updates: false,
         residual_is_bound: false,
         accuracy: None,
         iteration: 1,

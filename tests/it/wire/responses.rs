@@ -180,6 +180,7 @@ fn single_entries() {
             session: session().into(),
             system_version,
             converged: true,
+            missed_feed_updates: false,
         },
         entries: vec![
             (entry(Some(3.0), BoundKind::Estimated, f64::INFINITY), elapsed),

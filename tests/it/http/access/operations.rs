@@ -65,7 +65,11 @@ impl Operation {
             ("POST", "/api/v1/swarm/costs" | "/api/v1/sessions/{id}/costs") => update.to_string(),
             _ => String::new(),
         };
-        let path = self.path.replace("{id}", session).replace("{node_id}", "meter-7");
+        let path = self
+            .path
+            .replace("{id}", session)
+            .replace("{node_id}", "meter-7")
+            .replace("{name}", "prices");
         let path = path.replace("{file}", "ieee118.mtx").replace("{code}", "not-found");
         (format!("{} {path}", self.method), body)
     }

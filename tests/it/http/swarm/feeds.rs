@@ -1,11 +1,15 @@
 //! Tests of feeds under node and Redis failures. Solutions are compared with the sum of the
 //! acknowledged updates.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use crate::http::access::problem_code;
-use crate::http::client::{get, post_json};
-use crate::http::feeds::{COSTS, first_error, increment, system_with_feeds};
+use crate::http::client::{get, post_json, request};
+use crate::http::feeds::{
+    COSTS, delete_feed, feed_names, first_error, increment, system_with_feeds,
+};
 use crate::http::monitoring::Scrape;
 use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node, eventually};
 use crate::storage::Redis;
@@ -138,4 +142,121 @@ fn redis_outage_and_feed_loss_are_reported() {
     assert_eq!(node.additions(&session), 3);
     assert_eq!(problem_code(&first_error(node.address, &session)), "feed-gap");
     assert_eq!(Scrape::of(node.address).sum("weir_feed_gaps_total"), 1.0);
+}
+
+/// Returns how often Redis has executed each command, including those that scripts call.
+fn command_counts(redis: &Redis) -> BTreeMap<String, u64> {
+    let stats = redis.command(&["INFO", "commandstats"]);
+    let counts = stats.lines().filter_map(|line| {
+        let (command, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
+        Some((command.to_owned(), rest.split(',').next()?.parse().ok()?))
+    });
+    counts.collect()
+}
+
+#[test]
+fn idle_feeds_cost_one_command_per_poll() {
+    const POLLS: u64 = 50;
+    let redis = Redis::start();
+    let node = Node::start(&redis, LONG_LEASE);
+    for first in [0, 8, 16, 24] {
+        let feeds = (first..first + 8).map(|it| it.to_string()).collect();
+        node.solution(&node.open(&system_with_feeds(feeds)));
+    }
+    let uptime_ms = || node.get("/api/v1/status").json()["node"]["uptime_ms"].as_u64().unwrap();
+    let started_ms = uptime_ms();
+    redis.command(&["CONFIG", "RESETSTAT"]);
+    let mut counts = eventually("the node has polled its feeds", || {
+        Some(command_counts(&redis)).filter(|counts| counts.get("hmget") >= Some(&POLLS))
+    });
+    let polls = counts.remove("hmget").unwrap();
+    assert!(polls <= (uptime_ms() - started_ms) / 20 + 2, "{polls} polls");
+    counts.remove("info");
+    // The other commands renew the lease.
+    assert!(counts.values().sum::<u64>() < 2 * polls, "{counts:?}");
+}
+
+#[test]
+fn deleting_a_feed_empties_a_full_redis() {
+    let redis = Redis::start();
+    let [owner, other] = [LONG_LEASE; 2].map(|flags| Node::start(&redis, flags));
+    let session = owner.open(&system_with_feeds(json!(["prices"])));
+    send(&other, &increment("prices", 1, None));
+    assert_eq!(owner.additions(&session), 1);
+    let bulk = json!({
+        "feed": "bulk", "delta_costs": {"indices": vec![0; 30_000], "values": vec![0.1; 30_000]},
+    });
+    for _ in 0..30 {
+        assert_eq!(send(&other, &bulk)["status"], "accepted");
+    }
+    // The limit is exceeded for as long as at least half of the large feed exists.
+    let feed_bytes = owner.get("/api/v1/feeds").json()["feeds"][0]["bytes"].as_u64().unwrap();
+    let memory = redis.command(&["INFO", "memory"]);
+    let used = memory.lines().find_map(|line| line.strip_prefix("used_memory:")).unwrap();
+    let limit = used.trim().parse::<u64>().unwrap() - feed_bytes / 2;
+    redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+
+    let update = increment("prices", 2, None);
+    let rejected = post_json(other.address, COSTS, &update.to_string());
+    assert_eq!(rejected.status, 507);
+    assert_eq!(problem_code(&rejected.json()), "store-full");
+    assert_eq!(owner.additions(&session), 1);
+    assert_eq!(feed_names(owner.address), ["bulk", "prices"]);
+
+    assert_eq!(["prices", "bulk"].map(|name| delete_feed(other.address, name)), [204; 2]);
+    assert!(feed_names(owner.address).is_empty());
+    assert_eq!(send(&other, &update)["status"], "accepted");
+    assert_eq!(owner.additions(&session), 3);
+    assert_eq!(owner.get(&session).json()["feeds"][0]["gaps"], 0);
+}
+
+#[test]
+fn missed_feed_updates_are_reported_until_the_system_is_replaced() {
+    const MARKER: &str = "missed_feed_updates";
+    let redis = Redis::start();
+    let mut owner = Node::start(&redis, LONG_LEASE);
+    let other = Node::start(&redis, LONG_LEASE);
+    let session = owner.open(&system_with_feeds(json!(["prices"])));
+    send(&other, &increment("prices", 1, None));
+    assert_eq!(owner.additions(&session), 1);
+    let assert_marker = |node: &Node, is_expected: bool| {
+        let solution = node.get(&format!("{session}/solution?settled=1"));
+        assert_eq!(solution.header("weir-missed-feed-updates"), is_expected.then_some("true"));
+        let query = json!({"session_id": session.rsplit('/').next(), "entries": [0]}).to_string();
+        let entries = node.retry_on_503(|| post_json(node.address, "/api/v1/entries", &query));
+        assert_eq!(entries.status, 200);
+        let frames = node.get(&format!("{session}/stream")).frames();
+        let frame = frames
+            .take_while(|frame| frame["type"] != "heartbeat")
+            .find(|frame| frame["converged"] == true && (frame[MARKER] == true || !is_expected));
+        for document in [solution.json(), entries.json(), node.get(&session).json(), frame.unwrap()]
+        {
+            assert_eq!(document.get(MARKER), is_expected.then_some(&json!(true)), "{document}");
+        }
+        eventually("the session is durable", || {
+            (node.get(&session).json()["durability"] == "durable").then_some(())
+        });
+    };
+    assert_marker(&other, false);
+
+    // The update is discarded before the session can read it.
+    owner.process.signal("-STOP");
+    send(&other, &increment("prices", 2, None));
+    assert_eq!(delete_feed(other.address, "prices"), 204);
+    owner.process.signal("-CONT");
+    assert_marker(&other, true);
+    assert_eq!(other.additions(&session), 1);
+    drop(other);
+    owner.kill();
+    owner.restart();
+    assert_marker(&owner, true);
+
+    let system = br#"{"matrix": [[1, 0], [0, 1]], "vector": [3, 1]}"#;
+    let (line, headers) = (format!("PUT {session}/system"), [("content-type", "application/json")]);
+    assert_eq!(owner.retry_on_503(|| request(owner.address, &line, &headers, system)).status, 200);
+    assert_marker(&owner, false);
+    owner.kill();
+    owner.restart();
+    assert_marker(&owner, false);
+    assert_eq!(owner.additions(&session), 3);
 }
