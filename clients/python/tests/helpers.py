@@ -26,9 +26,9 @@ def find_binary() -> Path:
     return binary
 
 
-def start_server() -> tuple[subprocess.Popen[bytes], str]:
-    """Start a server without a store, which exits with this process at the latest. Return it and its URL."""
-    command = [find_binary(), "serve", "--bind", "127.0.0.1:0", "--store", "none", "--parent", str(os.getpid())]
+def start_server(store: str = "none") -> tuple[subprocess.Popen[bytes], str]:
+    """Start a server, which exits with this process at the latest. Return it and its URL."""
+    command = [find_binary(), "serve", "--bind", "127.0.0.1:0", "--store", store, "--parent", str(os.getpid())]
     limits = {"WEIR_MAX_SESSIONS": "100000", "WEIR_RETENTION": "1m", "WEIR_LOG_LEVEL": "error"}
     process = subprocess.Popen(command, stdout=subprocess.PIPE, env=os.environ | limits, start_new_session=True)
     with process.stdout as output:

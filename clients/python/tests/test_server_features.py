@@ -6,13 +6,14 @@ import os
 import runpy
 import socket
 import subprocess
+import warnings
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import numpy as np
 import pytest
 import weir
-from helpers import find_binary
+from helpers import find_binary, start_server
 from nacl.signing import SigningKey
 from weir import aio
 
@@ -36,6 +37,54 @@ def test_feed_updates_reach_every_follower_once(server: weir.Server) -> None:
         expected = scale * A + [[0, -1 - scale], [0.5, 0.5]]
         np.testing.assert_allclose(system.x, np.linalg.solve(expected, [4, 6]), atol=1e-7)
     np.testing.assert_array_equal(other.x, before[-1])
+
+
+def test_feeds_are_listed_and_deleted(server: weir.Server) -> None:
+    system, feed = server.live(np.eye(2), b, feeds=["weather", "prices"]), server.feed("prices")
+    feed.add(0, 1)
+    np.testing.assert_allclose(system.x, [2, 2])
+    prices, weather = server.feeds()
+    assert (prices.name, weather.name, weather.bytes) == ("prices", "weather", 0) and prices.bytes > 0
+    assert system.feeds()[1] == weir.FeedCursor("prices", prices.position, rejected=0, gaps=0)
+    feed.delete()
+    assert server.feeds() == [weather]
+
+
+def test_rejected_feed_update_is_counted_and_is_not_a_solver_error(server: weir.Server) -> None:
+    system, feed = server.live(np.eye(2), b, feeds="prices"), server.feed("prices")
+    states = system.states()
+    assert any(state.converged for state in states)
+    feed.add(7, 1)
+    np.testing.assert_allclose(system.x, b)
+    assert system.feeds()[0].rejected == 1
+    feed.add(0, 1)
+    for state in states:
+        assert state.unsolvable_reason is None
+        if state.version == 1:
+            break
+
+
+def test_missed_feed_updates_warn_until_the_system_is_replaced(redis: str) -> None:
+    process, url = start_server(redis)
+    try:
+        system = weir.connect(url).live(np.eye(2), b, feeds="prices")
+        np.testing.assert_allclose(system.x, b)
+        states = system.states()
+        next(states)
+        lose_feeds = "return redis.call('DEL', unpack(redis.call('KEYS', 'weir:feeds:*')))"
+        subprocess.run(["redis-cli", "-u", redis, "EVAL", lose_feeds, "0"], check=True)
+        for read in (lambda: system.x, lambda: system.entries([0]), lambda: next(states)):
+            with pytest.warns(weir.WeirWarning, match="missed updates"):
+                read()
+        assert system.feeds()[0].gaps == 1
+        system.replace(np.eye(2), 2 * b)
+        with warnings.catch_warnings():
+            warnings.simplefilter("error")
+            np.testing.assert_allclose(system.x, 2 * b)
+        system.close()
+    finally:
+        process.kill()
+        process.wait()
 
 
 def test_invalid_feed_updates_are_rejected(server: weir.Server) -> None:
@@ -118,6 +167,8 @@ def test_feeds_and_reports_work_with_asyncio(server: weir.Server) -> None:
         client = await aio.connect(server.url)
         async with client.live(np.eye(2), b, feeds="prices", aggregation="sum") as system:
             await client.feed("prices").add(1, 3)
+            await client.feed("unused").delete()
+            assert [feed.name for feed in await client.feeds()] == [feed.name for feed in await system.feeds()]
             await system.report("north", 0, 2)
             await system.report("south", 0, 4)
             return await system.x()

@@ -36,7 +36,7 @@ from weir._errors import (
     WeirError,
     WeirWarning,
 )
-from weir._feeds import Feed
+from weir._feeds import Feed, FeedCursor, FeedInfo
 from weir._live import Entries, Live, Subscription, Verification
 from weir._remote import RemoteLive
 from weir._reports import Aggregation
@@ -53,6 +53,8 @@ __all__ = [
     "Entries",
     "Factorization",
     "Feed",
+    "FeedCursor",
+    "FeedInfo",
     "InvalidOption",
     "InvalidSystem",
     "Live",

@@ -5,14 +5,58 @@ from __future__ import annotations
 import threading
 import uuid
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
+from urllib.parse import quote
 
 import numpy as np
 from weir._arrays import Array, Vector, as_floats, is_explicit
 from weir._client import Client, reset_after_fork
-from weir._errors import InvalidSystem
+from weir._errors import InvalidSystem, warn
 from weir._session import UNKNOWN_SIZE
 from weir._updates import Coords, last_per_group, merge_duplicates, sum_per_group
+
+
+@dataclass(frozen=True)
+class FeedInfo:
+    """A feed on a server, as listed by :meth:`Server.feeds`.
+
+    Attributes
+    ----------
+    name : str
+        The name of the feed.
+    position : int
+        Its latest position. Positions increase, but are not consecutive.
+    bytes : int
+        The size of the updates that it retains.
+    """
+
+    name: str
+    position: int
+    bytes: int
+
+
+@dataclass(frozen=True)
+class FeedCursor:
+    """The progress of a live system in one feed, as returned by :meth:`RemoteLive.feeds`.
+
+    Attributes
+    ----------
+    name : str
+        The name of the feed.
+    position : int
+        The position up to which the system has read the feed.
+    rejected : int
+        The number of updates that the system has skipped, because they were invalid for it.
+    gaps : int
+        The number of times that the feed may have lost updates before the system read them. While it is positive,
+        reading the solution issues a :class:`WeirWarning`. :meth:`Live.replace` resets it.
+    """
+
+    name: str
+    position: int
+    rejected: int
+    gaps: int
 
 
 class Feed:
@@ -64,11 +108,29 @@ class Feed:
         edits = [dict(zip(names, item, strict=True)) for item in items]
         self._publish({"matrix_updates" if len(coords) == 2 else "rhs_updates": edits})
 
+    def delete(self) -> None:
+        """Delete the feed and the updates that it retains. Do nothing if it does not exist.
+
+        A system that has not read all of them has missed updates; see :class:`FeedCursor`. Systems continue to follow
+        the name, and a later update creates the feed again.
+        """
+        self._server.retry(lambda: self._server.request("DELETE", f"feeds/{quote(self.name, safe='')}").read())
+
     def _publish(self, edits: dict[str, Any]) -> None:
         with self._lock:
             self._sequence += 1
             update = {"feed": self.name, "source_node": self._source, "sequence": self._sequence, **edits}
             self._server.retry(lambda: self._server.request_json("POST", "swarm/costs", update))
+
+
+def list_feeds(server: Client) -> list[FeedInfo]:
+    """Implement :meth:`Server.feeds`."""
+    feeds = server.retry(lambda: server.request_json("GET", "feeds"))["feeds"]
+    return [FeedInfo(feed["feed"], feed["position"], feed["bytes"]) for feed in feeds]
+
+
+def warn_about_missed_updates() -> None:
+    warn("the system has missed updates of a feed, so x may be wrong; call replace with the current A and b")
 
 
 def _resolve(index: Any, value: Any, merge: Callable[[Array, Vector, int], Vector]) -> tuple[Coords, Vector]:

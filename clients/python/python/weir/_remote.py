@@ -13,6 +13,7 @@ from weir import _notebook
 from weir._arrays import Array, Vector, is_explicit
 from weir._certificates import Certificate, request_certificate
 from weir._errors import InvalidSystem, SolveError, error_from_problem, warn
+from weir._feeds import FeedCursor, warn_about_missed_updates
 from weir._live import INACCURATE, Entries, Live, Snapshot, Verification, warn_about_block
 from weir._npy import npz
 from weir._reports import Signer, send_report
@@ -130,6 +131,14 @@ class RemoteLive(Live):
         self._require_real("be certified")
         self._backend.read()
         return request_certificate(self._session, nonce)
+
+    def feeds(self) -> list[FeedCursor]:
+        """Return the system's position in each feed that it follows, and its counts of rejected and missed updates.
+
+        This does not wait for the feeds. To include every update that has been published, read :attr:`x` first.
+        """
+        cursors = self._session.execute(self._session.fetch_status).get("feeds", [])
+        return [FeedCursor(item["feed"], item["position"], item["rejected"], item["gaps"]) for item in cursors]
 
     def delete(self) -> None:
         """Delete the session for all clients, and close this object. Its name can then be used again.
@@ -336,6 +345,8 @@ class RemoteBackend:
         x, headers = response.read_floats(), response.headers
         raise_if_ended(headers.get("weir-end-reason"))
         self._session.record_version(session, int(headers["weir-system-version"]))
+        if "weir-missed-feed-updates" in headers:
+            warn_about_missed_updates()
         return x, headers
 
     def _wait_for_solution(self, query: str, session: str, version: int) -> tuple[Vector, dict[str, str]]:

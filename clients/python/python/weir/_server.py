@@ -11,7 +11,7 @@ from weir._client import DEFAULT_RETRY_TIMEOUT, Client, Key
 from weir._complex import open_system, solve_system
 from weir._directory import SessionInfo, create_named, create_private, delete_session, list_sessions, open_existing
 from weir._errors import InvalidOption, PermissionDenied, QuotaExceeded, ServerBusy, ServerError
-from weir._feeds import Feed
+from weir._feeds import Feed, FeedInfo, list_feeds
 from weir._http import ConnectionLost
 from weir._remote import RemoteLive
 from weir._reports import Aggregation
@@ -123,6 +123,10 @@ class Server(Client):
         A name has up to 64 letters, digits, ``_``, ``.`` and ``-``. The feed is created on first use.
         """
         return Feed(self, name)
+
+    def feeds(self) -> list[FeedInfo]:
+        """List the feeds of the caller's tenant, ordered by name."""
+        return list_feeds(self)
 
     def register_agent(self, agent: str, public_key: bytes) -> None:
         """Register the 32-byte Ed25519 key with which the server verifies the signed reports of `agent`."""

@@ -13,6 +13,7 @@ import numpy as np
 from weir._arrays import Array, Vector
 from weir._client import Client
 from weir._errors import Closed
+from weir._feeds import warn_about_missed_updates
 from weir._http import Connection, ConnectionLost, Response
 from weir._session import Session, raise_if_ended
 from weir._solve import BoundKind
@@ -90,15 +91,21 @@ def parse_state(frame: dict[str, Any], x: Vector) -> State:
     )
 
 
+def is_solver_error(frame: dict[str, Any]) -> bool:
+    """Return whether a frame reports that the system cannot be solved. Errors of feeds do not stop the solver."""
+    return frame["type"] == "error" and not frame["problem"]["type"].startswith("/problems/feed-")
+
+
 def latest_problem(server: Client, session: str, latest_sequence: int) -> dict[str, Any]:
-    """Return the last problem document that a session has published, or an empty dict if there is none."""
+    """Return the last problem document about a session's solve, or an empty dict if there is none."""
     connection = server.connect()
     problem: dict[str, Any] = {}
     try:
         target = f"sessions/{session}/stream?follow=progress&from_sequence=1"
         for line in server.request("GET", target, accept="application/x-ndjson", via=connection).lines():
             frame = json.loads(line)
-            problem = frame.get("problem", problem)
+            if is_solver_error(frame):
+                problem = frame["problem"]
             # If the history was truncated, the server replays only its essential frames, followed by a `gap`.
             if frame["type"] == "gap" or frame["sequence"] >= latest_sequence:
                 break
@@ -166,7 +173,7 @@ class Subscription:
     def states(self) -> Generator[State]:
         """Yield the current state and then each new one, until the session is closed."""
         self._session.on_close.add(self.stop)
-        state = None
+        state, was_marked = None, False
         try:
             while not self._is_stopped:
                 for frame in self._frames():
@@ -178,9 +185,13 @@ class Subscription:
                         self._end_reason = frame["reason"]
                     elif frame["type"] in ("iteration_update", "solution"):
                         if frame["system_version"] >= self._min_version:
+                            is_marked = "missed_feed_updates" in frame
+                            if is_marked and not was_marked:
+                                warn_about_missed_updates()
+                            was_marked = is_marked
                             state = parse_state(frame, self._entries.values())
                             yield state
-                    elif frame["type"] == "error" and state is not None:
+                    elif is_solver_error(frame) and state is not None:
                         reason, version = frame["problem"]["detail"], frame["system_version"]
                         yield replace(state, version=version, converged=False, unsolvable_reason=reason)
         except Closed:

@@ -186,6 +186,10 @@ class RemoteLive(Live):
         """See :meth:`weir.RemoteLive.certificate`."""
         return await _threads.run(self._server, partial(self._system.certificate, nonce))
 
+    async def feeds(self) -> list[weir.FeedCursor]:
+        """See :meth:`weir.RemoteLive.feeds`."""
+        return await _threads.run(self._server, self._system.feeds)
+
     async def delete(self) -> None:
         """See :meth:`weir.RemoteLive.delete`."""
         await _threads.run(self._server, self._system.delete)
@@ -235,6 +239,7 @@ class Feed:
 
     def __init__(self, feed: weir.Feed, server: Client) -> None:
         self.add, self.set = _async_function(feed.add, server), _async_function(feed.set, server)
+        self.delete = _async_function(feed.delete, server)
 
 
 class Server:
@@ -253,6 +258,10 @@ class Server:
     def feed(self, name: str) -> Feed:
         """See :meth:`weir.Server.feed`."""
         return Feed(self._server.feed(name), self._server)
+
+    async def feeds(self) -> list[weir.FeedInfo]:
+        """See :meth:`weir.Server.feeds`."""
+        return await _threads.run(self._server, self._server.feeds)
 
     async def sessions(self) -> list[weir.SessionInfo]:
         """See :meth:`weir.Server.sessions`."""
