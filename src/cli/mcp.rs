@@ -7,10 +7,10 @@ use std::time::Duration;
 use clap::Args;
 use tracing::level_filters::LevelFilter;
 
-use crate::cli::bytes::parse_bytes;
 use crate::http::server::{HttpConfig, serve_mcp_on_stdio};
 use crate::ids::NodeId;
 use crate::node::Node;
+use crate::protocol::byte_size::parse_bytes;
 use crate::runtime::config::NodeConfig;
 use crate::telemetry::{LogFormat, LogWriter};
 

@@ -19,7 +19,6 @@ macro_rules! errln {
 
 mod address;
 mod analyze;
-mod bytes;
 mod cluster;
 mod completions;
 mod demo;

@@ -21,7 +21,6 @@ use futures_util::future::{Either, select};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::cli::address::{parse_address, parse_host};
-use crate::cli::bytes::parse_bytes;
 use crate::cli::duration::{parse_interval, parse_limit};
 use crate::cli::serve::access::AccessArguments;
 use crate::cli::serve::persistence::PersistenceArguments;
@@ -29,6 +28,7 @@ use crate::http::server::{HttpConfig, RunningServer, bind, listen, serve_on_sock
 use crate::http::transport::tls::TlsAcceptor;
 use crate::ids::NodeId;
 use crate::node::{Node, NodeParts, RestoreSummary};
+use crate::protocol::byte_size::parse_bytes;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::links::tls::TlsLinks;

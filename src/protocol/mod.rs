@@ -5,6 +5,7 @@ pub mod access_file;
 pub mod accuracy;
 pub mod agents;
 pub mod block;
+pub mod byte_size;
 pub mod certificate;
 pub mod certification;
 pub mod cluster;

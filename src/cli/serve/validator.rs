@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use clap::Args;
 
-use crate::cli::bytes::parse_bytes;
 use crate::cli::keygen::{read_key, read_validators, with_path};
+use crate::protocol::byte_size::parse_bytes;
 use crate::protocol::keys::Hex;
 use crate::protocol::validators::ValidatorSet;
 use crate::runtime::keyring::{Keyring, Signer};

@@ -1,10 +1,10 @@
-//! Parser for byte sizes on the command line, such as `512KiB`, `50MiB`, `8GiB` or `1GB`.
+//! Parser for byte sizes in flags and settings, such as `512KiB`, `50MiB`, `8GiB` or `1GB`.
 
 /// Parses an integer or decimal number with one of the units `B`, `kB`, `MB`, `GB`, `KiB`, `MiB` or
 /// `GiB`.
 ///
 /// # Errors
-/// Returns a message for clap to show next to the flag.
+/// Returns a description of the expected form.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
     let unit_start = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
     let (number, unit) = text.split_at(unit_start);
