@@ -334,6 +334,9 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             Ok(authenticator) => http.authenticator = authenticator,
             Err(code) => return code,
         }
+        if let Some(authenticator) = &http.authenticator {
+            node.quotas = authenticator.quotas();
+        }
         match arguments.recording() {
             Ok(recording) => telemetry.recording = recording,
             Err(code) => return code,

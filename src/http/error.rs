@@ -113,6 +113,7 @@ impl From<NodeError> for HttpProblem {
                 Problem::new(ProblemKind::InsufficientMemory, detail)
                     .with_retry_after(OVERLOAD_RETRY_AFTER)
             }
+            NodeError::Rejected(OpenError::Overloaded(Overload::Quota(error))) => error.into(),
             NodeError::Rejected(OpenError::Draining) | NodeError::Stopped => {
                 Problem::new(ProblemKind::Draining, detail).with_retry_after(OVERLOAD_RETRY_AFTER)
             }

@@ -19,7 +19,7 @@ use actix_web::rt::task::JoinHandle;
 use actix_web::web::Data;
 use actix_web::{App, Error, middleware};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::http::access::{self, AccessControl, Authenticator, TrustedProxy};
 use crate::http::api::system::MAX_DOWNLOADS;
@@ -28,7 +28,8 @@ use crate::http::middleware::hosts::{self, AllowedHosts};
 use crate::http::middleware::unread_body::{LINGER, TrackedBody, discard_body};
 use crate::http::middleware::{final_newline, observe};
 use crate::http::request::body::BodyLimits;
-use crate::http::request::decoder::RequestDecoder;
+use crate::http::request::decoder::DecoderPools;
+use crate::http::request::fair_semaphore::FairSemaphore;
 use crate::http::state::AppState;
 use crate::http::transport::acceptor::PortAcceptor;
 use crate::http::transport::connection::{Connection, CountedBody};
@@ -43,6 +44,10 @@ use crate::runtime::links::tls::TlsLinks;
 use crate::runtime::origin::Scope;
 
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Interval at which the access file is checked if no request does so. A node that only serves
+/// relayed requests needs this to learn of new quotas.
+const ACCESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Length of the listen backlog.
 const BACKLOG: i32 = 1_024;
@@ -65,7 +70,7 @@ pub struct HttpConfig {
     /// Memory budget for all bodies being read. The data decoded from them has a second budget of
     /// the same size.
     pub max_total_body_bytes: usize,
-    /// Maximum number of bodies that are decoded concurrently.
+    /// Maximum number of one tenant's bodies that are decoded concurrently.
     pub max_concurrent_decodes: usize,
     /// Maximum number of bodies that wait to be decoded.
     pub max_queued_decodes: usize,
@@ -204,6 +209,9 @@ pub fn serve_on_socket(
     if let Some(tls) = &config.tls {
         actix_rt::spawn(watch_certificate(Arc::clone(tls), node.clone()));
     }
+    if let Some(authenticator) = &config.authenticator {
+        actix_rt::spawn(watch_access_file(Arc::clone(authenticator)));
+    }
     let service = move || {
         let app = App::new()
             .app_data(state.clone())
@@ -267,26 +275,42 @@ pub async fn serve_mcp_on_stdio(
 
 fn app_state(config: &HttpConfig, draining: watch::Receiver<bool>) -> AppState {
     let clock = Clock::system();
+    // Without authentication there is only one tenant.
+    let per_tenant = |total: usize| match config.authenticator {
+        Some(_) => total.div_ceil(2),
+        None => total,
+    };
+    let [body_kib, total_kib] =
+        [config.max_body_bytes, config.max_total_body_bytes].map(|bytes| bytes.div_ceil(1_024));
     let limits = BodyLimits {
         max_bytes: config.max_body_bytes,
         idle_timeout: config.body_idle_timeout,
-        budget: Arc::new(Semaphore::new(config.max_total_body_bytes.div_ceil(1024))),
+        budget: Arc::new(FairSemaphore::new(total_kib, per_tenant(total_kib).max(body_kib))),
         clock: clock.clone(),
     };
-    let decoder = RequestDecoder::new(
+    let decoder_pools = DecoderPools::new(
         limits,
         config.max_concurrent_decodes,
         config.max_total_body_bytes,
         config.max_queued_decodes,
+        per_tenant,
     );
     AppState {
-        decoder,
+        decoder_pools: Arc::new(decoder_pools),
         clock,
-        download_slots: Arc::new(Semaphore::new(MAX_DOWNLOADS)),
+        download_slots: Arc::new(FairSemaphore::new(MAX_DOWNLOADS, per_tenant(MAX_DOWNLOADS))),
         max_subscriptions: config.max_subscriptions,
         ping_interval: config.ping_interval,
         idle_timeout: config.keep_alive,
         draining,
+    }
+}
+
+async fn watch_access_file(authenticator: Arc<Authenticator>) {
+    let clock = Clock::system();
+    loop {
+        clock.sleep(ACCESS_CHECK_INTERVAL).await;
+        authenticator.reload();
     }
 }
 

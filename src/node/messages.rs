@@ -9,6 +9,7 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use tokio::sync::oneshot;
 use weir_solver::Solver;
+use weir_solver::advanced::SolverExt;
 
 use crate::ids::{SessionId, SessionName, WorkerId};
 use crate::policy::access::Tenant;
@@ -16,6 +17,7 @@ use crate::policy::admission::{FreeCapacity, MemoryAllowance, Overload};
 use crate::policy::names::{Binding, NameChange, NameKey};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::policy::scheduling::Lane;
+use crate::policy::stored_bytes::checkpoint_bytes;
 use crate::protocol::record::Checkpoint;
 use crate::protocol::status::{NodeStatus, SessionStatus};
 use crate::protocol::stream_options::StreamOptions;
@@ -48,6 +50,13 @@ pub struct OpenSession {
     pub checkpoint: Option<Box<Checkpoint>>,
 }
 
+impl OpenSession {
+    /// Returns the size of the session's system in the store.
+    pub fn stored_bytes(&self) -> u64 {
+        checkpoint_bytes(self.solver.order(), self.solver.nonzeros())
+    }
+}
+
 /// The error with which a node rejected a new session (overloaded or shutting down), with the
 /// original request so that another node can be tried.
 pub struct OpenFailure {
@@ -62,6 +71,15 @@ pub struct OpenFailure {
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "FreeCapacity")]
 pub struct GetCapacity;
+
+/// Node → SessionDirectory: checks that this node and the quotas of `tenant` have room for a session
+/// of `needed_bytes`, counting what evicting idle sessions could free.
+#[derive(Debug, Clone, Message)]
+#[rtype(result = "Result<(), Overload>")]
+pub struct CheckCapacity {
+    pub tenant: Tenant,
+    pub needed_bytes: u64,
+}
 
 /// Node → SessionDirectory: requests the memory that a session can use if its system is replaced.
 #[derive(Debug, Clone, Copy, Message)]
@@ -138,6 +156,8 @@ pub type TransitReceiver = oneshot::Receiver<Result<(), RestoreError>>;
 pub struct CapacityShortfall {
     pub tenant: Tenant,
     pub needed_bytes: u64,
+    /// The size of its system in the store.
+    pub stored_bytes: u64,
     pub overload: Overload,
 }
 
@@ -175,12 +195,14 @@ pub struct RestoreFailed {
 
 /// Node → SessionDirectory: registers a stored session that could not be restored at startup as
 /// evicted.
-#[derive(Debug, Clone, Copy, Message)]
+#[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct RegisterEvicted {
     pub session: SessionId,
     /// Time until the evicted session reaches its maximum lifetime and is deleted from the store.
     pub expires_after: Duration,
+    /// The session's tenant and its size in the store, if its records have been read.
+    pub stored: Option<(Tenant, u64)>,
 }
 
 /// Node → SessionDirectory: requests an evicted session's status as of its eviction. The reply is

@@ -24,6 +24,7 @@ mod session_directory;
 mod session_store;
 mod solver_worker;
 mod store_health;
+mod uploads;
 mod verifier;
 mod work_queue;
 
@@ -47,9 +48,9 @@ pub use crate::node::feeds::FeedReceipt;
 use crate::node::feeds::follower::Follower;
 use crate::node::feeds::hub::FeedHub;
 use crate::node::messages::{
-    AcquireSession, CapacityShortfall, CloseStore, DeleteSession, Drain, FindSession, FlushStore,
-    GetCapacity, GetEvictedStatus, ListStored, OpenSession, RegisterEvicted, ReleaseSession,
-    RestoreError, RestoreFailed, SessionLookup,
+    AcquireSession, CapacityShortfall, CheckCapacity, CloseStore, DeleteSession, Drain,
+    FindSession, FlushStore, GetEvictedStatus, ListStored, OpenSession, RegisterEvicted,
+    ReleaseSession, RestoreError, RestoreFailed, SessionLookup,
 };
 use crate::node::name_registry::Names;
 use crate::runtime::measurement::Measurement;
@@ -64,12 +65,15 @@ use crate::node::lease::{Lease, LeaseRenewer};
 use crate::node::session_store::SessionStore;
 use crate::node::solver_worker::SolverWorker;
 use crate::node::store_health::StoreHealth;
+pub use crate::node::uploads::UploadPermit;
+use crate::node::uploads::Uploads;
 use crate::node::verifier::Verifier;
 use crate::node::work_queue::WorkQueue;
 use crate::policy::access::{Caller, Permission, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::durability::{Durability, StoreActivity};
 use crate::policy::scheduling::{Lane, QueueLength};
+use crate::policy::tenant_quota::{SharedQuotas, TenantQuotas};
 use crate::protocol::record::Checkpoint;
 
 use crate::protocol::stream_options::StreamOptions;
@@ -217,6 +221,8 @@ struct NodeInner {
     /// Limits the node to computing one picture (a layout for drawing `x`) at a time.
     picture_permit: Semaphore,
     agents: Agents,
+    quotas: SharedQuotas,
+    uploads: Uploads,
 }
 
 /// The address, settings and shared state of the node's session store.
@@ -285,10 +291,14 @@ impl Node {
         let queue = WorkQueue::default();
         let short = (0..config.workers).map(|_| (Lane::Short, queue.length(Lane::Short)));
         let heavy = (0..config.heavy_workers).map(|_| (Lane::Heavy, queue.length(Lane::Heavy)));
-        let workers: Vec<(Lane, QueueLength)> = short.chain(heavy).collect();
-        let queue = thread.start(|_| queue);
         let mut worker_ids = (0..).map(WorkerId);
-        for (lane, worker_id) in workers.into_iter().zip(&mut worker_ids) {
+        let mut workers: Vec<_> = short.chain(heavy).zip(&mut worker_ids).collect();
+        // The worker that the heavy lane reserves for other tenants has the last ID and starts
+        // first, so that a simulation with one tenant does not depend on it.
+        let spare_id = WorkerId((workers.len() + executors.len()) as u16);
+        workers.insert(0, ((Lane::Heavy, queue.length(Lane::Heavy)), spare_id));
+        let queue = thread.start(|_| queue);
+        for (lane, worker_id) in workers {
             let ready = queue.clone().recipient();
             let worker = SolverWorker::new(worker_id, lane, environment.clone(), Some(ready));
             placement.executor().start(|_| worker);
@@ -409,6 +419,8 @@ impl Node {
             max_streams: max_streams.min(Semaphore::MAX_PERMITS),
             picture_permit: Semaphore::new(1),
             agents: Agents::new(config.agents.clone()),
+            quotas: config.quotas.clone(),
+            uploads: Uploads::default(),
         };
         let node = Self {
             inner: Arc::new(inner),
@@ -491,6 +503,11 @@ impl Node {
             session: None,
             origin: self.origin.clone(),
         }
+    }
+
+    /// Returns the quotas that currently apply to the caller's tenant.
+    pub fn quotas(&self) -> TenantQuotas {
+        self.inner.quotas.get(&self.caller.tenant)
     }
 
     /// Checks that the caller has `permission`. Call this before doing any work for a request.
@@ -611,7 +628,12 @@ impl Node {
                         true => Duration::MAX,
                         false => self.inner.max_session_duration,
                     };
-                    self.inner.directory.send(RegisterEvicted { session, expires_after }).await?;
+                    let stored = match error {
+                        RestoreError::NoCapacity(it) => Some((it.tenant, it.stored_bytes)),
+                        _ => None,
+                    };
+                    let evicted = RegisterEvicted { session, expires_after, stored };
+                    self.inner.directory.send(evicted).await?;
                     summary.evicted += 1;
                 }
                 // The session was deleted, or another node took it over first.
@@ -690,13 +712,13 @@ impl Node {
             restored: Some(restored),
             checkpoint: Some(checkpoint),
         };
+        let stored_bytes = open.stored_bytes();
         let opened = self.inner.directory.send(open).await.map_err(unreadable)?;
         match opened.map_err(|failure| failure.error) {
             Ok(_) => {}
             Err(OpenError::Overloaded(overload)) => {
-                return Err(self
-                    .hand_off(session, CapacityShortfall { tenant, needed_bytes, overload })
-                    .await);
+                let shortfall = CapacityShortfall { tenant, needed_bytes, stored_bytes, overload };
+                return Err(self.hand_off(session, shortfall).await);
             }
             Err(error @ OpenError::Draining) => return Err(RestoreError::Rejected(error)),
         }
@@ -708,21 +730,13 @@ impl Node {
     fn spawn_restore(&self, session: SessionId, shortfall: Option<CapacityShortfall>) {
         let node = self.clone();
         actix_rt::spawn(async move {
-            let has_capacity = async |bytes| {
-                node.inner
-                    .directory
-                    .send(GetCapacity)
-                    .await
-                    .is_ok_and(|capacity| capacity.fits(bytes))
-            };
-            let result = match (&node.inner.store, shortfall) {
+            let shortfall = OptionFuture::from(shortfall.map(|it| node.recheck(it))).await;
+            let result = match (&node.inner.store, shortfall.flatten()) {
                 // The session still does not fit. Acquiring it again would waste a full read and an
                 // epoch.
-                (_, Some(it)) if !has_capacity(it.needed_bytes).await => {
-                    Err(node.hand_off(session, it).await)
-                }
-                (Some(store), _) => node.restore_session(store, session).await.map(drop),
-                (None, _) => Err(RestoreError::Unreadable("no store is configured".to_owned())),
+                (_, Some(shortfall)) => Err(node.hand_off(session, shortfall).await),
+                (Some(store), None) => node.restore_session(store, session).await.map(drop),
+                (None, None) => Err(RestoreError::Unreadable("no store is configured".to_owned())),
             };
             if let Err(error) = result {
                 if let (Some(store), RestoreError::Unreadable(error)) = (&node.inner.store, &error)
@@ -732,6 +746,17 @@ impl Node {
                 node.inner.directory.do_send(RestoreFailed { session, error });
             }
         });
+    }
+
+    /// Returns what a session that did not fit earlier still lacks, or `None` if it fits now.
+    async fn recheck(&self, shortfall: CapacityShortfall) -> Option<CapacityShortfall> {
+        let (tenant, needed_bytes) = (shortfall.tenant.clone(), shortfall.needed_bytes);
+        match self.inner.directory.send(CheckCapacity { tenant, needed_bytes }).await {
+            Ok(checked) => {
+                checked.err().map(|overload| CapacityShortfall { overload, ..shortfall })
+            }
+            Err(_) => Some(shortfall),
+        }
     }
 
     /// Creates a frame channel for a subscriber, subject to the stream limit. A subscriber counts
@@ -982,6 +1007,7 @@ fn session_factory(
             clear_residuals: detector.clone().recipient(),
 
             feeds: progress,
+            over_quota: address.clone().recipient(),
             evict: address.clone().recipient(),
             stop: address.recipient(),
             has_departed,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use actix::Addr;
 
 use crate::ids::{SessionId, SessionName};
-use crate::node::messages::{CanReportMissing, ListPersistent, SyncName};
+use crate::node::messages::{CanReportMissing, GetEvictedStatus, ListPersistent, SyncName};
 use crate::node::name_registry::{Names, RebindNames, lock};
 use crate::node::session_store::SessionStore;
 use crate::node::{Node, NodeError, POLL_INTERVAL, TAKEOVER_TIMEOUT};
@@ -66,6 +66,22 @@ impl Node {
         let session = self.find_binding(&key).await?.map(|binding| binding.session);
         let session = session.filter(|session| self.caller.can_access(*session, &key.tenant));
         Ok(session.ok_or(NameError::Unknown(name))?)
+    }
+
+    /// Returns whether this node has the caller's session `name`, or knows its owner without asking
+    /// the store.
+    pub async fn can_locate(&self, name: SessionName) -> bool {
+        let key = || NameKey { tenant: self.caller.tenant.clone(), name };
+        let cached = || lock(&self.inner.names.table).apply(&key(), None).map(|it| it.session);
+        let Some(session) = name.as_internal_id().or_else(cached) else { return false };
+        if let Some(handle) = self.inner.index.get(session) {
+            return self.caller.can_access(session, &handle.tenant);
+        }
+        if self.inner.relay.as_ref().is_some_and(|relay| relay.has_route(session)) {
+            return true;
+        }
+        let evicted = self.inner.directory.send(GetEvictedStatus(session)).await;
+        evicted.ok().flatten().is_some_and(|status| self.caller.can_access(session, &status.tenant))
     }
 
     /// Spawns a task that binds the names of this node's sessions again whenever the shared store

@@ -7,10 +7,11 @@
 //! largest first. As a last resort it stops the session that grew most recently: a persisted
 //! session waits in the store for a node with capacity, and any other ends with the reason
 //! `memory_budget`. While waiting, the node may exceed its limit by the amount that is about to be
-//! released.
+//! released. The same rules keep each tenant within its quotas.
 
 mod admission_queue;
 mod evicted;
+mod quotas;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,9 +27,12 @@ use crate::node::messages::{
     GetNodeStatus, ListSessions, ReleaseAll, SessionLookup,
 };
 use crate::node::name_registry::Names;
+use crate::policy::access::Tenant;
 use crate::policy::admission::{
-    self, Capacity, FreeCapacity, GrowthDecision, Load, MemoryAllowance,
+    self, Capacity, FreeCapacity, GrowthDecision, Load, MemoryAllowance, Overload,
 };
+use crate::policy::stored_bytes::{StoredBytes, StoredTotals};
+use crate::policy::tenant_quota::SharedQuotas;
 use crate::protocol::frame::EndReason;
 use crate::protocol::status::NodeStatus;
 use crate::runtime::config::NodeConfig;
@@ -37,8 +41,8 @@ use crate::runtime::event::{Event, RemovalReason};
 use crate::runtime::moment::Moment;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::session::messages::{
-    ClearResiduals, DeleteStored, SessionEnded, SessionHandle, SessionMemoryChanged, SessionSeed,
-    StopSession,
+    ClearResiduals, DeleteStored, OverQuota, SessionEnded, SessionHandle, SessionMemoryChanged,
+    SessionSeed, StopSession,
 };
 use crate::session::session_index::SessionIndex;
 use crate::session::timer::run_later;
@@ -52,6 +56,8 @@ pub type StartSession = Box<dyn Fn(SessionSeed) -> SessionHandle + Send>;
 pub struct SessionDirectory {
     environment: Environment,
     capacity: Capacity,
+    quotas: SharedQuotas,
+    stored_totals: StoredTotals,
     retention: Duration,
     drain_timeout: Duration,
     start_session: StartSession,
@@ -69,8 +75,9 @@ pub struct SessionDirectory {
     /// Sessions in a shared store that this node has failed to restore and will not try again.
     unreadable: BTreeSet<SessionId>,
     admission_queue: AdmissionQueue,
-    /// Sessions that have grown since memory usage was last within the limit, most recent last.
-    over_limit: Vec<SessionId>,
+    /// Sessions that have grown since their pool was last within its memory limit, most recent
+    /// last.
+    over_limit: BTreeMap<Pool, Vec<SessionId>>,
     /// Number of sessions opened or restored since the node started, which also provides each
     /// session's `open_order`.
     opened_total: u64,
@@ -81,10 +88,20 @@ pub struct SessionDirectory {
     started: Moment,
 }
 
+/// A set of sessions that share a [`Capacity`]. Tenants sort first, so that a tenant's own sessions
+/// make room before those of others.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Pool {
+    Tenant(Tenant),
+    Node,
+}
+
 struct Entry {
     handle: Arc<SessionHandle>,
     open_order: u64,
     memory_bytes: u64,
+    /// The session's part of its tenant's stored bytes, while it is persisted.
+    stored: Option<Arc<StoredBytes>>,
     ended: Option<Moment>,
     /// Whether the session has ended and no worker holds any of its memory.
     is_released: bool,
@@ -138,6 +155,8 @@ impl SessionDirectory {
                 max_ended_sessions: config.max_ended_sessions,
                 max_memory_bytes: config.max_memory_bytes,
             },
+            quotas: config.quotas.clone(),
+            stored_totals: StoredTotals::new(config.quotas.clone()),
             retention: config.ended_session_retention,
             drain_timeout: config.drain_timeout,
             start_session,
@@ -150,7 +169,7 @@ impl SessionDirectory {
             evicted: BTreeMap::new(),
             unreadable: BTreeSet::new(),
             admission_queue: AdmissionQueue::default(),
-            over_limit: Vec::new(),
+            over_limit: BTreeMap::new(),
             opened_total: 0,
             rejected_total: 0,
             running: 0,
@@ -161,13 +180,18 @@ impl SessionDirectory {
         }
     }
 
-    fn load(&self) -> Load {
-        let mut load = Load {
-            running_sessions: self.running,
-            memory_bytes: self.memory_bytes,
-            ..Load::default()
-        };
-        for entry in self.sessions.values() {
+    fn entries_in(&self, pool: &Pool) -> impl Iterator<Item = &Entry> {
+        self.sessions.values().filter(|entry| pool.contains(entry))
+    }
+
+    /// Returns the sessions and memory of `pool`. O(sessions).
+    fn load(&self, pool: &Pool) -> Load {
+        let mut load = Load::default();
+        for entry in self.entries_in(pool) {
+            // A tenant can reuse the slot of a session as soon as it has deleted it.
+            let is_vacated = *pool != Pool::Node && entry.is_deleted;
+            load.running_sessions += usize::from(entry.ended.is_none() && !is_vacated);
+            load.memory_bytes += entry.memory_bytes;
             if entry.is_purgeable() {
                 load.ended_sessions += 1;
                 load.purgeable_bytes += entry.memory_bytes;
@@ -184,46 +208,98 @@ impl SessionDirectory {
         load
     }
 
-    /// Returns the memory that cannot be freed by purging or evicting sessions.
-    fn unreclaimable_bytes(&self) -> u64 {
-        let Load { purgeable_bytes, idle_bytes, evicting_bytes, .. } = self.load();
-        self.memory_bytes - purgeable_bytes - idle_bytes - evicting_bytes
+    /// Returns the memory of `pool` that cannot be freed by purging or evicting sessions.
+    fn unreclaimable_bytes(&self, pool: &Pool) -> u64 {
+        let Load { memory_bytes, purgeable_bytes, idle_bytes, evicting_bytes, .. } =
+            self.load(pool);
+        memory_bytes - purgeable_bytes - idle_bytes - evicting_bytes
     }
 
-    /// Reduces memory usage toward the limit by purging ended sessions, evicting idle ones and, as
-    /// a last resort, stopping the session that grew most recently. Returns early while memory is
-    /// about to be released, and is called again once it has been.
+    fn free_capacity(&self) -> FreeCapacity {
+        let Load { idle_sessions, evicting_sessions, .. } = self.load(&Pool::Node);
+        let active = self.running.saturating_sub(idle_sessions + evicting_sessions);
+        let used_bytes = self.unreclaimable_bytes(&Pool::Node);
+        FreeCapacity {
+            sessions: self.capacity.max_running_sessions.saturating_sub(active) as u64,
+            bytes: self.capacity.max_memory_bytes.saturating_sub(used_bytes),
+        }
+    }
+
+    /// Returns the limit of `pool` that keeps out a session of `needed_bytes`.
+    fn overload(&self, pool: &Pool, needed_bytes: u64) -> Overload {
+        let capacity = self.capacity_of(pool);
+        let limit_bytes = capacity.max_memory_bytes;
+        let free_bytes = limit_bytes.saturating_sub(self.load(pool).memory_bytes);
+        pool.error(match needed_bytes <= free_bytes {
+            true => Overload::Sessions { limit: capacity.max_running_sessions },
+            false => Overload::Memory { needed_bytes, free_bytes, limit_bytes },
+        })
+    }
+
+    /// Makes `session` the first to be stopped if its node or its tenant is over the memory limit.
+    fn record_growth(&mut self, session: SessionId) {
+        let tenant = self.sessions.get(&session).and_then(|it| self.tenant_pool(&it.handle.tenant));
+        for pool in tenant.into_iter().chain([Pool::Node]) {
+            let grown = self.over_limit.entry(pool).or_default();
+            grown.retain(|&other| other != session);
+            grown.push(session);
+        }
+    }
+
+    /// Enforces the memory limit of each pool in which a session has grown.
     fn enforce_memory_limit(&mut self) {
-        while let Some(&session) = self.over_limit.last() {
-            if self.memory_bytes <= self.capacity.max_memory_bytes
+        for (pool, mut grown) in std::mem::take(&mut self.over_limit) {
+            self.reduce_memory(&pool, &mut grown);
+            if !grown.is_empty() {
+                self.over_limit.insert(pool, grown);
+            }
+        }
+    }
+
+    /// Reduces the memory usage of `pool` toward its limit by purging ended sessions, evicting idle
+    /// ones and, as a last resort, stopping the last of the `grown` sessions. Returns early while
+    /// memory is about to be released, and is called again once it has been.
+    fn reduce_memory(&mut self, pool: &Pool, grown: &mut Vec<SessionId>) {
+        let capacity = self.capacity_of(pool);
+        while let Some(&session) = grown.last() {
+            if self.memory_bytes <= capacity.max_memory_bytes
                 || self.environment.has_seeded_bug(SeededBug::IgnoresMemoryLimit)
             {
                 // Fast path for the common case, because `load` scans all sessions.
-                self.over_limit.clear();
-                return;
+                return grown.clear();
             }
-            match admission::decide_after_growth(self.load(), self.capacity) {
-                GrowthDecision::Fits => self.over_limit.clear(),
+            match admission::decide_after_growth(self.load(pool), capacity) {
+                GrowthDecision::Fits => grown.clear(),
                 GrowthDecision::AwaitRelease => return,
-                GrowthDecision::PurgeOldestEnded => self.purge_oldest_ended(),
-                GrowthDecision::EvictLargestIdle => self.evict_largest_idle(),
+                GrowthDecision::PurgeOldestEnded => self.purge_oldest_ended(pool),
+                GrowthDecision::EvictLargestIdle => self.evict_largest_idle(pool),
                 GrowthDecision::EndSession => {
-                    self.over_limit.pop();
-                    if let Some(entry) = self.sessions.get_mut(&session) {
-                        entry.stopped_at_bytes = Some(entry.memory_bytes);
-                        entry.handle.stop.do_send(StopSession(EndReason::MemoryBudget));
-                    }
+                    grown.pop();
+                    self.stop_for_memory(session, pool);
                 }
             }
         }
     }
 
-    fn purge_oldest_ended(&mut self) {
+    fn stop_for_memory(&mut self, session: SessionId, pool: &Pool) {
+        let limit_bytes = self.capacity_of(pool).max_memory_bytes;
+        let Some(entry) = self.sessions.get_mut(&session) else { return };
+        let needed_bytes = entry.memory_bytes;
+        let is_first_stop = entry.stopped_at_bytes.replace(needed_bytes).is_none();
+        let overload = pool.error(Overload::Memory { needed_bytes, free_bytes: 0, limit_bytes });
+        let handle = Arc::clone(&entry.handle);
+        if let (Overload::Quota(error), true) = (overload, is_first_stop) {
+            handle.over_quota.do_send(OverQuota(error));
+            self.count_exceeded_quota(overload);
+        }
+        handle.stop.do_send(StopSession(EndReason::MemoryBudget));
+    }
+
+    fn purge_oldest_ended(&mut self, pool: &Pool) {
         let oldest = self
-            .sessions
-            .iter()
-            .filter(|(_, entry)| entry.is_purgeable())
-            .map(|(&session, entry)| (entry.ended, entry.open_order, session))
+            .entries_in(pool)
+            .filter(|entry| entry.is_purgeable())
+            .map(|entry| (entry.ended, entry.open_order, entry.handle.session))
             .min();
         if let Some((.., session)) = oldest {
             self.remove(session, RemovalReason::Purged);
@@ -330,7 +406,7 @@ impl Handler<DeleteSession> for SessionDirectory {
         if let Some(waiters) = &mut entry.eviction_waiters {
             return MessageResult(DeleteOutcome::InTransit(waiters.add()));
         }
-        entry.is_deleted = true;
+        (entry.is_deleted, entry.stored) = (true, None);
         entry.handle.stop.do_send(StopSession(EndReason::Deleted));
         let cause = RemovalReason::Deleted;
         self.environment
@@ -363,8 +439,7 @@ impl Handler<SessionMemoryChanged> for SessionDirectory {
             entry.is_released |= entry.ended.is_some();
         }
         if self.memory_bytes > before {
-            self.over_limit.retain(|&other| other != session);
-            self.over_limit.push(session);
+            self.record_growth(session);
         }
         self.remove_if_deleted(session);
         self.enforce_memory_limit();
@@ -383,6 +458,7 @@ impl Handler<SessionEnded> for SessionDirectory {
         {
             entry.ended = Some(now);
             entry.is_released = is_released;
+            entry.stored.take_if(|_| evicted.is_none());
             self.running -= 1;
         }
         match evicted {
@@ -420,7 +496,7 @@ impl Handler<GetNodeStatus> for SessionDirectory {
             running_sessions: self.running,
             max_running_sessions: self.capacity.max_running_sessions,
             ended_sessions: self.sessions.len() - self.running,
-            idle_sessions: self.load().idle_sessions,
+            idle_sessions: self.load(&Pool::Node).idle_sessions,
             evicted_sessions: self.evicted.len(),
             memory_usage_mb: self.memory_bytes as f64 / 1e6,
             memory_limit_mb: self.capacity.max_memory_bytes as f64 / 1e6,
@@ -436,12 +512,7 @@ impl Handler<GetCapacity> for SessionDirectory {
     type Result = MessageResult<GetCapacity>;
 
     fn handle(&mut self, _: GetCapacity, _: &mut Self::Context) -> Self::Result {
-        let Load { idle_sessions, evicting_sessions, .. } = self.load();
-        let active = self.running.saturating_sub(idle_sessions + evicting_sessions);
-        MessageResult(FreeCapacity {
-            sessions: self.capacity.max_running_sessions.saturating_sub(active) as u64,
-            bytes: self.capacity.max_memory_bytes.saturating_sub(self.unreclaimable_bytes()),
-        })
+        MessageResult(self.free_capacity())
     }
 }
 
@@ -451,13 +522,17 @@ impl Handler<GetMemoryAllowance> for SessionDirectory {
     fn handle(&mut self, message: GetMemoryAllowance, _: &mut Self::Context) -> Self::Result {
         // The memory of an idle session already counts as reclaimable.
         let is_active = |entry: &&Entry| !entry.is_evictable() && entry.eviction_waiters.is_none();
-        let own = self.sessions.get(&message.0).filter(is_active).map_or(0, |it| it.memory_bytes);
-        let others = self.unreclaimable_bytes().saturating_sub(own);
-        let limit_bytes = self.capacity.max_memory_bytes;
-        MessageResult(MemoryAllowance {
-            free_bytes: limit_bytes.saturating_sub(others),
-            limit_bytes,
-        })
+        let entry = self.sessions.get(&message.0);
+        let own = entry.filter(is_active).map_or(0, |it| it.memory_bytes);
+        let allowance_in = |pool: Pool| {
+            let others = self.unreclaimable_bytes(&pool).saturating_sub(own);
+            let limit_bytes = self.capacity_of(&pool).max_memory_bytes;
+            let free_bytes = limit_bytes.saturating_sub(others);
+            MemoryAllowance { free_bytes, limit_bytes, is_quota: pool != Pool::Node }
+        };
+        let node = allowance_in(Pool::Node);
+        let tenant = entry.and_then(|it| self.tenant_pool(&it.handle.tenant)).map(allowance_in);
+        MessageResult(tenant.filter(|it| it.free_bytes < node.free_bytes).unwrap_or(node))
     }
 }
 

@@ -1,64 +1,86 @@
 //! The queue that dispatches quanta and setups to workers.
 //!
-//! Jobs are FIFO within a lane. Each goes to the most recently idle worker, so that a lone session
-//! stays on one worker and its data stays in that core's cache. The queue holds at most one quantum
-//! and one setup per session, because a session submits the next only after the previous one
-//! returns. Inline runs bypass the queue and go to a worker on the session's own thread, as long as
-//! that worker's backlog is short.
+//! Short jobs are FIFO, and heavy jobs are scheduled fairly between tenants. Each goes to the most
+//! recently idle worker, so that a lone session stays on one worker and its data stays in that
+//! core's cache. The queue holds at most one quantum and one setup per session, because a session
+//! submits the next only after the previous one returns. Inline runs bypass the queue and go to a
+//! worker on the session's own thread, as long as that worker's backlog is short.
 //!
-//! A heavy step waits for a free heavy worker, so background setups that occupy all heavy workers
-//! block every other heavy step.
+//! A heavy step waits for a free heavy worker, so a tenant's background setups can block its own
+//! heavy steps.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use actix::{Actor, Context, Handler};
 
+use crate::ids::WorkerId;
 use crate::node::messages::WorkerReady;
+use crate::policy::access::Tenant;
+use crate::policy::fair_queue::FairQueue;
 use crate::policy::scheduling::{Lane, QueueLength};
 use crate::session::messages::{RunQuantum, RunSetup};
 
 /// The actor that queues sessions' time slices and background setups, and hands each to an idle
-/// worker thread, first in, first out. Short and heavy jobs have separate queues.
+/// worker thread. Short and heavy jobs have separate queues.
 #[derive(Default)]
 pub struct WorkQueue {
-    short: LaneQueue,
-    heavy: LaneQueue,
+    short: ShortLane,
+    heavy: HeavyLane,
 }
 
 #[derive(Default)]
-struct LaneQueue {
-    waiting: VecDeque<Job>,
-    /// Number of jobs waiting for a worker in this queue, as a counter that the workers can read
-    /// from their own threads.
+struct ShortLane {
+    waiting: VecDeque<RunQuantum>,
+    /// Number of waiting jobs, as a counter that the workers can read from their own threads.
     length: QueueLength,
-    /// Idle workers, most recently idle last.
+    /// Idle workers, most recently idle last. Their mailboxes are empty, because a worker is sent
+    /// one job per `WorkerReady`.
     ready: Vec<WorkerReady>,
 }
 
-/// Work waiting for a worker thread: one time slice of a session's solve, or a background setup
-/// such as a factorization.
-enum Job {
+#[derive(Default)]
+struct HeavyLane {
+    jobs: FairQueue<HeavyJob>,
+    length: QueueLength,
+    ready: Vec<WorkerReady>,
+    /// The tenant whose job each busy worker is running.
+    busy: BTreeMap<WorkerId, Tenant>,
+}
+
+/// A time slice that begins with a long step, or a background setup such as a factorization.
+enum HeavyJob {
     Quantum(RunQuantum),
     Setup(RunSetup),
 }
 
-impl LaneQueue {
+impl ShortLane {
     fn dispatch(&mut self) {
-        self.dispatch_all();
+        while let Some(worker) = self.ready.pop_if(|_| !self.waiting.is_empty()) {
+            worker.run.do_send(self.waiting.pop_front().expect("a job is waiting"));
+        }
         self.length.set(self.waiting.len());
     }
+}
 
-    fn dispatch_all(&mut self) {
-        while !self.waiting.is_empty() && !self.ready.is_empty() {
-            let (Some(job), Some(worker)) = (self.waiting.pop_front(), self.ready.pop()) else {
-                return;
-            };
-            // A ready worker's mailbox is empty, because it is sent one job per `WorkerReady`.
+impl HeavyLane {
+    fn push(&mut self, job: HeavyJob) {
+        let (HeavyJob::Quantum(RunQuantum { scope, .. }) | HeavyJob::Setup(RunSetup { scope, .. })) =
+            &job;
+        let tenant = scope.tenant.clone().expect("a session's scope names its tenant");
+        self.jobs.push(tenant, job);
+        self.dispatch();
+    }
+
+    fn dispatch(&mut self) {
+        while let Some((tenant, job)) = self.jobs.start(self.ready.len()) {
+            let worker = self.ready.pop().expect("a job starts only if a worker is idle");
+            self.busy.insert(worker.worker, tenant);
             match job {
-                Job::Quantum(quantum) => worker.run.do_send(quantum),
-                Job::Setup(setup) => worker.setup.do_send(setup),
+                HeavyJob::Quantum(quantum) => worker.run.do_send(quantum),
+                HeavyJob::Setup(setup) => worker.setup.do_send(setup),
             }
         }
+        self.length.set(self.jobs.waiting());
     }
 }
 
@@ -68,14 +90,6 @@ impl WorkQueue {
         match lane {
             Lane::Inline | Lane::Short => self.short.length.clone(),
             Lane::Heavy => self.heavy.length.clone(),
-        }
-    }
-
-    fn lane(&mut self, lane: Lane) -> &mut LaneQueue {
-        match lane {
-            // An inline run is queued here only if its own thread was busy.
-            Lane::Inline | Lane::Short => &mut self.short,
-            Lane::Heavy => &mut self.heavy,
         }
     }
 }
@@ -88,9 +102,14 @@ impl Handler<RunQuantum> for WorkQueue {
     type Result = ();
 
     fn handle(&mut self, quantum: RunQuantum, _: &mut Self::Context) {
-        let lane = self.lane(quantum.quantum.lane);
-        lane.waiting.push_back(Job::Quantum(quantum));
-        lane.dispatch();
+        match quantum.quantum.lane {
+            // An inline run is queued here only if its own thread was busy.
+            Lane::Inline | Lane::Short => {
+                self.short.waiting.push_back(quantum);
+                self.short.dispatch();
+            }
+            Lane::Heavy => self.heavy.push(HeavyJob::Quantum(quantum)),
+        }
     }
 }
 
@@ -98,8 +117,7 @@ impl Handler<RunSetup> for WorkQueue {
     type Result = ();
 
     fn handle(&mut self, setup: RunSetup, _: &mut Self::Context) {
-        self.heavy.waiting.push_back(Job::Setup(setup));
-        self.heavy.dispatch();
+        self.heavy.push(HeavyJob::Setup(setup));
     }
 }
 
@@ -107,8 +125,18 @@ impl Handler<WorkerReady> for WorkQueue {
     type Result = ();
 
     fn handle(&mut self, ready: WorkerReady, _: &mut Self::Context) {
-        let lane = self.lane(ready.lane);
-        lane.ready.push(ready);
-        lane.dispatch();
+        match ready.lane {
+            Lane::Inline | Lane::Short => {
+                self.short.ready.push(ready);
+                self.short.dispatch();
+            }
+            Lane::Heavy => {
+                if let Some(tenant) = self.heavy.busy.remove(&ready.worker) {
+                    self.heavy.jobs.finish(&tenant);
+                }
+                self.heavy.ready.push(ready);
+                self.heavy.dispatch();
+            }
+        }
     }
 }

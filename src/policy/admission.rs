@@ -7,11 +7,13 @@
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::ByteSize;
 
+use crate::policy::tenant_quota::{QuotaError, QuotaKind};
+
 /// Number of length-n vectors that a session may hold besides the system, `x` and the residual: the
 /// subscribers' view, the published state, the best state and a pending change in `x`.
 pub const SESSION_VECTORS: u64 = 4;
 
-/// A node's session counts and memory usage.
+/// The session counts and memory usage of a node, or of one tenant on it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
     pub running_sessions: usize,
@@ -32,7 +34,7 @@ pub struct Load {
     pub releasing_bytes: u64,
 }
 
-/// A node's limits on sessions and memory.
+/// The limits on sessions and memory of a node, or of one tenant on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
     pub max_running_sessions: usize,
@@ -73,13 +75,19 @@ pub enum Overload {
          free; delete unused sessions or increase `--max-memory`", ByteSize(*needed_bytes), ByteSize(*free_bytes), ByteSize(*limit_bytes)
     )]
     Memory { needed_bytes: u64, free_bytes: u64, limit_bytes: u64 },
+    #[error(transparent)]
+    Quota(QuotaError),
 }
 
 impl Overload {
-    /// Returns whether the session needs more memory than the node's entire limit, so that a retry
-    /// cannot succeed.
+    /// Returns whether the session needs more memory than the node's entire limit or its tenant's
+    /// entire quota, so that a retry cannot succeed.
     pub fn is_permanent(self) -> bool {
-        matches!(self, Self::Memory { needed_bytes, limit_bytes, .. } if needed_bytes > limit_bytes)
+        match self {
+            Self::Memory { needed_bytes, limit_bytes, .. } => needed_bytes > limit_bytes,
+            Self::Quota(error) => error.kind == QuotaKind::Memory && error.is_permanent(),
+            Self::Sessions { .. } | Self::Streams { .. } => false,
+        }
     }
 }
 
@@ -102,7 +110,7 @@ impl FreeCapacity {
     pub fn rank(self, overload: Overload) -> (u64, u64) {
         match overload {
             Overload::Sessions { .. } | Overload::Streams { .. } => (self.sessions, self.bytes),
-            Overload::Memory { .. } => (self.bytes, self.sessions),
+            Overload::Memory { .. } | Overload::Quota(_) => (self.bytes, self.sessions),
         }
     }
 }
@@ -112,21 +120,23 @@ impl FreeCapacity {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MemoryAllowance {
     pub free_bytes: u64,
-    /// The node's memory limit.
+    /// The node's memory limit, or the tenant's quota if that leaves less free.
     pub limit_bytes: u64,
+    pub is_quota: bool,
 }
 
 impl MemoryAllowance {
     /// Returns the number of bytes that remain after `needed_bytes`.
     ///
     /// # Errors
-    /// [`Overload::Memory`] if `needed_bytes` exceeds the allowance.
+    /// [`Overload::Memory`] or [`Overload::Quota`] if `needed_bytes` exceeds the allowance.
     pub fn remaining_after(self, needed_bytes: u64) -> Result<u64, Overload> {
-        let Self { free_bytes, limit_bytes } = self;
-        free_bytes.checked_sub(needed_bytes).ok_or(Overload::Memory {
-            needed_bytes,
-            free_bytes,
-            limit_bytes,
+        let Self { free_bytes, limit_bytes, is_quota } = self;
+        let quota =
+            QuotaError { kind: QuotaKind::Memory, limit: limit_bytes, needed: needed_bytes };
+        free_bytes.checked_sub(needed_bytes).ok_or(match is_quota {
+            true => Overload::Quota(quota),
+            false => Overload::Memory { needed_bytes, free_bytes, limit_bytes },
         })
     }
 }

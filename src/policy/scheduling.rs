@@ -18,7 +18,7 @@ pub enum Lane {
     Short,
     /// Setups and long single steps. The operating system shares the cores between the lanes, so
     /// heavy work slows short quanta down but does not block them. A heavy step needs a free heavy
-    /// worker, so it is blocked while one background setup per core is running.
+    /// worker, which tenants share as `fair_queue` describes.
     Heavy,
 }
 

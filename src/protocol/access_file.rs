@@ -1,4 +1,4 @@
-//! Parsing of `access.yaml`, which configures API keys, token issuers and rate limits.
+//! Parsing of `access.yaml`, which configures API keys, token issuers, rate limits and quotas.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::policy::access::{Caller, Permission, Permissions, Tenant};
 use crate::policy::quota::{Limit, Limits, Quota};
+use crate::policy::tenant_quota::{QuotaTable, TenantQuotas};
+use crate::protocol::byte_size::parse_bytes;
 use crate::protocol::duration::parse_duration;
 
 /// Prefix of every API key that `weir key` generates.
@@ -38,6 +40,7 @@ pub struct AccessSettings {
     pub issuers: Vec<Issuer>,
     pub introspection: Option<Introspection>,
     pub limits: Limits,
+    pub quotas: QuotaTable,
 }
 
 /// The identity and limits associated with an API key.
@@ -103,6 +106,8 @@ struct RawAccessFile {
     introspection: Option<RawIntrospection>,
     #[serde(default, deserialize_with = "null_as_default")]
     limits: RawLimits,
+    #[serde(default, deserialize_with = "null_as_default")]
+    quotas: RawQuotaTable,
 }
 
 /// Deserializes an empty YAML value as the default, as if its key were absent.
@@ -171,6 +176,24 @@ struct RawLimit {
     streams: Option<RawScalar>,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct RawQuotaTable {
+    default: RawQuotas,
+    #[serde(deserialize_with = "null_as_default")]
+    tenants: BTreeMap<String, RawQuotas>,
+}
+
+/// A tenant's quotas as written in `access.yaml`. Absent fields keep their defaults.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct RawQuotas {
+    sessions: Option<RawScalar>,
+    memory: Option<RawScalar>,
+    stored_bytes: Option<RawScalar>,
+    uploads: Option<RawScalar>,
+}
+
 /// A YAML scalar as text. A custom visitor is needed because `off` may parse as a string or as a
 /// boolean.
 #[derive(Debug)]
@@ -211,10 +234,10 @@ impl AccessSettings {
         // up in the log.
         let options = serde_saphyr::options! { with_snippet: false };
         let file = serde_saphyr::from_str_with_options(text, options);
-        let RawAccessFile { keys, issuers, introspection, limits } =
+        let RawAccessFile { keys, issuers, introspection, limits, quotas } =
             file.map_err(|error| AccessFileError::Syntax(redact_keys(&error.to_string())))?;
         let limits = limits.parse()?;
-        let mut settings = Self { limits, ..Self::default() };
+        let mut settings = Self { limits, quotas: quotas.parse()?, ..Self::default() };
         for (index, key) in keys.into_iter().enumerate() {
             let path = format!("keys[{index}]");
             let (hash, entry) = key.parse(&path, limits.user)?;
@@ -319,6 +342,36 @@ impl RawLimit {
         Ok(Limit {
             requests: requests.unwrap_or(defaults.requests),
             streams: streams.unwrap_or(defaults.streams),
+        })
+    }
+}
+
+impl RawQuotaTable {
+    fn parse(self) -> Result<QuotaTable, AccessFileError> {
+        let default = self.default.parse("quotas.default", TenantQuotas::default())?;
+        let tenants = self.tenants.into_iter().map(|(name, quotas)| {
+            Ok((Tenant::new(&name), quotas.parse(&format!("quotas.tenants.{name}"), default)?))
+        });
+        Ok(QuotaTable { default, tenants: tenants.collect::<Result<_, AccessFileError>>()? })
+    }
+}
+
+impl RawQuotas {
+    fn parse(self, path: &str, defaults: TenantQuotas) -> Result<TenantQuotas, AccessFileError> {
+        type Parser = fn(&str) -> Result<Option<u64>, &'static str>;
+        let count: Parser = |text| Ok(parse_stream_limit(text)?.map(u64::from));
+        let size: Parser = |text| {
+            const EXPECTED: &str = "`off` or a size with a unit, such as 512MiB";
+            (text != "off").then(|| parse_bytes(text).or(Err(EXPECTED))).transpose()
+        };
+        let quota = |field, name: &str, parse: Parser, default| {
+            parse_field(field, &format!("{path}.{name}"), parse).map(|it| it.unwrap_or(default))
+        };
+        Ok(TenantQuotas {
+            sessions: quota(self.sessions, "sessions", count, defaults.sessions)?,
+            memory_bytes: quota(self.memory, "memory", size, defaults.memory_bytes)?,
+            stored_bytes: quota(self.stored_bytes, "stored_bytes", size, defaults.stored_bytes)?,
+            uploads: quota(self.uploads, "uploads", count, defaults.uploads)?,
         })
     }
 }
@@ -508,6 +561,23 @@ limits:
         assert_eq!(*limit, Limit { requests: Some(minute), streams: Some(10) });
         assert_eq!(settings.limits.address, None);
         assert_eq!(settings.limits.user, Limits::default().user);
+    }
+
+    #[test]
+    fn tenant_quotas_override_the_defaults_field_by_field() {
+        let text = "quotas:
+  default: {sessions: 5, memory: 2MiB, uploads: 3}
+  tenants:
+    grid: {sessions: off, stored_bytes: 1kB}
+";
+        let QuotaTable { default, tenants } = AccessSettings::from_yaml(text).unwrap().quotas;
+        let (memory_bytes, uploads) = (Some(2 << 20), Some(3));
+        let expected =
+            |sessions, stored_bytes| TenantQuotas { sessions, memory_bytes, stored_bytes, uploads };
+        assert_eq!(default, expected(Some(5), None));
+        assert_eq!(tenants, [(Tenant::new("grid"), expected(None, Some(1_000)))].into());
+        let message = error_message("quotas: {tenants: {grid: {memory: 8}}}");
+        assert!(message.starts_with("quotas.tenants.grid.memory: expected"), "{message}");
     }
 
     #[test]

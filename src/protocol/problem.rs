@@ -13,6 +13,7 @@ use weir_solver::Error;
 use weir_solver::advanced::{Diagnosis, MethodError};
 
 use crate::policy::access::Permission;
+use crate::policy::tenant_quota::{QuotaError, QuotaKind};
 use crate::protocol::json::{FieldError, FieldErrors, SyntaxError, finite, is_default, to_vec};
 
 /// An error response, in the problem details format (RFC 9457).
@@ -50,7 +51,7 @@ fn serialize_seconds<S: Serializer>(
 }
 
 /// Extra fields of an RFC 9457 error response that only some errors have: the session's owner, the
-/// missing permission, or the exceeded rate limits.
+/// missing permission, or the exceeded rate limits or quota.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct ProblemExtensions {
     /// URL of the node that owns the session, if that is not the responding node.
@@ -63,6 +64,12 @@ pub struct ProblemExtensions {
     /// The rate limits that were exceeded.
     #[serde(rename = "violated-policies", skip_serializing_if = "Vec::is_empty")]
     pub violated_policies: Vec<&'static str>,
+    /// The tenant's quota that would be exceeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<QuotaKind>,
+    /// The value of that quota: a count, or a size in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<u64>,
 }
 
 /// An error in one field of a request.
@@ -188,6 +195,19 @@ impl From<SyntaxError> for Problem {
             current: None,
         });
         problem
+    }
+}
+
+impl From<QuotaError> for Problem {
+    fn from(error: QuotaError) -> Self {
+        // Sessions end or become idle without the client's help, but stored data stays.
+        let is_temporary = !error.is_permanent() && error.kind != QuotaKind::StoredBytes;
+        let (quota, limit) = (Some(error.kind), Some(error.limit));
+        Self {
+            retry_after: is_temporary.then_some(Duration::from_secs(2)),
+            extensions: Some(Box::new(ProblemExtensions { quota, limit, ..Default::default() })),
+            ..Self::new(ProblemKind::TenantOverQuota, error.to_string()).with_hint(error.hint())
+        }
     }
 }
 

@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use crate::policy::durability::Durability;
 use crate::policy::roster::Roster;
+use crate::policy::tenant_quota::SharedQuotas;
 
 /// The thread counts, resource limits and timeouts of a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct NodeConfig {
     /// Number of worker threads for ordinary time slices of a solve (see `quantum`).
     pub workers: u16,
-    /// Number of worker threads for long jobs: setups such as factorizations, and single solver
-    /// steps that take longer than a time slice (`quantum`).
+    /// Number of worker threads for one tenant's long jobs: setups such as factorizations, and
+    /// single solver steps that take longer than a time slice (`quantum`). A node has one more,
+    /// which is reserved for other tenants.
     pub heavy_workers: u16,
     /// Number of threads that run session actors. With 1,000 sessions updated ten times per second
     /// on two cores, a single thread was saturated while the other core was idle a third of the
@@ -29,6 +31,8 @@ pub struct NodeConfig {
     pub max_ended_sessions: usize,
     /// Memory limit for all sessions combined.
     pub max_memory_bytes: u64,
+    /// The limits for each tenant, which can change while the node runs.
+    pub quotas: SharedQuotas,
     /// Memory limit for the copies of sessions' `A` and `b` that a validator holds to check
     /// solutions, in addition to `max_memory_bytes`.
     pub max_replica_bytes: u64,
@@ -78,6 +82,7 @@ impl NodeConfig {
             max_streams: 1_000,
             max_ended_sessions: 1_000,
             max_memory_bytes: 8 << 30,
+            quotas: SharedQuotas::default(),
             max_replica_bytes: 2 << 30,
             quantum: Duration::from_micros(500),
             heartbeat_interval: Duration::from_secs(15),

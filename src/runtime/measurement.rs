@@ -5,6 +5,7 @@ use std::time::Duration;
 use weir_solver::MethodName;
 use weir_solver::advanced::Strategy;
 
+use crate::policy::tenant_quota::QuotaKind;
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::origin::SpanIds;
 
@@ -47,6 +48,8 @@ pub enum Measurement {
     SessionRejected {
         reason: &'static str,
     },
+    /// A tenant's quota has rejected a request, an update or a restore, or has stopped a session.
+    QuotaExceeded(QuotaKind),
     Verification {
         outcome: VerificationOutcome,
         elapsed: Duration,

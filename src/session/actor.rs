@@ -23,11 +23,11 @@ use crate::session::effect::{Effect, Input, QueryReply, ReadReply, ResidualSampl
 use crate::session::inline_dispatcher::InlineDispatcher;
 use crate::session::messages::{
     ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, EvictionRequested,
-    FromCoordinator, GetSessionStatus, Observe, Outdated, Persist, PersistDone, ProbeRows,
-    QuantumDone, QueryEntries, QueryError, QuerySystem, ReadSolution, RequestCertificate,
-    RunQuantum, RunSetup, SessionEnded, SessionError, SessionIdleChanged, SessionMemoryChanged,
-    SessionSeed, SetupDone, SolutionError, StaleSince, StopSession, Subscribe, SubscriberGone,
-    ToCoordinator, Verify,
+    FromCoordinator, GetSessionStatus, Observe, Outdated, OverQuota, Persist, PersistDone,
+    ProbeRows, QuantumDone, QueryEntries, QueryError, QuerySystem, ReadSolution,
+    RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionError, SessionIdleChanged,
+    SessionMemoryChanged, SessionSeed, SetupDone, SolutionError, StaleSince, StopSession,
+    Subscribe, SubscriberGone, ToCoordinator, Verify,
 };
 use crate::session::query::{EntriesResult, ProbeResult, Query, QueryResult};
 use crate::session::seeded_bugs::SeededBugs;
@@ -389,5 +389,6 @@ inputs! {
     FromCoordinator: message => Input::Coordinator(message);
     ApplyFeed: request => Input::Feed(request);
     Outdated: outdated => Input::Outdated(outdated.0);
+    OverQuota: quota => Input::OverQuota(quota.0);
     Evict: _ => Input::Evict;
 }

@@ -10,6 +10,7 @@ use weir_solver::advanced::{Outcome, SetupJob};
 use crate::ids::{SubscriptionId, SystemVersion};
 use crate::policy::correction::Drift;
 use crate::policy::residuals::Observation;
+use crate::policy::tenant_quota::QuotaError;
 use crate::protocol::frame::{EndReason, FrameBody};
 use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::origin::SpanIds;
@@ -74,6 +75,8 @@ pub enum Input {
     Subscribe(Subscribe),
 
     SubscriberGone(SubscriptionId, LeaveReason),
+    /// The session is about to be stopped, because it has outgrown this quota.
+    OverQuota(QuotaError),
     Stop {
         reason: EndReason,
         /// Notified once every subscriber has received the `end` frame or left.

@@ -3,8 +3,8 @@
 //!
 //! Messages between a node's other actors are in `node/messages.rs`.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use actix::{Message, Recipient};
@@ -25,6 +25,8 @@ use crate::policy::idempotency::IdempotencyTable;
 use crate::policy::names::NameError;
 use crate::policy::reports::Reports;
 use crate::policy::residuals::{Observation, ResidualHistory};
+use crate::policy::stored_bytes::StoredBytes;
+use crate::policy::tenant_quota::QuotaError;
 use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::follow::Follow;
@@ -85,8 +87,14 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// Returns whether a quota of the tenant, and not a limit of the node, rejected the session.
+    pub fn is_quota(self) -> bool {
+        matches!(self, Self::Overloaded(Overload::Quota(_)))
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Overloaded(Overload::Quota(_)) => "quota",
             Self::Overloaded(_) => "overloaded",
             Self::Draining => "draining",
         }
@@ -131,6 +139,7 @@ pub struct SessionHandle {
     pub clear_residuals: Recipient<ClearResiduals>,
 
     pub stop: Recipient<StopSession>,
+    pub over_quota: Recipient<OverQuota>,
     pub evict: Recipient<Evict>,
     /// How far the session has processed each feed (shared log of updates) that it follows; `None`
     /// if it follows no feed.
@@ -156,6 +165,8 @@ pub struct SessionSeed {
     pub checkpoint: Option<Box<Checkpoint>>,
     /// This node's memory limit for the session's factors and preconditioners. It is not persisted.
     pub max_solver_bytes: u64,
+    /// The session's part of its tenant's stored bytes. It exists while the session is persisted.
+    pub stored: Weak<StoredBytes>,
 }
 
 impl SessionSeed {
@@ -461,6 +472,11 @@ pub struct Outdated(pub Option<u32>);
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct StopSession(pub EndReason);
+
+/// SessionDirectory → Session: the [`StopSession`] that follows is due to this quota.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct OverQuota(pub QuotaError);
 
 /// Session → SessionDirectory: the session has become idle and evictable, or is active again. A
 /// session declines an eviction by sending `is_idle: false`.

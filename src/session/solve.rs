@@ -9,9 +9,10 @@ mod quantum;
 mod queries;
 mod replacement;
 mod report;
+mod stored_size;
 mod updates;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use weir_solver::advanced::{
@@ -25,6 +26,7 @@ use crate::policy::idempotency::IdempotencyTable;
 use crate::policy::publish_interval::{MeasurementBudget, SincePublished, UpdateEvery};
 use crate::policy::reports::Reports;
 use crate::policy::scheduling::{self, Lane, QuantumBudget};
+use crate::policy::stored_bytes::StoredBytes;
 use crate::protocol::frame::SystemReplaced;
 use crate::protocol::record::Checkpoint;
 use crate::runtime::environment::FaultInjector;
@@ -47,6 +49,8 @@ pub struct Solve {
     /// The idempotency keys of the updates that have been applied.
     accepted: IdempotencyTable,
     reports: Reports,
+    /// The system's part of its tenant's stored bytes, if it is persisted.
+    stored: Weak<StoredBytes>,
     /// Whether the final `x` is checked against every row of `A x = b` before it is published.
     verifies_result: bool,
     /// Whether the solve stays live after any failure, unless its memory is corrupted.
@@ -104,6 +108,7 @@ impl Solve {
             solver,
             accepted: IdempotencyTable::default(),
             reports: Reports::default(),
+            stored: Weak::new(),
             verifies_result: false,
             is_persistent: false,
             changes: ChangeTracker::new(initial_x, x_partial),
@@ -459,7 +464,12 @@ impl Solve {
 
     fn waits_for_update(&self, reason: &StopReason) -> bool {
         let is_corrupted = matches!(reason, StopReason::Corrupted { .. });
-        reason.is_fixable_by_update() || self.is_persistent && !is_corrupted
+        // Ending would delete a durable session only because it was restored with less memory.
+        let is_restored_short_of_memory = self.solver.mode() == Mode::Restored
+            && matches!(reason, StopReason::OutOfMemoryBudget { .. });
+        reason.is_fixable_by_update()
+            || self.is_persistent && !is_corrupted
+            || is_restored_short_of_memory
     }
 
     /// Verifies (if enabled) and publishes the result of the initial solve, and returns its

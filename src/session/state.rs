@@ -204,6 +204,7 @@ impl State {
             restored,
             checkpoint,
             max_solver_bytes,
+            stored,
         } = seed;
         let durability = durability.filter(|_| stream.live);
         let log = UpdateLog::new(durability, store_activity, solver.options().clone());
@@ -212,6 +213,7 @@ impl State {
         // The log and the solve have already copied the options, so this limit applies neither to
         // the next owner nor to a replacement.
         solve.solver_mut().limit_memory(max_solver_bytes);
+        solve.account_in(stored);
         let summary = Summary::new(solve.solver());
         let cancel = CancelToken::new();
         solve.solver_mut().set_cancel_token(cancel.clone());
@@ -312,6 +314,7 @@ impl State {
             Input::SubscriberGone(subscription, cause) => {
                 self.on_subscriber_gone(subscription, cause)
             }
+            Input::OverQuota(error) => self.report_quota(error),
             Input::Stop { reason, reply_to } => self.on_stop(reason, reply_to),
             Input::Certificate(request) => self.on_certificate_request(request),
             Input::Coordinator(message) => self.on_coordinator_message(message),

@@ -26,6 +26,7 @@ use weir_solver::Options;
 use crate::ids::FrameSequence;
 use crate::policy::durability::{self, Durability, Persistence, StoreActivity};
 use crate::policy::scheduling::QueueLength;
+use crate::policy::stored_bytes::checkpoint_bytes;
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
 use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
@@ -655,11 +656,6 @@ impl StoreState {
         });
         self.sent_ticket
     }
-}
-
-/// Estimates the size of a checkpoint's `A`, `b` and `x`.
-pub fn checkpoint_bytes(unknowns: usize, nonzeros: usize) -> u64 {
-    12 * nonzeros as u64 + 20 * unknowns as u64
 }
 
 fn reply(

@@ -429,6 +429,7 @@ fn describe(verdict: &UpdateVerdict) -> String {
         UpdateVerdict::TooOld(_) => "rejected: too old to deduplicate".to_owned(),
         UpdateVerdict::Report(rejection) => format!("rejected: {rejection:?}"),
         UpdateVerdict::Replacement(rejection) => format!("rejected: {rejection:?}"),
+        UpdateVerdict::OverQuota(error) => format!("rejected: {error}"),
         UpdateVerdict::TooManyIds => "rejected: too many recent update IDs".to_owned(),
     }
 }

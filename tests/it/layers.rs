@@ -161,6 +161,7 @@ fn node_actors_do_not_import_each_other() {
                 "names",
                 "queries",
                 "relay",
+                "uploads",
             ]
             .contains(&module.as_str())
         };

@@ -18,6 +18,7 @@ use crate::http::access::tokens::{self, AuthError, JwtValidator, VerifiedToken};
 use crate::ids::SessionId;
 use crate::policy::access::{Caller, Permission, Permissions, Tenant};
 use crate::policy::quota::{Limit, Limits, Quota, QuotaExceeded, QuotaState, RateLimiter, Subject};
+use crate::policy::tenant_quota::SharedQuotas;
 use crate::protocol::access_file::{
     AccessFileError, AccessSettings, ApiKeyEntry, KEY_PREFIX, KeyHash,
 };
@@ -137,6 +138,7 @@ pub struct Authenticator {
     state: RwLock<ReloadState>,
     link_secret: SharedSecret,
     rate_limiter: Mutex<RateLimiter>,
+    quotas: SharedQuotas,
     clock: Clock,
 }
 
@@ -218,8 +220,20 @@ impl Authenticator {
         if state.settings.has_no_credentials() {
             return Err(KeySourceError::NoCredentials);
         }
+        let quotas = SharedQuotas::default();
+        quotas.set(state.settings.quotas.clone());
         let state = RwLock::new(ReloadState { version: None, config: state, last_error: None });
-        Ok(Self { source, state, link_secret, rate_limiter: Mutex::default(), clock })
+        Ok(Self { source, state, link_secret, rate_limiter: Mutex::default(), quotas, clock })
+    }
+
+    /// Returns the tenants' quotas, which follow the access file as it is reloaded.
+    pub fn quotas(&self) -> SharedQuotas {
+        self.quotas.clone()
+    }
+
+    /// Reloads the access file if it has changed.
+    pub fn reload(&self) {
+        self.config();
     }
 
     pub fn issuers(&self) -> Vec<String> {
@@ -262,6 +276,7 @@ impl Authenticator {
             if config.settings.limits != state.config.settings.limits {
                 self.rate_limiter().reset();
             }
+            self.quotas.set(config.settings.quotas.clone());
             state.config = config;
         }
         Arc::clone(&state.config)
@@ -508,9 +523,7 @@ impl Authenticator {
         limits: Limits,
         identity: &Identity,
     ) -> Result<Vec<QuotaState>, Problem> {
-        let subjects = applicable_limits(limits, identity).into_iter();
-        let quotas = subjects.filter_map(|(subject, limit)| Some((subject, limit.requests?)));
-        self.charge(&Vec::from_iter(quotas))
+        self.charge(&request_quotas(limits, identity))
     }
 
     /// Charges one request to the quotas of an authenticated caller.
@@ -519,6 +532,12 @@ impl Authenticator {
     /// 429 if a quota is exhausted.
     pub fn check_rate_limit(&self, identity: &Identity) -> Result<(), Problem> {
         self.charge_caller(self.config().settings.limits, identity).map(drop)
+    }
+
+    /// Returns the request that [`check_rate_limit`](Self::check_rate_limit) has charged.
+    pub fn refund_request(&self, identity: &Identity) {
+        let quotas = request_quotas(self.config().settings.limits, identity);
+        self.rate_limiter().refund(&quotas);
     }
 
     /// Acquires a permit for one open stream. Dropping the permit releases it.
@@ -556,6 +575,11 @@ fn applicable_limits(limits: Limits, identity: &Identity) -> Vec<(Subject, Limit
     let Caller { tenant, name, .. } = &*identity.caller;
     let user = Subject::User(tenant.clone(), Arc::clone(name));
     vec![(user, identity.limit), (Subject::All, limits.all)]
+}
+
+fn request_quotas(limits: Limits, identity: &Identity) -> Vec<(Subject, Quota)> {
+    let subjects = applicable_limits(limits, identity).into_iter();
+    subjects.filter_map(|(subject, limit)| Some((subject, limit.requests?))).collect()
 }
 
 /// Counts one open stream against the per-user and global limits until it is dropped.

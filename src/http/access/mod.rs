@@ -33,6 +33,7 @@ pub use rule::{AccessRule, AccessRules};
 use crate::http::access::authenticator::Identity;
 use crate::http::access::proxies::client_address;
 use crate::http::error::HttpProblem;
+use crate::http::request::decoder::RequestDecoder;
 use crate::http::state::AppState;
 use crate::http::transport::connection::Connection;
 use crate::ids::{SessionId, SessionName, SystemVersion};
@@ -118,6 +119,8 @@ impl AccessControl {
 pub struct Access {
     /// A node handle restricted to the caller's tenant and permissions.
     pub node: Node,
+    /// Reads request bodies within the caller's share and quota.
+    pub decoder: Rc<RequestDecoder>,
     pub state: Data<AppState>,
     rule: AccessRule,
     auth: Option<Rc<AuthContext>>,
@@ -155,7 +158,15 @@ impl FromRequest for Access {
 impl Access {
     /// Returns all permissions, for a client that has started this process.
     pub(super) fn unrestricted(node: Node, state: Data<AppState>) -> Self {
-        Self { node, state, rule: AccessRule::AUTHENTICATED, auth: None, request: Rc::default() }
+        let decoder = decoder_for(&node, &state);
+        Self {
+            node,
+            decoder,
+            state,
+            rule: AccessRule::AUTHENTICATED,
+            auth: None,
+            request: Rc::default(),
+        }
     }
 
     /// Checks the permission that the endpoint's [`AccessRule`] requires. A handler calls this
@@ -267,7 +278,8 @@ impl Access {
             }
             context.set_caller(&Caller::anonymous());
             let node = control.node.clone().with_origin(origin);
-            return Ok(Self { node, state, rule, auth: None, request: context });
+            let decoder = decoder_for(&node, &state);
+            return Ok(Self { node, decoder, state, rule, auth: None, request: context });
         };
         let header = request.headers().get(AUTHORIZATION);
         let credential = Credential::from_request_parts(header, request.query_string());
@@ -293,7 +305,8 @@ impl Access {
             address,
             authenticated_at,
         }));
-        Ok(Self { node, state, rule, auth, request: context })
+        let decoder = decoder_for(&node, &state);
+        Ok(Self { node, decoder, state, rule, auth, request: context })
     }
 
     /// Returns the same caller's access under a new token, which replaces one that is about to
@@ -332,7 +345,8 @@ impl Access {
             address,
             authenticated_at,
         }));
-        Ok(Self { node, auth, ..self.clone() })
+        let decoder = decoder_for(&node, &self.state);
+        Ok(Self { node, decoder, auth, ..self.clone() })
     }
 
     /// Checks that the credential is still valid, unless the request was authenticated less than
@@ -361,6 +375,29 @@ impl Access {
     pub fn check_rate_limit(&self) -> Result<(), Problem> {
         let Some(auth) = &self.auth else { return Ok(()) };
         auth.authenticator.check_rate_limit(&auth.identity)
+    }
+
+    /// Runs a `request` for the session `name` that is otherwise exempt from the rate limit, and
+    /// charges it if there is no such session. Looking for one costs several calls to the store.
+    ///
+    /// # Errors
+    /// Those of `request`, or 429 if the quota is exhausted and this node cannot locate the session.
+    pub async fn charge_if_unknown<T>(
+        &self,
+        name: SessionName,
+        request: impl Future<Output = Result<T, HttpProblem>>,
+    ) -> Result<T, HttpProblem> {
+        let Some(auth) = &self.auth else { return request.await };
+        if self.node.can_locate(name).await {
+            return request.await;
+        }
+        // Charge in advance, or any number of concurrent requests would reach the store.
+        self.check_rate_limit()?;
+        let result = request.await;
+        if !result.as_ref().is_err_and(|problem| problem.0.kind == ProblemKind::UnknownSession) {
+            auth.authenticator.refund_request(&auth.identity);
+        }
+        result
     }
 
     /// Acquires a permit for one open stream. Returns `None` if authentication is disabled.
@@ -440,6 +477,10 @@ impl Access {
         let AuthContext { authenticator, identity, .. } = &**self.auth.as_ref()?;
         Some(authenticator.create_link(session, tenant, lifetime, identity))
     }
+}
+
+fn decoder_for(node: &Node, state: &AppState) -> Rc<RequestDecoder> {
+    Rc::new(RequestDecoder::new(Arc::clone(&state.decoder_pools), node.clone()))
 }
 
 fn permissions_changed() -> Problem {

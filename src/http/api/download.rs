@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use actix_web::web::Bytes;
 use futures_util::{Stream, stream};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 use crate::http::access::Access;
+use crate::http::request::fair_semaphore::FairPermit;
 use crate::runtime::clock::Clock;
 
 /// The media type of a NumPy archive.
@@ -21,14 +22,14 @@ pub struct Download {
     chunks: mpsc::Sender<Option<Bytes>>,
     clock: Clock,
     idle_timeout: Duration,
-    _slot: OwnedSemaphorePermit,
+    _slot: FairPermit,
 }
 
 impl Download {
     /// Returns the writer and its body. The body fails if the writer gives up.
     pub fn new(
         access: &Access,
-        slot: OwnedSemaphorePermit,
+        slot: FairPermit,
     ) -> (Self, impl Stream<Item = io::Result<Bytes>> + use<>) {
         let (chunks, mut receiver) = mpsc::channel::<Option<Bytes>>(1);
         let body = stream::poll_fn(move |context| {

@@ -2,6 +2,7 @@
 //! immediately or once a version is solved.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -109,15 +110,19 @@ async fn solution(
     let format = negotiate(&request, &["application/json", "application/octet-stream"])?;
     let name = parse_session_name(&path)?;
     let SolutionParams { indices, wait, at_least, settled } = parse_query(&request)?;
-    let session = access.authorize_session(name).await?;
     let (node, selected) = (access.node.at_least(at_least), indices.as_deref());
-    let (result, is_settled) = match (wait, at_least) {
-        (None, _) => with_settled_flag(node.read(session, None, selected).await?, None),
-        (Some(wait), Some(version)) if !settled => {
-            with_settled_flag(node.read_solved(session, version, wait, selected).await?, at_least)
-        }
-        (Some(wait), _) => read_current(&access, session, at_least, wait, selected).await?,
+    let read = async {
+        let session = access.authorize_session(name).await?;
+        Ok(match (wait, at_least) {
+            (None, _) => with_settled_flag(node.read(session, None, selected).await?, None),
+            (Some(wait), Some(version)) if !settled => {
+                let result = node.read_solved(session, version, wait, selected).await?;
+                with_settled_flag(result, at_least)
+            }
+            (Some(wait), _) => read_current(&access, session, at_least, wait, selected).await?,
+        })
     };
+    let (result, is_settled) = access.charge_if_unknown(name, pin!(read)).await?;
     access.revalidate().await?;
     check_not_expired(&result.status)?;
     let x = result.state.as_ref().map(|state| Arc::clone(&state.x));

@@ -1,6 +1,5 @@
 //! `GET` and `PUT /api/v1/sessions/{id}/system`: reading and replacing a session's `A` and `b`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::body::SizedStream;
@@ -8,7 +7,6 @@ use actix_web::http::Method;
 use actix_web::web::{self, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::costs::{
@@ -19,6 +17,7 @@ use crate::http::api::solve_stream::describe_files;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
+use crate::http::request::fair_semaphore::FairPermit;
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::{
     DEFAULT_WAIT, KeyParams, at_least_param, parse_at_least, parse_session_name, parse_wait,
@@ -134,11 +133,11 @@ async fn get_system(
     Ok(response.body(SizedStream::new(size, body)))
 }
 
-pub async fn download_slot(access: &Access) -> Result<OwnedSemaphorePermit, Problem> {
-    let slot =
-        access.clock.timeout(DEFAULT_WAIT, Arc::clone(&access.download_slots).acquire_owned());
-    slot.await.and_then(Result::ok).ok_or_else(|| {
-        let detail = format!("the server is already sending {MAX_DOWNLOADS} systems; retry later");
+pub async fn download_slot(access: &Access) -> Result<FairPermit, Problem> {
+    let share = access.node.share();
+    let slot = access.clock.timeout(DEFAULT_WAIT, access.download_slots.acquire(&share, 1));
+    slot.await.ok_or_else(|| {
+        let detail = "the server is already sending too many systems; retry later";
         Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
     })
 }

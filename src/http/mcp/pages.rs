@@ -14,6 +14,7 @@ use crate::policy::access::Permission;
 use crate::protocol::accuracy::ErrorBoundDef;
 use crate::protocol::json::is_default;
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::session::messages::ReadResult;
 
 pub const TEMPLATE: &str = "weir://sessions/{session_id}/x{?start,version}";
 pub const DESCRIPTION: &str = "The solution x of a session, 500 entries at a time from index \
@@ -50,16 +51,30 @@ struct Page<'a> {
     next: Option<String>,
 }
 
+/// Waits for the current solution of the session `name`. Returns it, and whether it is settled.
+///
+/// # Errors
+/// Fails if the session cannot be read.
+pub async fn read_named(
+    access: &Access,
+    name: SessionName,
+    indices: Option<&[u32]>,
+) -> Result<(ReadResult, bool), HttpProblem> {
+    let read = async {
+        let session = access.node.resolve(Permission::Read, name).await?;
+        Ok(read_current(access, session, None, DEFAULT_WAIT, indices).await?)
+    };
+    access.charge_if_unknown(name, Box::pin(read)).await
+}
+
 /// Returns the page that `uri` names, as JSON.
 ///
 /// # Errors
 /// Fails if the URI is invalid, the session has no solution, or its version has changed.
 pub async fn read(access: &Access, uri: &str) -> Result<String, HttpProblem> {
     let (name, Query { start, version }) = parse(uri)?;
-    let session = access.node.resolve(Permission::Read, name).await?;
     let indices = Vec::from_iter(start..start.saturating_add(PAGE_ENTRIES));
-    let (result, settled) =
-        read_current(access, session, None, DEFAULT_WAIT, Some(&indices)).await?;
+    let (result, settled) = read_named(access, name, Some(&indices)).await?;
     let (status, state) = (&result.status, summary::solution(&result)?);
     let (SystemVersion(current), unknowns) = (status.system_version, status.unknowns);
     if version.is_some_and(|version| version != status.system_version) {
@@ -83,8 +98,9 @@ pub async fn read(access: &Access, uri: &str) -> Result<String, HttpProblem> {
         start,
         x: &state.x,
         // The internal ID cannot refer to a later session of the same name.
-        next: (end < unknowns)
-            .then(|| format!("{}?start={end}&version={current}", self::uri(session.into()))),
+        next: (end < unknowns).then(|| {
+            format!("{}?start={end}&version={current}", self::uri(status.internal_id.into()))
+        }),
     };
     Ok(serde_json::to_string(&page).expect("a page has only string keys"))
 }

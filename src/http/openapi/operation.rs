@@ -84,7 +84,7 @@ impl<'c> Operation<'c> {
             operation = operation
                 .extension("security", security.into())
                 .problems(&[AuthenticationRequired, InvalidCredentials, InsufficientPermissions])
-                .problems(&[QuotaExceeded, IssuerUnavailable]);
+                .problems(&[QuotaExceeded, TenantOverQuota, IssuerUnavailable]);
         }
         let (name, description, schema) = match path.split(['{', '}']).nth(1) {
             Some("id") => ("id", "The session's name or internal ID.", json!({ "type": "string" })),

@@ -1,5 +1,5 @@
 //! Reading of request bodies: size limits, timeouts, content types and gzip decompression. All
-//! bodies share one memory budget.
+//! bodies share one memory budget, of which each tenant may use a part.
 
 use std::io::Read;
 use std::pin::pin;
@@ -11,14 +11,15 @@ use actix_web::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, He
 use actix_web::web::{Bytes, Payload};
 use futures_util::future::{Either, select};
 use futures_util::{Stream, StreamExt};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_solver::advanced::ByteSize;
 
+use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
+use crate::node::{Node, UploadPermit};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
 
-/// Bodies up to this size bypass the memory budget, so that small requests are served even when it
-/// is exhausted.
+/// Bodies up to this size bypass the memory budget and the `uploads` quota, so that small requests
+/// are served even when those are exhausted.
 pub const UNMETERED_BYTES: usize = 32 << 10;
 
 /// Initial capacity of a body's buffer. The full `Content-Length` is allocated only after
@@ -44,7 +45,7 @@ pub struct BodyLimits {
     /// Time without data after which a body is rejected.
     pub idle_timeout: Duration,
     /// The memory budget shared by all bodies, at one permit per KiB.
-    pub budget: Arc<Semaphore>,
+    pub budget: Arc<FairSemaphore>,
     pub clock: Clock,
 }
 
@@ -53,12 +54,20 @@ pub struct BodyLimits {
 #[derive(Debug)]
 pub struct BodyMeter {
     limits: BodyLimits,
+    /// The node, as the sender of the body sees it.
+    node: Node,
     bytes_read: usize,
-    permit: Option<OwnedSemaphorePermit>,
-    reserved_kib: usize,
+    permit: Option<BodyPermit>,
     /// Time spent waiting for a request body and bytes received since its minimum data rate was
     /// last checked.
     rate_window: (Duration, usize),
+}
+
+/// Counts a large body as an upload, and holds its part of the memory budget.
+#[derive(Debug)]
+pub struct BodyPermit {
+    memory_kib: FairPermit,
+    _upload: UploadPermit,
 }
 
 /// The media type of a request body.
@@ -112,28 +121,39 @@ impl BodyMeter {
     /// Creates a meter for the body of `request`.
     ///
     /// # Errors
-    /// 413 if `Content-Length` exceeds the size limit.
-    pub fn new(request: &HttpRequest, limits: &BodyLimits) -> Result<Self, Problem> {
+    /// 413 if `Content-Length` exceeds the size limit, 429 if the tenant has too many uploads.
+    pub fn new(request: &HttpRequest, limits: &BodyLimits, node: &Node) -> Result<Self, Problem> {
         let content_length =
             header(request, &CONTENT_LENGTH).and_then(|text| text.parse::<u64>().ok());
         if content_length.is_some_and(|content_length| content_length > limits.max_bytes as u64) {
             return Err(too_large(limits.max_bytes));
         }
-        Ok(Self::for_message(limits))
+        let mut meter = Self::for_message(limits, node);
+        if content_length.is_some_and(|content_length| content_length > UNMETERED_BYTES as u64) {
+            // Count the upload now, so that it is rejected before it has been sent.
+            meter.reserve_kib(0)?;
+        }
+        Ok(meter)
     }
 
     /// Creates a meter for a message of unknown length, such as an NDJSON line or a WebSocket
     /// message.
-    pub fn for_message(limits: &BodyLimits) -> Self {
+    pub fn for_message(limits: &BodyLimits, node: &Node) -> Self {
         let rate_window = (Duration::ZERO, 0);
-        Self { limits: limits.clone(), bytes_read: 0, permit: None, reserved_kib: 0, rate_window }
+        Self {
+            limits: limits.clone(),
+            node: node.clone(),
+            bytes_read: 0,
+            permit: None,
+            rate_window,
+        }
     }
 
     /// Reads the next chunk of `body`. Returns `None` at its end.
     ///
     /// # Errors
-    /// 408 if the body is idle or too slow, 413 if it exceeds the size limit, 503 if the memory
-    /// budget is exhausted, 400 if it is interrupted.
+    /// 408 if the body is idle or too slow, 400 if it is interrupted, and those of
+    /// [`reserve`](Self::reserve).
     pub async fn next_chunk<E: std::fmt::Display>(
         &mut self,
         body: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin),
@@ -185,7 +205,8 @@ impl BodyMeter {
     /// Grows the memory reservation to a total of `bytes`.
     ///
     /// # Errors
-    /// 413 if `bytes` exceeds the size limit, 503 if the memory budget is exhausted.
+    /// 413 if `bytes` exceeds the size limit, 429 if the tenant has too many uploads, 503 if the
+    /// memory budget is exhausted.
     pub fn reserve(&mut self, bytes: usize) -> Result<(), Problem> {
         if bytes > self.limits.max_bytes {
             return Err(too_large(self.limits.max_bytes));
@@ -193,25 +214,30 @@ impl BodyMeter {
         if bytes <= UNMETERED_BYTES {
             return Ok(());
         }
-        let additional_kib = bytes.div_ceil(1_024).saturating_sub(self.reserved_kib);
-        let permits = u32::try_from(additional_kib).unwrap_or(u32::MAX);
-        let permit =
-            Arc::clone(&self.limits.budget).try_acquire_many_owned(permits).map_err(|_| {
-                let detail = "the memory for request bodies is exhausted; retry later, or increase \
-                     `--max-body-memory`";
+        let reserved_kib = self.permit.as_ref().map_or(0, |permit| permit.memory_kib.count());
+        self.reserve_kib(bytes.div_ceil(1_024).saturating_sub(reserved_kib))
+    }
+
+    /// Reserves `additional` KiB. The first call counts the body as an upload.
+    fn reserve_kib(&mut self, additional: usize) -> Result<(), Problem> {
+        let memory_kib =
+            self.limits.budget.try_acquire(&self.node.share(), additional).ok_or_else(|| {
+                let detail = "the memory for the tenant's request bodies is exhausted; retry \
+                              later, or increase `--max-body-memory`";
                 Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(2))
             })?;
-        self.reserved_kib += additional_kib;
         match &mut self.permit {
-            Some(existing) => existing.merge(permit),
-            None => self.permit = Some(permit),
+            Some(permit) => permit.memory_kib.merge(memory_kib),
+            None => {
+                self.permit = Some(BodyPermit { memory_kib, _upload: self.node.begin_upload()? });
+            }
         }
         Ok(())
     }
 
     /// Returns the share of the request body memory budget that was reserved while reading, if any.
     /// Hold it for as long as the data that was read.
-    pub fn into_permit(self) -> Option<OwnedSemaphorePermit> {
+    pub fn into_permit(self) -> Option<BodyPermit> {
         self.permit
     }
 }

@@ -13,11 +13,12 @@ use std::time::Duration;
 
 use actix_web::HttpRequest;
 use actix_web::web::{self, Payload};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::http::request::body::{self, BodyEncoding, BodyKind, BodyLimits, BodyMeter};
+use crate::http::request::body::{self, BodyEncoding, BodyKind, BodyLimits, BodyMeter, BodyPermit};
+use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
 use crate::http::request::form::{Form, inflate_if_gzip};
 use crate::http::request::raw::RawRequest;
+use crate::node::Node;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::system::ReplacementRequest;
@@ -31,59 +32,57 @@ pub const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
 /// and each holds its input in memory.
 const MAX_PENDING_QUERIES: usize = 16;
 
-/// Reads and decodes request bodies with bounded concurrency and memory.
-#[derive(Debug, Clone)]
-pub struct RequestDecoder {
+/// The memory and the slots that all requests share for reading and decoding their bodies.
+#[derive(Debug)]
+pub struct DecoderPools {
     limits: BodyLimits,
-    decode_slots: Arc<Semaphore>,
-    queue_slots: Arc<Semaphore>,
-    query_queue_slots: Arc<Semaphore>,
-    query_compute_slots: Arc<Semaphore>,
-    memory: DecodeBudget,
+    decode_slots: FairSemaphore,
+    queue_slots: FairSemaphore,
+    query_queue_slots: FairSemaphore,
+    query_compute_slots: FairSemaphore,
+    /// The memory budget for decoded data in KiB, separate from that for raw bodies. A request
+    /// reserves all that it needs at once, so requests cannot deadlock.
+    memory_kib: FairSemaphore,
+    max_decoded_bytes: usize,
 }
 
-/// The memory budget for decoded data, separate from that for raw bodies. A request reserves its
-/// whole share at once, so requests cannot deadlock.
-#[derive(Debug, Clone)]
-struct DecodeBudget {
-    available_kib: Arc<Semaphore>,
-    max_kib: u32,
-}
-
-impl DecodeBudget {
-    fn new(max_bytes: usize) -> Self {
-        let max_kib = u32::try_from(max_bytes.div_ceil(1_024)).unwrap_or(u32::MAX);
-        Self { available_kib: Arc::new(Semaphore::new(max_kib as usize)), max_kib }
-    }
-
-    /// Waits until `bytes` are free and reserves them. A request for more than the whole budget
-    /// gets the whole budget.
-    async fn reserve(&self, bytes: u64) -> OwnedSemaphorePermit {
-        let kib = u32::try_from(bytes.div_ceil(1_024)).unwrap_or(u32::MAX);
-        let reserved = Arc::clone(&self.available_kib).acquire_many_owned(kib.min(self.max_kib));
-        reserved.await.expect("this semaphore is never closed")
-    }
-}
-
-impl RequestDecoder {
-    /// Creates a decoder that decodes at most `max_concurrent` bodies at a time, into at most
-    /// `max_decoded_bytes` in total, and queues up to `max_queued` more.
+impl DecoderPools {
+    /// Creates pools that decode at most `max_concurrent` of a tenant's bodies at a time, into at
+    /// most `max_decoded_bytes` in total, and queue up to `max_queued` more. `per_tenant` returns
+    /// the part of a pool that one tenant may use.
     pub fn new(
         limits: BodyLimits,
         max_concurrent: usize,
         max_decoded_bytes: usize,
         max_queued: usize,
+        per_tenant: impl Fn(usize) -> usize,
     ) -> Self {
+        let pool = |permits| FairSemaphore::new(permits, per_tenant(permits));
         Self {
             limits,
-            memory: DecodeBudget::new(max_decoded_bytes),
-            decode_slots: Arc::new(Semaphore::new(max_concurrent)),
-            queue_slots: Arc::new(Semaphore::new(max_concurrent + max_queued)),
-            query_queue_slots: Arc::new(Semaphore::new(MAX_PENDING_QUERIES)),
+            memory_kib: pool(max_decoded_bytes.div_ceil(1_024)),
+            max_decoded_bytes,
+            decode_slots: FairSemaphore::with_spare(max_concurrent),
+            queue_slots: pool(max_concurrent + max_queued),
+            query_queue_slots: pool(MAX_PENDING_QUERIES),
             // Queries get half as many slots as decoding, rounded up, so that they leave CPU time
             // for creating sessions.
-            query_compute_slots: Arc::new(Semaphore::new(max_concurrent.div_ceil(2))),
+            query_compute_slots: FairSemaphore::with_spare(max_concurrent.div_ceil(2)),
         }
+    }
+}
+
+/// Reads and decodes the request bodies of one caller, within its share of the [`DecoderPools`].
+#[derive(Debug)]
+pub struct RequestDecoder {
+    pools: Arc<DecoderPools>,
+    node: Node,
+}
+
+impl RequestDecoder {
+    /// Creates a decoder for the caller of `node`.
+    pub fn new(pools: Arc<DecoderPools>, node: Node) -> Self {
+        Self { pools, node }
     }
 
     /// Reads the request body and prepares its session. `pairs` are the options from the query
@@ -130,8 +129,8 @@ impl RequestDecoder {
         options: RequestOptions,
         prepare: fn(RawRequest) -> Result<T, Problem>,
     ) -> Result<(T, MemoryReservation), Problem> {
-        let mut meter = BodyMeter::new(request, &self.limits)?;
-        let max_bytes = self.limits.max_bytes;
+        let mut meter = self.body_meter(request)?;
+        let max_bytes = self.pools.limits.max_bytes;
         match kind {
             // NDJSON cannot occur here: `content_format` has rejected it.
             BodyKind::Json | BodyKind::Ndjson => {
@@ -151,7 +150,7 @@ impl RequestDecoder {
                 .await
             }
             BodyKind::Form => {
-                let form = Form::read(request, payload, &mut meter, &self.limits).await?;
+                let form = Form::read(request, payload, &mut meter, &self.pools.limits).await?;
                 self.decode_system(meter, prepare, move || {
                     form.into_raw_request(options, max_bytes)
                 })
@@ -174,17 +173,17 @@ impl RequestDecoder {
         estimate_bytes: impl FnOnce(&[u8]) -> u64,
         decode: impl FnOnce(&[u8]) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        let mut meter = BodyMeter::new(request, &self.limits)?;
+        let mut meter = self.body_meter(request)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
         if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
             return decode(&bytes);
         }
         let slot = self.slot().await?;
-        let max_bytes = self.limits.max_bytes;
+        let max_bytes = self.pools.limits.max_bytes;
         let (bytes, guards) =
             run_blocking(move || Ok((decompress(bytes, encoding, max_bytes)?, (slot, meter))))
                 .await?;
-        let memory = self.memory.reserve(estimate_bytes(&bytes)).await;
+        let memory = self.reserve(estimate_bytes(&bytes)).await;
         run_blocking(move || {
             let _guards = (guards, memory);
             decode(&bytes)
@@ -215,7 +214,7 @@ impl RequestDecoder {
     pub async fn prepare_from_json(
         &self,
         text: String,
-        permit: Option<OwnedSemaphorePermit>,
+        permit: Option<BodyPermit>,
     ) -> Result<PreparedSession, Problem> {
         let options = RequestOptions::default();
         let unpack = move || Ok(RawRequest::Json(text.into_bytes(), options));
@@ -224,32 +223,45 @@ impl RequestDecoder {
 
     /// Returns the maximum size of one body or message, in bytes.
     pub fn max_bytes(&self) -> usize {
-        self.limits.max_bytes
+        self.pools.limits.max_bytes
     }
 
     /// Creates a meter that enforces the size limit, minimum data rate and memory budget for one
     /// NDJSON line or WebSocket message.
     pub fn new_meter(&self) -> BodyMeter {
-        BodyMeter::for_message(&self.limits)
+        BodyMeter::for_message(&self.pools.limits, &self.node)
+    }
+
+    fn body_meter(&self, request: &HttpRequest) -> Result<BodyMeter, Problem> {
+        BodyMeter::new(request, &self.pools.limits, &self.node)
+    }
+
+    /// Waits until `bytes` of the memory for decoded data are free, and reserves them. A request for
+    /// more than the caller's whole share gets that share.
+    async fn reserve(&self, bytes: u64) -> MemoryReservation {
+        let kib = usize::try_from(bytes.div_ceil(1_024)).unwrap_or(usize::MAX);
+        let permit = self.pools.memory_kib.acquire(&self.node.share(), kib).await;
+        MemoryReservation { bytes: bytes.min(1_024 * permit.count() as u64), permit }
     }
 
     /// Waits until fewer than the maximum number of request bodies are being decoded, and returns
     /// the permits to decode one. Fails with 503 if too many are already waiting.
-    async fn slot(&self) -> Result<(OwnedSemaphorePermit, OwnedSemaphorePermit), Problem> {
-        let queue_permit = Arc::clone(&self.queue_slots).try_acquire_owned().map_err(|_| {
+    async fn slot(&self) -> Result<(FairPermit, FairPermit), Problem> {
+        let share = self.node.share();
+        let queue_permit = self.pools.queue_slots.try_acquire(&share, 1).ok_or_else(|| {
             Problem::new(
                 ProblemKind::Busy,
                 "too many requests are waiting to be decoded; retry later",
             )
             .with_retry_after(Duration::from_secs(1))
         })?;
-        let slot = Arc::clone(&self.decode_slots).acquire_owned().await;
-        Ok((queue_permit, slot.expect("this semaphore is never closed")))
+        Ok((queue_permit, self.pools.decode_slots.acquire(&share, 1).await))
     }
 
-    /// Takes a position in the queue of queries. Fails with 503 if the queue is full.
-    fn query_queue_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        Arc::clone(&self.query_queue_slots).try_acquire_owned().map_err(|_| {
+    /// Takes a position in the queue of queries. Fails with 503 if the queue is full. Call this
+    /// after the body has arrived, so that a stalled request holds no position.
+    fn query_queue_permit(&self) -> Result<FairPermit, Problem> {
+        self.pools.query_queue_slots.try_acquire(&self.node.share(), 1).ok_or_else(|| {
             let detail =
                 "too many block solves and requests for entries are in progress; retry later";
             Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
@@ -284,10 +296,10 @@ impl RequestDecoder {
             Ok((raw, bytes, guards))
         })
         .await?;
-        let memory = self.memory.reserve(bytes).await;
+        let memory = self.reserve(bytes).await;
         run_blocking(move || {
             let _guards = guards;
-            Ok((prepare(raw)?, MemoryReservation::new(bytes, memory)))
+            Ok((prepare(raw)?, memory))
         })
         .await
     }
@@ -298,21 +310,14 @@ impl RequestDecoder {
 #[derive(Debug)]
 pub struct MemoryReservation {
     bytes: u64,
-    permit: OwnedSemaphorePermit,
+    permit: FairPermit,
 }
 
 impl MemoryReservation {
-    /// Creates a memory reservation from the semaphore `permit` (one unit per KiB) obtained for
-    /// `bytes`. It covers less if `bytes` exceeds the whole budget.
-    fn new(bytes: u64, permit: OwnedSemaphorePermit) -> Self {
-        Self { bytes: bytes.min(1_024 * permit.num_permits() as u64), permit }
-    }
-
     /// Returns all but `bytes` to the budget.
     fn shrink_to(&mut self, bytes: u64) {
         self.bytes = self.bytes.min(bytes);
-        let excess_kib = self.permit.num_permits() - self.bytes.div_ceil(1_024) as usize;
-        drop(self.permit.split(excess_kib));
+        self.permit.shrink_to(self.bytes.div_ceil(1_024) as usize);
     }
 }
 
@@ -335,28 +340,5 @@ fn decompress(body: Vec<u8>, encoding: BodyEncoding, max_bytes: usize) -> Result
     match encoding {
         BodyEncoding::Plain => Ok(body),
         BodyEncoding::Gzip => body::inflate(&body, max_bytes),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    #[test]
-    fn budget_serializes_large_bodies_and_admits_small_ones() {
-        let memory = DecodeBudget::new(1 << 20);
-        let large = memory.reserve(900 << 10).now_or_never().expect("the budget is unused");
-        let small = memory.reserve(100 << 10).now_or_never().expect("the small body also fits");
-        assert!(memory.reserve(900 << 10).now_or_never().is_none());
-        drop((large, small));
-        let too_large = memory
-            .reserve(u64::MAX)
-            .now_or_never()
-            .expect("the request is capped at the whole budget");
-        assert!(memory.reserve(1).now_or_never().is_none());
-        drop(too_large);
-        assert!(memory.reserve(1).now_or_never().is_some());
     }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod body;
 pub(super) mod decoder;
+pub(super) mod fair_semaphore;
 pub(super) mod form;
 pub(super) mod negotiation;
 pub(super) mod params;

@@ -1,15 +1,15 @@
 //! Decodes incoming WebSocket frames into complete messages (RFC 6455 §5). The size limit is
 //! checked before a payload is buffered.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use actix_http::ws::{CloseCode, CloseReason, Codec, Frame, Item, ProtocolError};
 use actix_web::web::{Bytes, BytesMut};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::codec::Decoder;
 use weir_solver::advanced::ByteSize;
 
-use crate::http::request::body::{BodyMeter, UNMETERED_BYTES};
+use crate::http::request::body::{BodyMeter, BodyPermit, UNMETERED_BYTES};
 use crate::http::request::decoder::RequestDecoder;
 
 /// Maximum payload size of a control frame (RFC 6455 §5.5).
@@ -28,13 +28,13 @@ pub enum Incoming {
 #[derive(Debug)]
 pub struct TextMessage {
     pub text: String,
-    pub memory_permit: Option<OwnedSemaphorePermit>,
+    pub memory_permit: Option<BodyPermit>,
 }
 
 /// An incremental decoder that buffers incomplete frames and reassembles fragmented messages.
 #[derive(Debug)]
 pub struct MessageDecoder {
-    decoder: RequestDecoder,
+    decoder: Rc<RequestDecoder>,
     codec: Codec,
     bytes: BytesMut,
     /// The payload so far of a fragmented message.
@@ -49,7 +49,7 @@ pub struct MessageDecoder {
 }
 
 impl MessageDecoder {
-    pub fn new(decoder: RequestDecoder) -> Self {
+    pub fn new(decoder: Rc<RequestDecoder>) -> Self {
         let codec = Codec::new().max_size(decoder.max_bytes());
         Self {
             decoder,

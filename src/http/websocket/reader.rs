@@ -21,7 +21,7 @@ use actix_web::error::PayloadError;
 use actix_web::web::{Bytes, Data, Payload};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::http::access::{Access, StreamPermit};
@@ -29,6 +29,7 @@ use crate::http::api::costs::PendingUpdates;
 use crate::http::api::solve_stream;
 use crate::http::api::verify;
 use crate::http::error::HttpProblem;
+use crate::http::request::body::BodyPermit;
 use crate::http::request::decoder::MAX_INLINE_DECODE_BYTES;
 use crate::http::state::AppState;
 use crate::http::transport::connection::Connection;
@@ -144,9 +145,9 @@ pub struct SocketReader {
 
 impl SocketReader {
     pub fn new(ctx: Rc<SocketContext>, payload: Payload, permit: Option<StreamPermit>) -> Self {
-        let AppState { decoder, clock, draining, ping_interval, .. } = &**ctx.state;
+        let AppState { clock, draining, ping_interval, .. } = &**ctx.state;
         Self {
-            inbound: MessageDecoder::new(decoder.clone()),
+            inbound: MessageDecoder::new(ctx.access().decoder),
             costs: PendingUpdates::default(),
             cost_envelopes: vec![],
             partial_json: PartialJson::default(),
@@ -187,7 +188,7 @@ impl SocketReader {
     /// server's close frame.
     async fn await_close(&mut self) {
         let timeout = self.ctx.state.clock.sleep(CLOSE_TIMEOUT);
-        let mut inbound = MessageDecoder::new(self.ctx.state.decoder.clone());
+        let mut inbound = MessageDecoder::new(self.ctx.access().decoder);
         let payload = &mut self.payload;
         let closed = async move {
             while let Some(Ok(chunk)) = payload.next().await {
@@ -364,7 +365,7 @@ impl SocketReader {
         kind: MessageKind,
         envelope: RequestEnvelope,
         text: String,
-        memory_permit: Option<OwnedSemaphorePermit>,
+        memory_permit: Option<BodyPermit>,
     ) -> Result<(), Disconnected> {
         if matches!(kind, MessageKind::CostUpdate | MessageKind::CostReport) {
             return self.queue_update(envelope, text, memory_permit).await;
@@ -448,7 +449,7 @@ impl SocketReader {
         &mut self,
         envelope: RequestEnvelope,
         text: String,
-        memory_permit: Option<OwnedSemaphorePermit>,
+        memory_permit: Option<BodyPermit>,
     ) -> Result<(), Disconnected> {
         let parsed = match text.len() <= MAX_INLINE_DECODE_BYTES {
             true => read_line(text.as_bytes(), None),
@@ -457,7 +458,7 @@ impl SocketReader {
                     let _permit = memory_permit;
                     read_line(text.as_bytes(), None)
                 };
-                match self.ctx.state.decoder.decode_in_background(decode).await {
+                match self.ctx.access().decoder.decode_in_background(decode).await {
                     Ok(parsed) => parsed,
                     Err(problem) => return self.ctx.reject(&envelope, problem).await,
                 }
@@ -512,14 +513,17 @@ impl SocketContext {
         if text.len() <= MAX_INLINE_DECODE_BYTES {
             return Ok((RequestEnvelope::read(&text), text));
         }
-        self.state.decoder.decode_in_background(move || (RequestEnvelope::read(&text), text)).await
+        self.access()
+            .decoder
+            .decode_in_background(move || (RequestEnvelope::read(&text), text))
+            .await
     }
 
     async fn solve(
         &self,
         envelope: RequestEnvelope,
         text: String,
-        memory_permit: Option<OwnedSemaphorePermit>,
+        memory_permit: Option<BodyPermit>,
     ) -> Result<(), Disconnected> {
         if let Err(problem) = self.check_subscription_limit() {
             return self.reject(&envelope, problem).await;
@@ -530,7 +534,7 @@ impl SocketContext {
         if let Err(error) = admitted.and_then(|()| access.check_rate_limit()) {
             return self.reject(&envelope, error).await;
         }
-        let mut prepared = match self.state.decoder.prepare_from_json(text, memory_permit).await {
+        let mut prepared = match access.decoder.prepare_from_json(text, memory_permit).await {
             Ok(prepared) => prepared,
             Err(problem) => return self.reject(&envelope, problem).await,
         };
@@ -560,7 +564,7 @@ impl SocketContext {
         let decode = move || VerifyRequest::from_json(text.as_bytes());
         let result = async {
             self.access().check_rate_limit()?;
-            let mut request = self.state.decoder.decode_in_background(decode).await??;
+            let mut request = self.access().decoder.decode_in_background(decode).await??;
             request.warnings = drop_envelope_warnings(request.warnings);
             let access = self.access().at_least(envelope.at_least);
             verify::run_verification(&access, request).await.map(|response| to_vec(&response))
@@ -575,14 +579,18 @@ impl SocketContext {
     }
 
     async fn subscribe(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
-        let node = self.access().node.at_least(envelope.at_least);
+        let access = self.access().at_least(envelope.at_least);
         let subscribed = async {
             self.check_subscription_limit()?;
             let SessionRequest { session: name, from_sequence, follow, warnings } =
                 SessionRequest::read(MessageKind::Subscribe, text)?;
-            let session = node.resolve(Permission::Read, name).await?;
-            let frames = node.subscribe(session, follow, from_sequence, &self.socket).await?;
-            Ok(((name, session), frames, warnings))
+            let subscribe = async {
+                let (node, socket) = (&access.node, &self.socket);
+                let session = node.resolve(Permission::Read, name).await?;
+                let frames = node.subscribe(session, follow, from_sequence, socket).await?;
+                Ok(((name, session), frames, warnings))
+            };
+            access.charge_if_unknown(name, subscribe).await
         };
         match subscribed.await {
             Ok((ids, frames, warnings)) => {
@@ -647,7 +655,9 @@ impl SocketContext {
             Ok(SessionRequest { session, warnings, .. }) => (session, warnings),
             Err(problem) => return self.reject(&envelope, problem).await,
         };
-        let internal_id = self.access().node.resolve(Permission::Read, session).await;
+        let access = self.access();
+        let resolve = async { Ok(access.node.resolve(Permission::Read, session).await?) };
+        let internal_id = access.charge_if_unknown(session, resolve).await;
         match internal_id.is_ok_and(|internal_id| self.subscriptions.remove(internal_id)) {
             true => {
                 self.reply(&envelope, &Reply::Unsubscribed { session_id: session }, &warnings).await
@@ -666,11 +676,13 @@ impl SocketContext {
             Ok(SessionRequest { session, warnings, .. }) => (session, warnings),
             Err(problem) => return self.reject(&envelope, problem).await,
         };
-        match self.access().node.delete_named(session).await {
+        let access = self.access();
+        let delete = async { Ok(access.node.delete_named(session).await?) };
+        match access.charge_if_unknown(session, delete).await {
             Ok(()) => {
                 self.reply(&envelope, &Reply::Cancelled { session_id: session }, &warnings).await
             }
-            Err(error) => self.reject(&envelope, *HttpProblem::from(error).0).await,
+            Err(HttpProblem(problem)) => self.reject(&envelope, *problem).await,
         }
     }
 

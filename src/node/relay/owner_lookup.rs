@@ -59,6 +59,10 @@ impl Relay {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(in crate::node) fn has_route(&self, session: SessionId) -> bool {
+        self.routes().contains_key(&session)
+    }
+
     pub(super) fn cache_route(&self, session: SessionId, owner: Contact) {
         let mut routes = self.routes();
         if routes.len() >= MAX_ROUTES {

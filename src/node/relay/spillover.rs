@@ -1,5 +1,6 @@
 //! Spillover: when this node is full, a new or restored session is placed on the peer with the most
-//! free capacity.
+//! free capacity. The peer applies the tenant's quotas. A session that a quota rejects does not
+//! spill over.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -58,13 +59,14 @@ impl Node {
     /// already relayed is not relayed again.
     ///
     /// # Errors
-    /// Returns the original rejection if no peer has capacity or the [`TransitBudget`] is
-    /// exhausted.
+    /// Returns the quota that rejected the session on a peer, or else the original rejection, if no
+    /// peer admits the session or the [`TransitBudget`] is exhausted.
     pub(in crate::node) async fn open_on_peer(
         &self,
         failure: OpenFailure,
     ) -> Result<SessionId, NodeError> {
-        let OpenFailure { error, request } = failure;
+        let OpenFailure { mut error, request } = failure;
+        let request = request.filter(|_| !error.is_quota());
         let (Some(relay), OpenError::Overloaded(overload), Some(request), 0) =
             (&self.inner.relay, error, request, self.hops)
         else {
@@ -116,6 +118,9 @@ impl Node {
                 Ok(_) | Err(RelayError::NoResponse(_)) => {
                     return Err(NodeError::Unreachable { owner: peer.address });
                 }
+                Err(RelayError::Remote(_, NodeError::Rejected(quota))) if quota.is_quota() => {
+                    error = quota;
+                }
                 Err(RelayError::Local(_) | RelayError::Remote(..) | RelayError::NotSent(..)) => {}
             }
         }
@@ -150,6 +155,9 @@ impl Node {
         session: SessionId,
         shortfall: &CapacityShortfall,
     ) -> Option<NodeAddress> {
+        if let Overload::Quota(_) = shortfall.overload {
+            return None;
+        }
         // The hop limit keeps full nodes from passing a session around indefinitely.
         let relay = self.inner.relay.as_ref().filter(|_| self.hops <= 1)?;
         let peers =

@@ -13,8 +13,9 @@ use weir_solver::advanced::SolverExt;
 
 use crate::ids::SessionId;
 use crate::node::messages::{OpenFailure, OpenSession};
-use crate::node::session_directory::{Entry, SessionDirectory};
+use crate::node::session_directory::{Entry, Pool, SessionDirectory};
 use crate::policy::admission::{self, Admission, Overload, SESSION_VECTORS};
+use crate::policy::stored_bytes::StoredBytes;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::event::Event;
 
@@ -39,45 +40,78 @@ pub struct AdmissionQueue {
 
 struct QueuedOpen {
     ticket: u64,
+    /// The pool that lacks capacity.
+    pool: Pool,
     open: Box<OpenSession>,
     reply: oneshot::Sender<OpenResult>,
 }
 
 /// Whether a new session starts now, waits for evictions to free capacity, or is rejected.
 enum AdmissionDecision {
-    Admit,
-    /// The new session is queued, because evictions in progress will free enough capacity for it,
-    /// unless a session declines to be evicted.
-    Wait,
+    /// The session starts, with its part of its tenant's stored bytes if it is persisted.
+    Admit(Option<Arc<StoredBytes>>),
+    /// The new session is queued, because evictions in progress will free enough capacity in this
+    /// pool, unless a session declines to be evicted.
+    Wait(Pool),
     Reject(OpenError),
 }
 
 impl SessionDirectory {
-    fn decide_admission(&mut self, needed_bytes: u64) -> AdmissionDecision {
+    fn decide_admission(&mut self, open: &OpenSession) -> AdmissionDecision {
         if self.is_draining {
             return AdmissionDecision::Reject(OpenError::Draining);
         }
+        self.try_admit(open).unwrap_or_else(|overload| AdmissionDecision::Reject(overload.into()))
+    }
+
+    /// Makes room for a session within its tenant's quotas, and then within the node's limits.
+    fn try_admit(&mut self, open: &OpenSession) -> Result<AdmissionDecision, Overload> {
+        let stored = self.charge_stored_bytes(open)?;
         if self.environment.has_seeded_bug(SeededBug::IgnoresMemoryLimit) {
-            return AdmissionDecision::Admit;
+            return Ok(AdmissionDecision::Admit(stored));
         }
-        loop {
-            match admission::admit(self.load(), self.capacity, needed_bytes) {
-                Admission::Admit => return AdmissionDecision::Admit,
-                Admission::PurgeOldestEnded => self.purge_oldest_ended(),
-                Admission::EvictLargestIdle => self.evict_largest_idle(),
-                Admission::AwaitEviction => return AdmissionDecision::Wait,
-                Admission::Reject(overload) => return AdmissionDecision::Reject(overload.into()),
+        let needed_bytes = open.solver.memory_bytes();
+        for pool in self.tenant_pool(&open.tenant).into_iter().chain([Pool::Node]) {
+            loop {
+                match admission::admit(self.load(&pool), self.capacity_of(&pool), needed_bytes) {
+                    Admission::Admit => break,
+                    Admission::PurgeOldestEnded => self.purge_oldest_ended(&pool),
+                    Admission::EvictLargestIdle => self.evict_largest_idle(&pool),
+                    Admission::AwaitEviction => return Ok(AdmissionDecision::Wait(pool)),
+                    Admission::Reject(overload) => return Err(pool.error(overload)),
+                }
             }
         }
+        Ok(AdmissionDecision::Admit(stored))
+    }
+
+    /// Charges the tenant for a session that is to be persisted. The quota does not apply to a
+    /// restored session, which is already in the store.
+    fn charge_stored_bytes(
+        &mut self,
+        open: &OpenSession,
+    ) -> Result<Option<Arc<StoredBytes>>, Overload> {
+        if open.checkpoint.is_none() {
+            return Ok(None);
+        }
+        let stored = self.stored_totals.charge(&open.tenant, 0);
+        match open.restored {
+            Some(_) => stored.set(open.stored_bytes()),
+            None => stored.grow_to(open.stored_bytes()).map_err(Overload::Quota)?,
+        }
+        Ok(Some(Arc::new(stored)))
     }
 
     fn reject(&mut self, error: OpenError, open: Box<OpenSession>) -> OpenResult {
         self.rejected_total += 1;
+        if let OpenError::Overloaded(overload) = error {
+            self.count_exceeded_quota(overload);
+        }
         self.environment.recorder.record(Event::SessionRejected { reason: error.as_str() });
         Err(OpenFailure { error, request: Some(open) })
     }
 
-    fn open(&mut self, open: OpenSession) -> SessionId {
+    fn open(&mut self, open: OpenSession, stored: Option<Arc<StoredBytes>>) -> SessionId {
         let OpenSession {
             tenant,
             origin,
@@ -92,9 +126,17 @@ impl SessionDirectory {
         let vector_bytes = SESSION_VECTORS * 8 * solver.order() as u64;
         // `hybrid` adapts to the free memory. An explicit method cannot, but a persisted session
         // can wait for capacity.
-        let can_wait = checkpoint.is_some() && solver.options().method != MethodName::Hybrid;
-        let other_sessions_bytes = if can_wait { 0 } else { self.unreclaimable_bytes() };
-        let used_bytes = other_sessions_bytes.saturating_add(memory_bytes + vector_bytes);
+        let can_adapt = solver.options().method == MethodName::Hybrid;
+        let can_wait = checkpoint.is_some() && !can_adapt;
+        let free_bytes_in = |pool: &Pool| {
+            let other_sessions_bytes = if can_wait { 0 } else { self.unreclaimable_bytes(pool) };
+            let used_bytes = other_sessions_bytes.saturating_add(memory_bytes + vector_bytes);
+            self.capacity_of(pool).max_memory_bytes.saturating_sub(used_bytes)
+        };
+        // An explicit method is stopped when it outgrows a quota, so that the error can name it.
+        let quota = self.tenant_pool(&tenant).filter(|_| can_adapt);
+        let max_solver_bytes =
+            free_bytes_in(&Pool::Node).min(quota.as_ref().map_or(u64::MAX, free_bytes_in));
         let session = match &restored {
             Some(restored) => restored.session,
             None => SessionId::from_random_bits(self.session_ids.random()),
@@ -110,7 +152,8 @@ impl SessionDirectory {
             subscriber,
             restored,
             checkpoint,
-            max_solver_bytes: self.capacity.max_memory_bytes.saturating_sub(used_bytes),
+            max_solver_bytes,
+            stored: stored.as_ref().map(Arc::downgrade).unwrap_or_default(),
         };
         let handle = Arc::new((self.start_session)(seed));
         self.opened_total += 1;
@@ -118,6 +161,7 @@ impl SessionDirectory {
             handle,
             open_order: self.opened_total,
             memory_bytes,
+            stored,
             ended: None,
             is_released: false,
             stopped_at_bytes: None,
@@ -141,10 +185,10 @@ impl SessionDirectory {
             if waiting.reply.is_closed() {
                 continue;
             }
-            let result = match self.decide_admission(waiting.open.solver.memory_bytes()) {
-                AdmissionDecision::Admit => Ok(self.open(*waiting.open)),
-                AdmissionDecision::Wait => {
-                    self.admission_queue.waiting.push_front(waiting);
+            let result = match self.decide_admission(&waiting.open) {
+                AdmissionDecision::Admit(stored) => Ok(self.open(*waiting.open, stored)),
+                AdmissionDecision::Wait(pool) => {
+                    self.admission_queue.waiting.push_front(QueuedOpen { pool, ..waiting });
                     return;
                 }
                 AdmissionDecision::Reject(error) => self.reject(error, waiting.open),
@@ -158,13 +202,14 @@ impl SessionDirectory {
     fn enqueue(
         &mut self,
         open: OpenSession,
+        pool: Pool,
         ctx: &mut Context<Self>,
     ) -> oneshot::Receiver<OpenResult> {
         let (reply, response) = oneshot::channel();
         let queue = &mut self.admission_queue;
         queue.last_ticket += 1;
         let ticket = queue.last_ticket;
-        queue.waiting.push_back(QueuedOpen { ticket, open: Box::new(open), reply });
+        queue.waiting.push_back(QueuedOpen { ticket, pool, open: Box::new(open), reply });
         run_later(ctx, &self.environment.clock, QUEUE_TIMEOUT, move |directory, _| {
             directory.expire_queued(ticket);
         });
@@ -178,18 +223,9 @@ impl SessionDirectory {
             return;
         };
         let Some(waiting) = waiting.remove(index) else { return };
-        let error = self.overload_error(waiting.open.solver.memory_bytes());
+        let error = self.overload(&waiting.pool, waiting.open.solver.memory_bytes()).into();
         let _ = waiting.reply.send(self.reject(error, waiting.open));
         self.admit_queued();
-    }
-
-    fn overload_error(&self, needed_bytes: u64) -> OpenError {
-        let limit_bytes = self.capacity.max_memory_bytes;
-        let free_bytes = limit_bytes.saturating_sub(self.memory_bytes);
-        OpenError::Overloaded(match needed_bytes <= free_bytes {
-            true => Overload::Sessions { limit: self.capacity.max_running_sessions },
-            false => Overload::Memory { needed_bytes, free_bytes, limit_bytes },
-        })
     }
 }
 
@@ -198,16 +234,15 @@ impl Handler<OpenSession> for SessionDirectory {
 
     fn handle(&mut self, open: OpenSession, ctx: &mut Self::Context) -> Self::Result {
         self.admission_queue.waiting.retain(|waiting| !waiting.reply.is_closed());
-        let needed_bytes = open.solver.memory_bytes();
-        let result = match self.decide_admission(needed_bytes) {
-            AdmissionDecision::Admit => Ok(self.open(open)),
-            AdmissionDecision::Wait if self.admission_queue.waiting.len() < MAX_QUEUED => {
-                let response = self.enqueue(open, ctx);
+        let result = match self.decide_admission(&open) {
+            AdmissionDecision::Admit(stored) => Ok(self.open(open, stored)),
+            AdmissionDecision::Wait(pool) if self.admission_queue.waiting.len() < MAX_QUEUED => {
+                let response = self.enqueue(open, pool, ctx);
                 let stopped = OpenFailure { error: OpenError::Draining, request: None };
                 return Cancellable::new(async move { response.await.unwrap_or(Err(stopped)) });
             }
-            AdmissionDecision::Wait => {
-                let error = self.overload_error(needed_bytes);
+            AdmissionDecision::Wait(pool) => {
+                let error = self.overload(&pool, open.solver.memory_bytes()).into();
                 self.reject(error, Box::new(open))
             }
             AdmissionDecision::Reject(error) => self.reject(error, Box::new(open)),

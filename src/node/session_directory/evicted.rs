@@ -3,6 +3,8 @@
 //! The first request for an evicted session restores it from the store. Concurrent requests wait
 //! for that same restore.
 
+use std::sync::Arc;
+
 use actix::{AsyncContext, Context, Handler, MessageResult};
 use tokio::sync::oneshot;
 
@@ -12,8 +14,9 @@ use crate::node::messages::{
     RestoreClaim, RestoreError, RestoreFailed, SessionLookup, StoredSessionChanged,
     TransitReceiver,
 };
-use crate::node::session_directory::{Entry, SessionDirectory};
+use crate::node::session_directory::{Entry, Pool, SessionDirectory};
 use crate::policy::admission::Overload;
+use crate::policy::stored_bytes::{StoredBytes, checkpoint_bytes};
 use crate::protocol::status::SessionStatus;
 use crate::runtime::event::{Event, RemovalReason};
 use crate::runtime::moment::Moment;
@@ -38,6 +41,8 @@ pub struct EvictedEntry {
     /// capacity caused its eviction or made its last restore fail.
     shortfall: Option<CapacityShortfall>,
     is_reported_lost: bool,
+    /// The session's part of its tenant's stored bytes, if its size is known.
+    _stored: Option<Arc<StoredBytes>>,
 }
 
 impl EvictedEntry {
@@ -71,11 +76,11 @@ impl Waiters {
 }
 
 impl SessionDirectory {
-    /// Starts evicting the idle session that uses the most memory.
-    pub(super) fn evict_largest_idle(&mut self) {
-        let idle = self.sessions.values().filter(|entry| entry.is_evictable());
-        if let Some(largest) = idle.max_by_key(|entry| (entry.memory_bytes, entry.open_order)) {
-            let session = largest.handle.session;
+    /// Starts evicting the idle session of `pool` that uses the most memory.
+    pub(super) fn evict_largest_idle(&mut self, pool: &Pool) {
+        let idle = self.entries_in(pool).filter(|entry| entry.is_evictable());
+        let largest = idle.max_by_key(|entry| (entry.memory_bytes, entry.open_order));
+        if let Some(session) = largest.map(|entry| entry.handle.session) {
             self.evict(session);
         }
     }
@@ -93,6 +98,7 @@ impl SessionDirectory {
     pub(super) fn on_evicted(&mut self, session: SessionId, evicted: EvictedSession) {
         let Some(entry) = self.sessions.get_mut(&session) else { return };
         let waiters = entry.eviction_waiters.take().unwrap_or_default();
+        let stored = entry.stored.take();
         let Entry { stopped_at_bytes, is_deleted, .. } = *entry;
         let memory_bytes = (evicted.status.memory_usage_mb * 1e6) as u64;
         self.environment
@@ -115,7 +121,13 @@ impl SessionDirectory {
             let limit_bytes = self.capacity.max_memory_bytes;
             let free_bytes = limit_bytes.saturating_sub(self.memory_bytes);
             let overload = Overload::Memory { needed_bytes, free_bytes, limit_bytes };
-            CapacityShortfall { tenant: status.tenant.clone(), needed_bytes, overload }
+            let stored_bytes = checkpoint_bytes(status.unknowns, status.nonzeros);
+            CapacityShortfall {
+                tenant: status.tenant.clone(),
+                needed_bytes,
+                stored_bytes,
+                overload,
+            }
         });
         let status = Some(Box::new(status));
         self.evicted.insert(
@@ -126,6 +138,7 @@ impl SessionDirectory {
                 expires: Some(expires),
                 restore_waiters: None,
                 shortfall,
+                _stored: stored,
             },
         );
         waiters.notify(&Ok(()));
@@ -164,6 +177,7 @@ impl SessionDirectory {
                 expires: None,
                 restore_waiters: None,
                 shortfall: None,
+                _stored: None,
             };
             self.evicted.entry(session).or_insert_with(unknown);
         }
@@ -294,7 +308,7 @@ impl Handler<RegisterEvicted> for SessionDirectory {
     type Result = ();
 
     fn handle(&mut self, message: RegisterEvicted, _: &mut Self::Context) {
-        let RegisterEvicted { session, expires_after } = message;
+        let RegisterEvicted { session, expires_after, stored } = message;
         let expires = self.environment.clock.now().after(expires_after);
         let evicted = EvictedEntry {
             is_reported_lost: false,
@@ -302,6 +316,8 @@ impl Handler<RegisterEvicted> for SessionDirectory {
             expires: Some(expires),
             restore_waiters: None,
             shortfall: None,
+            _stored: stored
+                .map(|(tenant, bytes)| Arc::new(self.stored_totals.charge(&tenant, bytes))),
         };
         self.evicted.insert(session, evicted);
     }

@@ -50,6 +50,7 @@ pub enum ProblemKind {
     InvalidCredentials,
     InsufficientPermissions,
     QuotaExceeded,
+    TenantOverQuota,
     IssuerUnavailable,
     OriginNotAllowed,
     HostNotAllowed,
@@ -111,7 +112,7 @@ impl TryFrom<ProblemType> for ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 68] = [
+    pub const ALL: [Self; 69] = [
         Self::MalformedBody,
         Self::InvalidRequest,
         Self::InvalidSystem,
@@ -151,6 +152,7 @@ impl ProblemKind {
         Self::InvalidCredentials,
         Self::InsufficientPermissions,
         Self::QuotaExceeded,
+        Self::TenantOverQuota,
         Self::IssuerUnavailable,
         Self::OriginNotAllowed,
         Self::HostNotAllowed,
@@ -518,6 +520,14 @@ impl ProblemKind {
                  requests without a valid credential. Retry after the `Retry-After` interval, or \
                  close a stream. The `RateLimit-Policy` and `RateLimit` headers report the \
                  remaining quota. The operator sets the limits in `access.yaml`.",
+            ),
+            Self::TenantOverQuota => (
+                "tenant-over-quota",
+                429,
+                "Tenant quota exceeded",
+                "The tenant would exceed the `quota` on this node, whose value is `limit`. Retry \
+                 after the `Retry-After` interval if there is one, delete a session, or ask the \
+                 operator to raise the quota in `access.yaml`.",
             ),
             Self::IssuerUnavailable => (
                 "issuer-unavailable",

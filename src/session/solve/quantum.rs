@@ -12,6 +12,7 @@ use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotency::Watermark;
 use crate::policy::reports::{CostReport, ReportError};
 use crate::policy::scheduling::{Lane, QueueLength};
+use crate::policy::tenant_quota::QuotaError;
 use crate::protocol::costs::Propagation;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::NodeAddress;
@@ -126,6 +127,8 @@ pub enum UpdateVerdict {
     Report(ReportError),
     /// Not applied: the session cannot solve or hold the system in a replacement.
     Replacement(ReplacementError),
+    /// Not applied: the system would outgrow a quota of its tenant.
+    OverQuota(QuotaError),
     /// The update was forwarded to another node and the reply was lost. It may have been applied.
     OutcomeUnknown,
     /// Not applied: the session is owned by the given node, and the update may not be forwarded.

@@ -76,9 +76,13 @@ impl Solve {
         now: Moment,
     ) -> Result<SystemVersion, UpdateVerdict> {
         self.check_key(&*replacement.system, source.as_ref(), now)?;
+        self.reserve_for_system(&replacement.system)?;
         let version = SystemVersion(self.solver.version() + 1);
         let key = source.map(|source| (source, AppliedUpdate::new(&*replacement.system, version)));
-        self.solver = self.build_solver(replacement).map_err(UpdateVerdict::Replacement)?;
+        self.solver = self.build_solver(replacement).map_err(|error| match error {
+            ReplacementError::Memory(Overload::Quota(error)) => UpdateVerdict::OverQuota(error),
+            error => UpdateVerdict::Replacement(error),
+        })?;
         if let Some((source, applied)) = key {
             self.accepted.insert(source, applied);
         }

@@ -58,6 +58,7 @@ impl Solve {
             )
         };
         let verdicts = updates.into_iter().map(apply_one).collect();
+        self.record_stored_size();
         let accepted = self.solver.take_update_stats();
         self.solver.replan();
         self.has_unpublished_state |= accepted.updates > 0;
@@ -80,6 +81,7 @@ impl Solve {
             None => {
                 self.check_key(&update, source.as_ref(), now)?;
                 self.reports.check_update(&update).map_err(UpdateVerdict::Report)?;
+                self.reserve_for_update(&update)?;
                 update
             }
         };

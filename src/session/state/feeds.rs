@@ -136,6 +136,7 @@ fn rejection_reason(verdict: &UpdateVerdict) -> Option<String> {
             problem.errors.into_iter().next().map_or(problem.detail, |first| first.detail)
         }
         UpdateVerdict::Replacement(_) => unreachable!("a feed carries no replacements"),
+        UpdateVerdict::OverQuota(error) => format!("{error}; {}", error.hint()),
         UpdateVerdict::TooManyIds => "update IDs are arriving too fast to be tracked".to_owned(),
         UpdateVerdict::OutcomeUnknown | UpdateVerdict::OwnedElsewhere(..) => {
             "the update did not reach the session".to_owned()

@@ -4,11 +4,11 @@
 use weir_solver::CancelToken;
 
 use crate::policy::scheduling::RunCostEstimator;
+use crate::policy::stored_bytes::checkpoint_bytes;
 use crate::session::messages::ToCoordinator;
 use crate::session::solve::{QuantumReport, Replacement, Solve};
 use crate::session::state::State;
 use crate::session::state::corrections::Corrections;
-use crate::session::update_log::checkpoint_bytes;
 
 impl State {
     /// Charges `replacement` for the memory that the session will need besides its solver.

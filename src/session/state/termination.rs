@@ -9,6 +9,7 @@ use weir_solver::CancelToken;
 use weir_solver::advanced::{Diagnosis, Outcome, StopReason};
 
 use crate::ids::FrameSequence;
+use crate::policy::tenant_quota::QuotaError;
 use crate::protocol::frame::{End, EndReason, FrameBody, StreamError};
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::event::Event;
@@ -259,6 +260,16 @@ impl State {
     pub(super) fn notify_stop_waiters(&mut self) {
         if self.published.subscribers == 0 && self.has_ended() {
             self.effects.extend(self.stop_waiters.drain(..).map(Effect::ReplyToStop));
+        }
+    }
+
+    /// Publishes the quota that is about to end the session. A persisted session is evicted instead,
+    /// and the requests for it receive the error.
+    pub(super) fn report_quota(&mut self, error: QuotaError) {
+        if self.is_running() && !self.log.is_stored() {
+            let (kind, hint) = (ProblemKind::TenantOverQuota, Some(error.hint()));
+            let problem = StreamError { kind, detail: error.to_string(), hint };
+            self.publish(vec![FrameBody::Error { problem }]);
         }
     }
 

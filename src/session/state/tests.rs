@@ -68,6 +68,7 @@ impl TestSession {
             restored,
             checkpoint,
             max_solver_bytes: MAX_SOLVER_BYTES,
+            stored: Default::default(),
         };
         let context = SessionContext {
             validators: None,

@@ -5,11 +5,12 @@ use tokio::sync::oneshot;
 use crate::protocol::frame::{CostsAccepted, DurabilityChanged, EndReason, FrameBody};
 use crate::protocol::record::{Checkpoint, SessionRecord};
 use crate::runtime::event::Event;
+use crate::runtime::measurement::Measurement;
 use crate::runtime::origin::SpanIds;
 use crate::runtime::storage::StorageError;
 use crate::session::effect::{Effect, Timer, UpdateReply};
 use crate::session::messages::SessionError;
-use crate::session::solve::{QuantumReport, SourcedUpdate};
+use crate::session::solve::{QuantumReport, SourcedUpdate, UpdateVerdict};
 use crate::session::state::State;
 use crate::session::state::lifecycle::Lifecycle;
 use crate::session::update_log::StoreEvent;
@@ -57,6 +58,11 @@ impl State {
     /// Passes a quantum's verdicts on to the senders. Returns a `costs_accepted` frame if any
     /// update was applied.
     pub(super) fn complete_updates(&mut self, report: &mut QuantumReport) -> Option<FrameBody> {
+        for verdict in &report.verdicts {
+            if let UpdateVerdict::OverQuota(error) = verdict {
+                self.record(Event::Measured(Measurement::QuotaExceeded(error.kind)));
+            }
+        }
         self.log.on_verdicts(std::mem::take(&mut report.verdicts), self.now, &mut self.effects);
         let accepted = report.accepted;
         if accepted.updates == 0 {

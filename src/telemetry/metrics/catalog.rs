@@ -7,6 +7,7 @@ use weir_solver::MethodName;
 use weir_solver::advanced::Correction;
 
 use crate::policy::correction::DriftKind;
+use crate::policy::tenant_quota::QuotaKind;
 use crate::protocol::frame::EndReason;
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::measurement::{StoreOperation, VerificationOutcome};
@@ -75,7 +76,7 @@ catalog! {
         "Places in a feed at which a session may have missed updates.");
     sessions_opened: IntCounter = counter("weir_sessions_opened_total",
         "Sessions opened, including restored ones.");
-    sessions_rejected: IntCounterVec = counter_by(("weir_sessions_rejected_total", "reason"), ["overloaded", "draining"],
+    sessions_rejected: IntCounterVec = counter_by(("weir_sessions_rejected_total", "reason"), ["overloaded", "quota", "draining"],
         "New sessions that neither this node nor any other admitted.");
     sessions_ended: IntCounterVec = counter_by(("weir_sessions_ended_total", "reason"), USUAL_ENDS.map(EndReason::as_str),
         "Sessions that ended on this node, by the reason in their end frame.");
@@ -131,6 +132,8 @@ catalog! {
         "Requests and messages denied for their credential or its permissions.");
     rate_limited: IntCounter = counter("weir_rate_limited_total",
         "Requests and messages denied by a rate limit.");
+    quota_exceeded: IntCounterVec = counter_by(("weir_quota_exceeded_total", "quota"), QuotaKind::ALL.map(QuotaKind::as_str),
+        "Requests, updates and restores rejected, and sessions stopped, by a tenant's quota on this node.");
     store_failing: Gauge = gauge("weir_store_failing",
         "1 while writes to the store or lease renewals fail or hang.");
     store_duration: HistogramVec = histogram_by(("weir_store_operation_duration_seconds", "operation"),

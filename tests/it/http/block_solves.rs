@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::http::client::{Response, get, post_json, request};
 use crate::http::replacements::run_python;
 use crate::http::server::TestServer;
+use crate::http::swarm::node::eventually;
 use crate::http::systems::poisson;
 
 const NPZ: &str = "application/x-npz";
@@ -162,23 +163,33 @@ fn factorization_that_exceeds_its_memory_limit_falls_back_to_iteration() {
 }
 
 #[test]
-fn full_queue_rejects_solves_but_not_updates_until_clients_disconnect() {
-    let server = TestServer::start();
+fn full_queue_rejects_solves_and_entries_but_not_updates_until_clients_disconnect() {
+    let server = TestServer::with_config(|http, _| http.max_total_body_bytes = 8 << 20);
     let session = open_live(&server, MATRIX);
-    let stall = || {
+    // An unread response of 20 MB holds all memory for decoded bodies, so later solves stay queued.
+    let rows = Vec::from_iter(0..10_000);
+    let data = json!({ "values": vec![3; rows.len()], "row_indices": rows, "col_indices": rows });
+    let matrix = json!({ "rows": rows.len(), "cols": rows.len(), "format": "coo", "data": data });
+    let diagonal = json!({ "matrix": matrix, "vector": rows, "options": { "live": true } });
+    let diagonal = open(&server, &diagonal.to_string());
+    let unread = solve(&server, &diagonal, "", json!(vec![vec![1; rows.len()]; 100]));
+    assert_eq!(unread.status, 200);
+    let queued = [(); 16].map(|()| {
         let mut socket = TcpStream::connect(server.address).unwrap();
-        let head = "host: localhost\r\ncontent-type: application/json\r\ncontent-length: 9";
-        write!(socket, "POST {session}/solve HTTP/1.1\r\n{head}\r\n\r\n{{").unwrap();
+        let head = "host: localhost\r\ncontent-type: application/json\r\ncontent-length: 2";
+        write!(socket, "POST {session}/solve HTTP/1.1\r\n{head}\r\n\r\n[1").unwrap();
+        socket.set_nonblocking(true).unwrap();
         socket
+    });
+    eventually("one solve is rejected", || queued.iter().find(|it| it.peek(&mut [0]).is_ok()));
+    let entries = r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "entries": [0]}"#;
+    let statuses = || {
+        let solved = solve(&server, &session, "", json!([[1, 2, 3]]));
+        [solved.status, post_json(server.address, "/api/v1/entries", entries).status]
     };
-    let status = || solve(&server, &session, "", json!([[1, 2, 3]])).status;
-    let mut stalled = vec![];
-    while status() != 503 {
-        assert!(stalled.len() < 100, "the queue is bounded");
-        stalled.push(stall());
-    }
+    assert_eq!(statuses(), [503; 2]);
     let update = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
     assert_eq!(post_json(server.address, &format!("{session}/costs"), update).status, 200);
-    drop(stalled);
-    assert!((0..10_000).any(|_| status() == 200));
+    drop((queued, unread));
+    eventually("the queue has room again", || (statuses() == [200; 2]).then_some(()));
 }

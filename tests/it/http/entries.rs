@@ -1,7 +1,6 @@
 //! Tests `POST /api/v1/entries` with curl, against dense Gaussian elimination.
 
 use serde_json::{Value, json};
-use weir::http::server::HttpConfig;
 use weir::protocol::request_encoder::json_request;
 use weir_solver::advanced::{LinearSystem, Rows};
 use weir_solver::gallery;
@@ -186,30 +185,4 @@ fn exhausted_budget_returns_a_partial_result() {
         query_entries(&server, &system, json!({"entries": [45_150], "time_budget_ms": 1}));
     let entry = &response["entries"][0];
     assert_eq!(entry["end"], "out_of_time", "{response}");
-}
-
-#[test]
-fn requests_over_the_concurrency_limit_get_503() {
-    let server =
-        TestServer::with_config(|http: &mut HttpConfig, _| http.max_concurrent_decodes = 1);
-    // An admitted request holds a slot from its first byte. Open more requests than there are
-    // slots, because a short request below may cause one of them to be rejected.
-    let head = format!(
-        "POST /api/v1/entries HTTP/1.1\r\nhost: {}\r\ncontent-type: application/json\r\ncontent-length: 1000\r\n\r\n",
-        server.address
-    );
-    let waiting: Vec<_> = (0..40)
-        .map(|_| {
-            use std::io::Write;
-            let mut socket = std::net::TcpStream::connect(server.address).unwrap();
-            socket.write_all(head.as_bytes()).unwrap();
-            socket
-        })
-        .collect();
-    let small = r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "entries": [0]}"#;
-    let status = || post_json(server.address, "/api/v1/entries", small).status;
-    let is_rejected = (0..1_000).any(|_| status() == 503);
-    assert!(is_rejected, "requests beyond the concurrency limit are rejected");
-    drop(waiting);
-    assert!((0..10_000).any(|_| status() == 200), "disconnected clients release their slots");
 }

@@ -40,6 +40,7 @@ mod stress;
 mod subscribers;
 pub mod swarm;
 pub mod systems;
+mod tenants;
 mod tls;
 mod waits;
 pub mod websocket;

@@ -62,7 +62,8 @@ impl Owner {
         let forwarded =
             NodeConfig { stall_timeout, max_session_duration, max_history_bytes, ..defaults };
         assert_eq!(
-            *node, forwarded,
+            format!("{node:?}"),
+            format!("{forwarded:?}"),
             "a test changes a setting that is not forwarded; add its flag here"
         );
         Self::start(&[

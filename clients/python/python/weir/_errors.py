@@ -215,7 +215,7 @@ def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
         ({"quota_exceeded"}, QuotaExceeded),
     ]
     error_class = next((error_class for reasons, error_class in classes if reason in reasons), RequestRejected)
-    never_fits = reason == "insufficient_memory" and "retry_after_s" not in problem
+    never_fits = reason in ("insufficient_memory", "tenant_over_quota") and "retry_after_s" not in problem
     if error_class is RequestRejected and problem.get("status") in (429, 503) and not never_fits:
         error_class = ServerBusy
     if error_class is AuthenticationError and "title" in problem:

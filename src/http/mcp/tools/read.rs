@@ -4,12 +4,11 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::http::api::solution::read_current;
 use crate::http::mcp::output::Output;
+use crate::http::mcp::pages::read_named;
 use crate::http::mcp::schema;
 use crate::http::mcp::summary::{MAX_ENTRIES, Selection, Summary};
-use crate::http::mcp::tool::{Call, Effect, Outcome, Tool};
-use crate::http::request::params::DEFAULT_WAIT;
+use crate::http::mcp::tool::{Call, Effect, Outcome, Tool, session_name};
 use crate::policy::access::Permission;
 
 pub const TOOL: Tool = Tool {
@@ -35,8 +34,8 @@ struct Arguments {
 
 async fn run(mut call: Call) -> Outcome {
     let Arguments { session_id, entries } = call.parse()?;
-    let (selection, session) = (Selection::new(entries)?, call.resolve(&session_id).await?);
-    let read = read_current(&call.access, session, None, DEFAULT_WAIT, selection.indices()).await?;
+    let (selection, name) = (Selection::new(entries)?, session_name(&session_id)?);
+    let read = read_named(&call.access, name, selection.indices()).await?;
     let summary = Summary::new(&read, &selection, &[])?;
     Ok(Output::new(summary.to_string(), &summary))
 }

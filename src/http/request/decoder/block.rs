@@ -1,14 +1,12 @@
 //! Decoding of block solves, and the limits on their memory and concurrency. They share the queue
 //! and the compute slots with the requests for entries.
 
-use std::sync::Arc;
-
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::{MemoryReservation, RequestDecoder, decompress, run_blocking};
-use crate::http::request::body::{self, BodyKind, BodyMeter};
+use crate::http::request::body::{self, BodyKind};
+use crate::http::request::fair_semaphore::FairPermit;
 use crate::http::request::form::check_inflated_size;
 use crate::http::request::raw::max_json_items;
 use crate::protocol::block::RightHandSides;
@@ -21,7 +19,7 @@ const BYTES_PER_VALUE: u64 = 64;
 pub struct BlockJob {
     rhs: RightHandSides,
     reservation: MemoryReservation,
-    queue_permit: OwnedSemaphorePermit,
+    queue_permit: FairPermit,
 }
 
 /// An encoded response, with its memory reservation and its position in the queue. Hold both until
@@ -29,7 +27,7 @@ pub struct BlockJob {
 pub struct BlockResponse {
     pub body: Vec<u8>,
     pub reservation: MemoryReservation,
-    pub queue_permit: OwnedSemaphorePermit,
+    pub queue_permit: FairPermit,
 }
 
 impl RequestDecoder {
@@ -45,10 +43,10 @@ impl RequestDecoder {
     ) -> Result<BlockJob, Problem> {
         let (kind, encoding) = body::content_format(request, &[BodyKind::Json, BodyKind::Numpy])?;
         let is_archive = kind == BodyKind::Numpy;
-        let queue_permit = self.query_queue_permit()?;
-        let mut meter = BodyMeter::new(request, &self.limits)?;
+        let mut meter = self.body_meter(request)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
-        let max_bytes = self.limits.max_bytes;
+        let queue_permit = self.query_queue_permit()?;
+        let max_bytes = self.pools.limits.max_bytes;
         let count_values = move |body: &[u8]| match is_archive {
             true => RightHandSides::declared_values(body),
             false => max_json_items(body),
@@ -84,9 +82,8 @@ impl RequestDecoder {
         let BlockJob { rhs, mut reservation, queue_permit } = job;
         // The compute slots bound this memory. Reserving it from the budget for decoded bodies
         // would make large updates wait for a factorization.
-        let factor_bytes = 1_024 * u64::from(self.memory.max_kib);
-        let slot = Arc::clone(&self.query_compute_slots).acquire_owned().await;
-        let slot = slot.expect("this semaphore is never closed");
+        let factor_bytes = self.pools.max_decoded_bytes as u64;
+        let slot = self.pools.query_compute_slots.acquire(&self.node.share(), 1).await;
         let solve = prepare.await?;
         run_blocking(move || {
             let _slot = slot;

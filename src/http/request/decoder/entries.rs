@@ -1,15 +1,12 @@
 //! Decoding of requests for selected entries of a solution. If a request uploads its own system,
 //! the entries are also computed on the blocking pool, with bounded concurrency.
 
-use std::sync::Arc;
-
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
 
-use tokio::sync::OwnedSemaphorePermit;
-
 use super::{MAX_INLINE_DECODE_BYTES, MemoryReservation, RequestDecoder, decompress, run_blocking};
-use crate::http::request::body::{self, BodyEncoding, BodyKind, BodyMeter};
+use crate::http::request::body::{self, BodyEncoding, BodyKind};
+use crate::http::request::fair_semaphore::FairPermit;
 use crate::http::request::form::{Form, InflatedForm};
 use crate::http::request::raw::{estimate_file_bytes, estimate_json_bytes};
 use crate::protocol::entries::{
@@ -30,7 +27,7 @@ pub enum EntriesJob {
 pub struct SystemEntriesJob {
     prepared: PreparedEntries,
     reservation: MemoryReservation,
-    queue_permit: OwnedSemaphorePermit,
+    queue_permit: FairPermit,
 }
 
 impl RequestDecoder {
@@ -44,29 +41,32 @@ impl RequestDecoder {
         payload: Payload,
     ) -> Result<EntriesJob, Problem> {
         let (kind, encoding) = body::content_format(request, &[BodyKind::Json, BodyKind::Form])?;
-        let queue_permit = self.query_queue_permit()?;
-        let mut meter = BodyMeter::new(request, &self.limits)?;
-        let max_bytes = self.limits.max_bytes;
-        let (prepared, reservation) = match kind {
+        let mut meter = self.body_meter(request)?;
+        let max_bytes = self.pools.limits.max_bytes;
+        let ((prepared, reservation), queue_permit) = match kind {
             // Only JSON can occur here: `content_format` has rejected the others.
             BodyKind::Json | BodyKind::Ndjson | BodyKind::MatrixMarket | BodyKind::Numpy => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
                 if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
-                    return self.decode_entries_inline(&bytes, queue_permit).await;
+                    return self.decode_entries_inline(&bytes).await;
                 }
+                let queue_permit = self.query_queue_permit()?;
                 let unpack = move || decompress(bytes, encoding, max_bytes);
                 let estimate_bytes =
                     |text: &Vec<u8>| estimate_entries_bytes(estimate_json_bytes(text));
                 let prepare = |text: Vec<u8>| prepare_request(EntriesRequest::from_json(&text)?);
                 match self.decode_with(meter, unpack, estimate_bytes, prepare).await? {
-                    (PreparedRequest::System(prepared), reservation) => (*prepared, reservation),
+                    (PreparedRequest::System(prepared), reservation) => {
+                        ((*prepared, reservation), queue_permit)
+                    }
                     (PreparedRequest::Session(query), _) => {
                         return Ok(EntriesJob::Session(query));
                     }
                 }
             }
             BodyKind::Form => {
-                let form = Form::read(request, payload, &mut meter, &self.limits).await?;
+                let form = Form::read(request, payload, &mut meter, &self.pools.limits).await?;
+                let queue_permit = self.query_queue_permit()?;
                 let estimate_bytes = |inflated_form: &InflatedForm| {
                     estimate_entries_bytes(estimate_file_bytes(
                         &inflated_form.matrix,
@@ -82,7 +82,7 @@ impl RequestDecoder {
                     .prepare()
                 };
                 let unpack = move || form.inflate(max_bytes);
-                self.decode_with(meter, unpack, estimate_bytes, prepare).await?
+                (self.decode_with(meter, unpack, estimate_bytes, prepare).await?, queue_permit)
             }
         };
         Ok(EntriesJob::System(SystemEntriesJob { prepared, reservation, queue_permit }))
@@ -90,17 +90,13 @@ impl RequestDecoder {
 
     /// Decodes a small JSON request for selected entries of `x` on the current thread, which is
     /// faster than using the blocking pool.
-    async fn decode_entries_inline(
-        &self,
-        text: &[u8],
-        queue_permit: OwnedSemaphorePermit,
-    ) -> Result<EntriesJob, Problem> {
+    async fn decode_entries_inline(&self, text: &[u8]) -> Result<EntriesJob, Problem> {
         let request = match EntriesRequest::from_json(text)? {
             EntriesRequest::Session(query) => return Ok(EntriesJob::Session(query)),
             EntriesRequest::System(request) => request,
         };
-        let bytes = estimate_entries_bytes(estimate_json_bytes(text));
-        let reservation = MemoryReservation::new(bytes, self.memory.reserve(bytes).await);
+        let queue_permit = self.query_queue_permit()?;
+        let reservation = self.reserve(estimate_entries_bytes(estimate_json_bytes(text))).await;
         let prepared = request.prepare()?;
         Ok(EntriesJob::System(SystemEntriesJob { prepared, reservation, queue_permit }))
     }
@@ -116,8 +112,7 @@ impl RequestDecoder {
         compute: impl FnOnce(PreparedEntries, u64) -> Result<Vec<u8>, Problem> + Send + 'static,
     ) -> Result<Vec<u8>, Problem> {
         let SystemEntriesJob { prepared, reservation, queue_permit } = job;
-        let slot = Arc::clone(&self.query_compute_slots).acquire_owned().await;
-        let slot = slot.expect("this semaphore is never closed");
+        let slot = self.pools.query_compute_slots.acquire(&self.node.share(), 1).await;
         run_blocking(move || {
             let _permits = (slot, queue_permit);
             let method_budget_bytes = method_budget_bytes(reservation.bytes);

@@ -1,0 +1,51 @@
+//! The `stored_bytes` quota for updates and replacements. The new size is reserved before a change
+//! is applied, and corrected afterward.
+
+use std::collections::BTreeSet;
+use std::sync::Weak;
+
+use weir_solver::advanced::{LinearSystem, SolverExt};
+use weir_solver::{Change, Update};
+
+use crate::policy::stored_bytes::{StoredBytes, checkpoint_bytes};
+use crate::session::solve::{Solve, UpdateVerdict};
+
+impl Solve {
+    /// Makes the solve keep `stored` equal to the size of its system.
+    pub fn account_in(&mut self, stored: Weak<StoredBytes>) {
+        self.stored = stored;
+    }
+
+    /// Reserves space for the entries that `update` adds to `A`.
+    pub(super) fn reserve_for_update(&self, update: &Update) -> Result<(), UpdateVerdict> {
+        if update.entries().is_empty() || self.stored.upgrade().and_then(|it| it.limit()).is_none()
+        {
+            return Ok(());
+        }
+        let order = self.solver.order();
+        let added: BTreeSet<_> = update
+            .entries()
+            .iter()
+            .filter(|edit| !matches!(edit.change, Change::Set(0.0) | Change::Add(0.0)))
+            .map(|edit| (edit.position.row, edit.position.col))
+            .filter(|&(row, col)| row.max(col) < order && self.solver.matrix_entry(row, col) == 0.0)
+            .collect();
+        self.reserve(checkpoint_bytes(order, self.solver.nonzeros() + added.len()))
+    }
+
+    pub(super) fn reserve_for_system(&self, system: &LinearSystem) -> Result<(), UpdateVerdict> {
+        self.reserve(checkpoint_bytes(system.order(), system.nonzeros()))
+    }
+
+    fn reserve(&self, bytes: u64) -> Result<(), UpdateVerdict> {
+        let Some(stored) = self.stored.upgrade() else { return Ok(()) };
+        stored.grow_to(bytes).map_err(UpdateVerdict::OverQuota)
+    }
+
+    /// Records the actual size of the system, which releases any unused reservation.
+    pub(super) fn record_stored_size(&self) {
+        if let Some(stored) = self.stored.upgrade() {
+            stored.set(checkpoint_bytes(self.solver.order(), self.solver.nonzeros()));
+        }
+    }
+}
