@@ -7,7 +7,7 @@ node:
   workers: 1
   memory_limit: 54000
   picoseconds_per_nonzero: 100000
-  store: { durability: sync, latency: 500us, lease: 300 ms }
+  store: { durability: sync, latency: 500us, bandwidth: 1000000, lease: 300 ms }
 sessions:
   - name: first
     system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }

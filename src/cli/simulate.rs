@@ -113,6 +113,9 @@ fn simulate(arguments: &SimulateArguments, path: &Path) -> Result<RunOutcome, St
     write_output(&outcome.trace, arguments.trace.as_deref())?;
     let violations = &outcome.findings.violations;
     violations.iter().for_each(|violation| errln!("{}", describe_violation(violation)));
+    for cause in &outcome.findings.losses {
+        errln!("A client missed durable data: {}.", cause.description());
+    }
     errln!("{}", summary(&scenario.name, arguments.seed, &outcome));
     Ok(outcome)
 }

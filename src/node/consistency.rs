@@ -57,9 +57,10 @@ impl Node {
     /// waiting.
     pub(super) fn check_lease(&self, handle: &SessionHandle) -> Result<(), NodeError> {
         let is_outdated = handle.is_persisted && self.outdated_ms().is_some();
-        match is_outdated
-            && !self.inner.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
-        {
+        let (environment, store) = (&self.inner.environment, &self.inner.store);
+        let is_ignored = environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
+            || store.as_ref().is_some_and(|store| store.health.continues_alone(environment));
+        match is_outdated && !is_ignored {
             true => Err(SessionError::LeaseExpired.into()),
             false => Ok(()),
         }

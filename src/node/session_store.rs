@@ -315,7 +315,9 @@ impl SessionStore {
     /// Reclassifies a storage failure as a partition if another node could take over the session.
     fn classify_error(&self, error: StorageError) -> StorageError {
         match error {
-            StorageError::Failed(reason) if self.lease.is_some() => {
+            StorageError::Failed(reason)
+                if self.lease.is_some() && !self.health.continues_alone(&self.environment) =>
+            {
                 StorageError::Partitioned(reason)
             }
             error => error,

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use crate::ids::SessionId;
 use crate::policy::ownership::LeaseState;
+use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Recorder;
+use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::{Contact, LeaseRenewal, NodeAddress, Peer, StorageError};
 
 const MAX_DEPARTED: usize = 32;
@@ -104,6 +106,11 @@ impl StoreHealth {
     /// node can have taken over its sessions. See [`LeaseState`].
     pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
         self.lock().as_ref()?.lease_state.stale_for(now)
+    }
+
+    /// Returns whether a seeded bug makes this node disregard its lease because it has no peers.
+    pub fn continues_alone(&self, environment: &Environment) -> bool {
+        environment.has_seeded_bug(SeededBug::ContinuesAlone) && self.find_peer(|_| true).is_none()
     }
 
     /// Returns whether the store has no room for new sessions, or for writes of `session`.

@@ -77,10 +77,18 @@ pub enum SeededBug {
     RepeatsAgreement,
     /// A subscriber that cannot replay its missed frames gets no snapshot of `x`.
     OmitsSnapshot,
+    /// A lease cannot be renewed while one of the node's commits is in flight.
+    RenewsLeaseBehindData,
+    /// A full store rejects deletions.
+    FullStoreRejectsDeletions,
+    /// A full store rejects lease renewals.
+    FullStoreRejectsRenewals,
+    /// A node that had no peers at its last renewal acts as if its store were not shared.
+    ContinuesAlone,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 33] = [
         Self::AcknowledgesTooEarly,
         Self::SkipsDeduplication,
         Self::ResumesOneTooLate,
@@ -110,5 +118,9 @@ impl SeededBug {
         Self::MergesAdditions,
         Self::RepeatsAgreement,
         Self::OmitsSnapshot,
+        Self::RenewsLeaseBehindData,
+        Self::FullStoreRejectsDeletions,
+        Self::FullStoreRejectsRenewals,
+        Self::ContinuesAlone,
     ];
 }

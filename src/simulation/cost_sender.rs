@@ -22,7 +22,7 @@ use crate::session::messages::{SessionError, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 use crate::simulation::certificate_client::CertificateClient;
 use crate::simulation::checker::ReferenceModel;
-use crate::simulation::findings::{CheckFailure, SharedFindings};
+use crate::simulation::findings::{CheckFailure, LossCause, SharedFindings};
 use crate::simulation::machine::Process;
 use crate::simulation::pool::MachinePool;
 use crate::simulation::report::Participant;
@@ -51,7 +51,7 @@ pub struct CostSender {
     pub sent: Vec<SentUpdate>,
     pub unkeyed: UnkeyedUpdates,
     /// The session's highest epoch (which increases with each restore or takeover) that the client
-    /// has observed. No update may be acknowledged as durable in an earlier one.
+    /// has observed. No update may be accepted in an earlier one.
     pub latest_epoch: u64,
     pub findings: SharedFindings,
     /// The client that requests certificates, present if the nodes are validators.
@@ -68,6 +68,8 @@ pub struct SentUpdate {
     confirmed_epoch: Option<u64>,
     /// Whether the update was acknowledged as durable.
     is_durable: bool,
+    /// Whether it ever was. The final check resets `is_durable` if the store may have lost data.
+    was_durable: bool,
 }
 
 /// Why a simulated client gave up on an update: the session no longer exists, or the request failed
@@ -110,6 +112,7 @@ impl CostSender {
                 version: None,
                 confirmed_epoch: None,
                 is_durable: false,
+                was_durable: false,
             });
             match self.deliver(index).await {
                 Ok(()) => {}
@@ -277,15 +280,14 @@ impl CostSender {
         });
     }
 
-    /// Checks that a durable acknowledgement came from the session's current owner, and that the
-    /// owner could reach the store.
+    /// Checks that an update was accepted by the session's current owner, and that the owner could
+    /// reach the store if it acknowledged the update as durable.
     fn check_ownership(&mut self, index: usize, sent_at: Moment, response: &UpdateVerdicts) {
         let accepted = response.verdicts.iter().find_map(|verdict| match verdict {
             UpdateVerdict::Accepted { system_version } => Some(*system_version),
             _ => None,
         });
-        let Some(version) = accepted.filter(|_| response.persistence == Some(Persistence::Durable))
-        else {
+        let Some(version) = accepted else {
             return;
         };
         let epoch = epoch_of(version.0);
@@ -298,8 +300,7 @@ impl CostSender {
         let failure = has_two_owners.then(|| {
             let latest_epoch = self.latest_epoch;
             let detail = format!(
-                "update {} was acknowledged as durable in epoch {epoch}, after epoch \
-                 {latest_epoch} had started",
+                "update {} was accepted in epoch {epoch}, after epoch {latest_epoch} had started",
                 index + 1
             );
             (Invariant::SessionsHaveOneOwner, detail)
@@ -310,6 +311,9 @@ impl CostSender {
             self.record_check(&[Invariant::ClockSkewIsSafe], failure);
         }
         self.latest_epoch = self.latest_epoch.max(epoch);
+        if response.persistence != Some(Persistence::Durable) {
+            return;
+        }
         let owner = self.trace.accepted_by(self.session, version);
         let cut_off = owner.and_then(|owner| self.machines.store_unreachable_since(owner));
         let failure = cut_off.filter(|since| *since <= sent_at).map(|_| {
@@ -330,7 +334,10 @@ impl CostSender {
             ] => Some(system_version),
             _ => None,
         };
-        let SentUpdate { version: previous, is_durable, .. } = self.sent[index];
+        let SentUpdate { version: previous, is_durable, was_durable, .. } = self.sent[index];
+        if was_durable && version != previous {
+            self.record_loss(self.machines.loss_cause(self.session));
+        }
         if is_durable && !self.may_have_lost() {
             let failure = (version != previous).then(|| {
                 let detail =
@@ -342,6 +349,7 @@ impl CostSender {
         self.sent[index].version = version;
         self.sent[index].is_durable =
             version.is_some() && response.persistence == Some(Persistence::Durable);
+        self.sent[index].was_durable |= self.sent[index].is_durable;
         if let Some((client, system_version)) = self.certificates.as_ref().zip(version) {
             client.auditor.with_history(self.session, |history| {
                 history.record_applied(index, system_version)
@@ -359,14 +367,24 @@ impl CostSender {
     /// durable.
     fn on_session_gone(&self) {
         let durable = self.sent.iter().filter(|sent| sent.is_durable).count();
-        let may_be_lost = self.may_have_lost();
-        let failure = (durable > 0 && !may_be_lost).then(|| {
+        let cause = self.machines.absence_cause(self.session);
+        self.record_loss(cause.filter(|_| self.sent.iter().any(|sent| sent.was_durable)));
+        let failure = (durable > 0 && cause.is_none()).then(|| {
             let detail = format!(
                 "the session was lost with {durable} updates that were acknowledged as durable"
             );
             (Invariant::AcknowledgedUpdatesSurvive, detail)
         });
         self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
+    }
+
+    fn record_loss(&self, cause: Option<LossCause>) {
+        if let Some(cause) = cause
+            && self.findings.borrow_mut().losses.insert(cause)
+        {
+            let message = format!("missed durable data: {}", cause.description());
+            self.trace.log(self.clock.now(), &self.label, message);
+        }
     }
 
     fn record_check(&self, checked: &[Invariant], failure: Option<CheckFailure>) {

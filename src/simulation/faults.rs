@@ -68,6 +68,9 @@ pub enum FaultKind {
     StoreDown,
     /// Every write of the node to its session store takes 50 ms longer to commit.
     StoreSlow,
+    /// Other data fills the shared store, which rejects writes. Deletions, leases and takeovers
+    /// still work.
+    StoreFull,
     /// The shared store loses its most recent writes, like Redis after failing over to a replica.
     StoreLosesLatest,
     /// The shared store loses all data, like Redis after a restart without persistence.
@@ -130,7 +133,7 @@ impl FaultKind {
     ];
 
     /// The accidental faults: all kinds that are not Byzantine.
-    const NON_BYZANTINE: [Self; 22] = [
+    const NON_BYZANTINE: [Self; 23] = [
         Self::Crash,
         Self::Restart,
         Self::Freeze,
@@ -144,6 +147,7 @@ impl FaultKind {
         Self::SlowLink,
         Self::StoreDown,
         Self::StoreSlow,
+        Self::StoreFull,
         Self::StoreLosesLatest,
         Self::StoreLosesAll,
         Self::BitFlip,
@@ -175,7 +179,7 @@ impl FaultKind {
 
     /// Returns whether the fault requires a store that several nodes share.
     fn needs_shared_store(self) -> bool {
-        matches!(self, Self::StoreLosesLatest | Self::StoreLosesAll)
+        matches!(self, Self::StoreFull | Self::StoreLosesLatest | Self::StoreLosesAll)
     }
 
     /// Returns whether the fault requires several nodes that share a store.
@@ -205,6 +209,7 @@ impl FaultKind {
             Self::SlowLink => "slow_link",
             Self::StoreDown => "store_down",
             Self::StoreSlow => "store_slow",
+            Self::StoreFull => "store_full",
             Self::StoreLosesLatest => "store_loses_latest",
             Self::StoreLosesAll => "store_loses_all",
             Self::BitFlip => "bit_flip",

@@ -1,8 +1,8 @@
-//! The results of invariant checking: how often each invariant was checked, and the violations
-//! found.
+//! The results of invariant checking: how often each invariant was checked, the violations found,
+//! and the losses of durable data that the store caused.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::policy::invariants::Invariant;
@@ -18,6 +18,30 @@ pub struct Violation {
     pub detail: String,
 }
 
+/// Why a client missed durable data although no node was at fault. Each cause requires the store to
+/// lose or corrupt data that it has acknowledged, and is listed in `docs/operations/guarantees.md`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LossCause {
+    Corrupted,
+    NotInMemory,
+    OwnerFailed,
+    /// The session still exists, and is found again once its owner has rewritten it.
+    OwnerUnknown,
+}
+
+impl LossCause {
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Corrupted => "the store corrupted a record",
+            Self::NotInMemory => "the store lost data of a session that was not in memory",
+            Self::OwnerFailed => "the store lost data, and the owner failed before rewriting it",
+            Self::OwnerUnknown => {
+                "the store lost all data, and a new node reported a running session as missing"
+            }
+        }
+    }
+}
+
 /// A violated invariant and a description, not yet attributed to a source.
 pub type CheckFailure = (Invariant, String);
 
@@ -28,6 +52,8 @@ pub struct Findings {
     /// Number of times that each invariant was checked.
     pub check_counts: BTreeMap<Invariant, u64>,
     pub violations: Vec<Violation>,
+    /// The causes for which a client missed a durable update or its session.
+    pub losses: BTreeSet<LossCause>,
 }
 
 /// A shared handle through which all simulated clients count their invariant checks and record

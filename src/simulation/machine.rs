@@ -317,9 +317,8 @@ impl Machine {
         self.0.config.heartbeat_interval
     }
 
-    /// Returns whether injected faults may have destroyed durable updates of a session.
-    pub fn may_have_lost(&self, session: SessionId) -> bool {
-        self.0.store.as_ref().is_some_and(|store| store.may_have_lost(session))
+    pub fn store(&self) -> Option<&Store> {
+        self.0.store.as_ref()
     }
 
     /// Returns a session's epoch as recorded in the store, if the session is stored.

@@ -11,6 +11,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::ids::{NodeId, SessionId};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
+use crate::simulation::findings::LossCause;
 use crate::simulation::injector::PlannedInjector;
 use crate::simulation::machine::{Machine, Process};
 
@@ -132,7 +133,17 @@ impl MachinePool {
 
     /// Returns whether injected faults may have destroyed durable updates of a session.
     pub fn may_have_lost(&self, session: SessionId) -> bool {
-        self.machines[0].may_have_lost(session)
+        self.loss_cause(session).is_some()
+    }
+
+    /// Returns why durable updates of a session may be missing, or `None` if none may be.
+    pub fn loss_cause(&self, session: SessionId) -> Option<LossCause> {
+        self.machines[0].store()?.loss_cause(session)
+    }
+
+    /// Returns why a node may report a stored session as missing, or `None` if no node may.
+    pub fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
+        self.machines[0].store()?.absence_cause(session)
     }
 
     /// Returns a session's epoch as recorded in the store, if the session is stored.

@@ -369,8 +369,7 @@ impl Simulation {
         let store = scenario.node.store.map(|store| {
             let clock = self.clock();
             let rng = Entropy::seeded(*seed, NodeId::default()).stream("disk");
-            let lease = (!is_single_node).then_some(store.lease.0);
-            Store::new(clock, rng, store.latency.0, lease)
+            Store::new(clock, rng, store, scenario.nodes, *bug)
         });
         let network = Network::new(self.clock(), scenario.nodes, scenario.link.between_nodes.0);
         let machines: Vec<Machine> = (0..scenario.nodes)

@@ -2,6 +2,7 @@
 //! `runner` executes a scenario.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU64;
 use std::path::Path;
 
 use rand::RngExt;
@@ -109,14 +110,20 @@ pub struct NodePlan {
     pub store: Option<StorePlan>,
 }
 
-/// Settings of the simulated store that persists sessions: when updates become durable, the write
-/// latency and the lease duration. All nodes share the store if there are several.
+/// Settings of the simulated store that persists sessions: when updates become durable, its speed and
+/// size, and the lease duration. All nodes share the store if there are several.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct StorePlan {
     pub durability: DurabilityPlan,
     /// Time that a write to the store takes to commit.
     pub latency: ScenarioDuration,
+    /// Bytes per second that each node can write to the store. Unlimited by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bandwidth: Option<NonZeroU64>,
+    /// Bytes of records from which the store rejects further writes. Unlimited by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<u64>,
     /// Lease duration in a cluster. A node that does not renew its lease within this time is
     /// considered dead.
     pub lease: ScenarioDuration,
@@ -126,7 +133,13 @@ impl Default for StorePlan {
     fn default() -> Self {
         let milliseconds = |count| ScenarioDuration(std::time::Duration::from_millis(count));
         let (latency, lease) = (milliseconds(1), milliseconds(3_000));
-        Self { durability: DurabilityPlan::Interval, latency, lease }
+        Self {
+            durability: DurabilityPlan::Interval,
+            latency,
+            bandwidth: None,
+            capacity: None,
+            lease,
+        }
     }
 }
 

@@ -3,7 +3,12 @@
 //!
 //! It provides only the guarantees of real storage. An acknowledged commit survives a crash. Of the
 //! commits in flight during a crash, a random prefix survives. A shared store can also lose its
-//! most recent writes, or all of its data.
+//! most recent writes, or all of its data, and can fill up.
+//!
+//! A commit takes time according to its size. It is ordered before any later takeover, but a session
+//! that it creates is invisible to other nodes until it completes.
+
+mod leases;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -19,10 +24,14 @@ use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
+use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::{
-    AcquireOutcome, LeaseRenewal, LeaseStore, NodeAddress, Orphans, Peer, Storage, StorageError,
-    StorageWrite, StoredSession, WriteFailures, fail_all,
+    AcquireOutcome, LeaseStore, NodeAddress, Orphans, Storage, StorageError, StorageWrite,
+    StoredSession, WriteFailures, fail_all,
 };
+use crate::simulation::findings::LossCause;
+use crate::simulation::scenario::StorePlan;
+use leases::MountedLeases;
 
 /// A simulated store, which survives crashes of the processes that write to it. Clones share state.
 #[derive(Debug, Clone)]
@@ -42,7 +51,10 @@ struct Contents {
     processes: BTreeMap<NodeId, u64>,
     /// Commits that are in flight or recent enough to be lost, oldest first.
     commits: Vec<Commit>,
-    latency: Duration,
+    plan: StorePlan,
+    bug: Option<SeededBug>,
+    /// Time until which other data takes all free space.
+    full_until: Moment,
     outages: BTreeMap<NodeId, Outage>,
     /// Number of times that an injected fault has made the simulated store lose recent writes or
     /// all data. Each loss breaks all connections to the store.
@@ -52,7 +64,12 @@ struct Contents {
     lost: BTreeMap<SessionId, Loss>,
     /// Sessions whose lost data can no longer be rewritten, usually because another process took
     /// them over first.
-    unrecoverable: BTreeSet<SessionId>,
+    unrecoverable: BTreeMap<SessionId, LossCause>,
+    /// The processes that have seen the lease of another node.
+    acquainted: BTreeSet<Writer>,
+    /// For each session, when a process that knew of no other node last looked for it while the
+    /// store had lost it.
+    overlooked_at: BTreeMap<SessionId, Moment>,
     /// Nodes on which a worker panicked during a solve, and which may therefore have lost in-memory
     /// state.
     failed_worker_nodes: BTreeSet<NodeId>,
@@ -68,6 +85,8 @@ struct Loss {
     /// Time at which the simulated store first replied to the session's owner after losing its
     /// data. The owner's deadline for rewriting the data counts from then.
     first_reply_at: Option<Moment>,
+    /// Whether the store had no room when the owner tried to rewrite the session.
+    was_rejected: bool,
 }
 
 /// The outage and slowdown that affect one node's connection to the store.
@@ -181,23 +200,33 @@ pub fn node_at(address: SocketAddr) -> Option<NodeId> {
 }
 
 impl Store {
-    /// Creates an empty store. Passing a `lease` makes it a shared store.
-    pub fn new(clock: Clock, rng: ChaCha8Rng, latency: Duration, lease: Option<Duration>) -> Self {
+    /// Creates an empty store. It is shared if there are several `nodes`.
+    pub fn new(
+        clock: Clock,
+        rng: ChaCha8Rng,
+        plan: StorePlan,
+        nodes: u16,
+        bug: Option<SeededBug>,
+    ) -> Self {
         Self(Arc::new(Mutex::new(Contents {
             clock,
             rng,
-            lease,
+            lease: (nodes > 1).then_some(plan.lease.0),
             sessions: BTreeMap::new(),
             leases: BTreeMap::new(),
             rosters: BTreeMap::new(),
             names: NameTable::default(),
             processes: BTreeMap::new(),
             commits: vec![],
-            latency,
+            plan,
+            bug: bug.filter(|_| cfg!(feature = "seeded-bugs")),
+            full_until: Moment::default(),
             outages: BTreeMap::new(),
             loss_count: 0,
             lost: BTreeMap::new(),
-            unrecoverable: BTreeSet::new(),
+            unrecoverable: BTreeMap::new(),
+            acquainted: BTreeSet::new(),
+            overlooked_at: BTreeMap::new(),
             failed_worker_nodes: BTreeSet::new(),
             last_reply_at: BTreeMap::new(),
         })))
@@ -261,6 +290,12 @@ impl Store {
         outage.slow_latency = latency;
     }
 
+    /// Leaves no room for new data for `duration`, or until the store loses all data.
+    pub fn fill_for(&self, duration: Duration) {
+        let mut contents = self.contents();
+        contents.full_until = contents.full_until.max(contents.clock.now().after(duration));
+    }
+
     /// Records that a worker of `node` panics during a solve.
     pub fn record_worker_failure(&self, node: NodeId) {
         self.contents().failed_worker_nodes.insert(node);
@@ -291,6 +326,7 @@ impl Store {
         contents.rosters.clear();
         contents.names.0.clear();
         contents.commits.clear();
+        contents.full_until = Moment::default();
         contents.loss_count += 1;
     }
 
@@ -332,13 +368,21 @@ impl Store {
         true
     }
 
-    /// Returns whether durable updates of the session may be missing: either a record is corrupted,
-    /// or the store lost data that the owner could not rewrite.
-    pub fn may_have_lost(&self, session: SessionId) -> bool {
+    /// Returns why durable updates of the session may be missing, or `None` if none may be.
+    pub fn loss_cause(&self, session: SessionId) -> Option<LossCause> {
         let contents = self.contents();
-        contents.is_lost(session)
-            || contents.unrecoverable.contains(&session)
-            || contents.sessions.get(&session).is_some_and(|entry| entry.is_damaged)
+        let is_damaged = contents.sessions.get(&session).is_some_and(|entry| entry.is_damaged);
+        let recorded = contents.unrecoverable.get(&session).copied();
+        recorded.or(contents.unrepaired(session)).or(is_damaged.then_some(LossCause::Corrupted))
+    }
+
+    /// Returns why a node may report the session as missing, or `None` if no node may.
+    pub fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
+        self.loss_cause(session).or_else(|| {
+            let contents = self.contents();
+            let elapsed = contents.clock.now().since(*contents.overlooked_at.get(&session)?);
+            (elapsed < contents.lease?).then_some(LossCause::OwnerUnknown)
+        })
     }
 
     /// Returns the number of stored sessions that could be restored.
@@ -383,27 +427,78 @@ impl Contents {
         };
         if entry.updates.contains_key(&u64::MAX) {
             // The session was closed, so no node has it in memory.
-            self.unrecoverable.insert(session);
+            self.unrecoverable.entry(session).or_insert(LossCause::NotInMemory);
         }
-        let loss = Loss { epoch: entry.epoch, owner: entry.owner, first_reply_at: None };
+        let loss = Loss {
+            epoch: entry.epoch,
+            owner: entry.owner,
+            first_reply_at: None,
+            was_rejected: false,
+        };
         let existing = self.lost.entry(session).or_insert(loss);
         if existing.epoch <= loss.epoch {
             *existing = loss;
         }
     }
 
-    /// Returns whether a session has lost data that its owner cannot be expected to rewrite: the
-    /// owner became unavailable too soon, or one of its workers panicked.
-    fn is_lost(&self, session: SessionId) -> bool {
-        let Some(Loss { owner, first_reply_at, .. }) = self.lost.get(&session) else {
-            return false;
-        };
+    /// Returns why the owner cannot be expected to rewrite the data that a session has lost: it
+    /// became unavailable too soon, or one of its workers panicked.
+    fn unrepaired(&self, session: SessionId) -> Option<LossCause> {
+        let Loss { owner, first_reply_at, was_rejected, .. } = self.lost.get(&session)?;
         let last_reply_at = self.last_reply_at.get(owner).copied().unwrap_or_default();
-        let had_time = first_reply_at
-            .is_some_and(|first_reply_at| last_reply_at >= first_reply_at.after(REWRITE_TIME));
+        let had_time = !was_rejected
+            && first_reply_at
+                .is_some_and(|first_reply_at| last_reply_at >= first_reply_at.after(REWRITE_TIME));
         let is_silent = self.clock.now() >= last_reply_at.after(self.lease.unwrap_or_default());
         let is_away = is_silent || self.processes.get(&owner.node) != Some(&owner.process);
-        is_away && !had_time || self.failed_worker_nodes.contains(&owner.node)
+        let has_panicked = self.failed_worker_nodes.contains(&owner.node);
+        (is_away && !had_time)
+            .then_some(LossCause::OwnerFailed)
+            .or(has_panicked.then_some(LossCause::NotInMemory))
+    }
+
+    /// Records that another process supersedes the state that an unavailable owner could have
+    /// rewritten.
+    fn supersede(&mut self, session: SessionId) {
+        if let Some(cause) = self.unrepaired(session) {
+            self.unrecoverable.entry(session).or_insert(cause);
+        }
+    }
+
+    /// Returns whether new data is rejected. As in Redis, the write that crosses the limit is not.
+    fn is_full(&self) -> bool {
+        let entries = self.sessions.values();
+        let records = entries.flat_map(|it| it.updates.values().chain([&it.snapshot]));
+        let used = || records.map(|record| record.len() as u64).sum::<u64>();
+        self.clock.now() < self.full_until
+            || self.plan.capacity.is_some_and(|limit| used() >= limit)
+    }
+
+    /// Fails if `bug` is enabled and the store is full.
+    fn reject_if_full_with(&self, bug: SeededBug) -> Result<(), StorageError> {
+        if self.bug == Some(bug) && self.is_full() { Err(StorageError::Full) } else { Ok(()) }
+    }
+
+    /// Returns the time that `writes` take to reach the store.
+    fn transfer_time(&self, writes: &[StorageWrite]) -> Duration {
+        let size = |write: &StorageWrite| match write {
+            StorageWrite::Checkpoint { record, .. } | StorageWrite::Updates { record, .. } => {
+                record.len() as u64
+            }
+            StorageWrite::Delete(_) => 0,
+        };
+        let bytes: u64 = writes.iter().map(size).sum();
+        Duration::from_micros(self.plan.bandwidth.map_or(0, |rate| 1_000_000 * bytes / rate))
+    }
+
+    /// Returns a session that `node` could restore: it has not ended, and no other node is still
+    /// sending its first record.
+    fn restorable(&self, session: SessionId, node: NodeId) -> Option<&SessionEntry> {
+        let now = self.clock.now();
+        let others = self.commits.iter().filter(|it| it.node != node && it.completes_at > now);
+        let is_incomplete =
+            others.flat_map(|it| &it.undo).any(|(id, before)| *id == session && before.is_none());
+        self.sessions.get(&session).filter(|entry| !entry.snapshot.is_empty() && !is_incomplete)
     }
 
     /// Checks that `writer` is alive and can reach the store, and records the reply.
@@ -449,10 +544,13 @@ impl Contents {
                     return Err(StorageError::Fenced);
                 }
                 *writes += 1;
-                if self.is_lost(session) && self.lost[&session].owner != writer {
-                    // The previous owner is unavailable, and this write supersedes the state that
-                    // it could have rewritten.
-                    self.unrecoverable.insert(session);
+                if self.is_full() {
+                    let own = self.lost.get_mut(&session).filter(|loss| loss.owner == writer);
+                    own.into_iter().for_each(|loss| loss.was_rejected = true);
+                    return Err(StorageError::Full);
+                }
+                if self.lost.get(&session).is_some_and(|loss| loss.owner != writer) {
+                    self.supersede(session);
                 }
                 let own = |loss: &Loss| (loss.epoch, loss.owner) == (*epoch, writer);
                 if self.lost.get(&session).is_some_and(own) {
@@ -478,15 +576,20 @@ impl Contents {
                 if self.is_fenced(session, *epoch, writer) {
                     return Err(StorageError::Fenced);
                 }
+                let is_full = self.is_full();
                 let entry = self.sessions.get_mut(&session);
                 let is_intact =
                     |entry: &&mut SessionEntry| (entry.epoch, entry.writes) == (*epoch, *writes);
                 let entry = entry.filter(is_intact).ok_or(StorageError::DataLost)?;
                 *writes += 1;
+                if is_full {
+                    return Err(StorageError::Full);
+                }
                 entry.writes = *writes;
                 entry.updates.insert(*number, Arc::new(record.clone()));
             }
             StorageWrite::Delete(_) => {
+                self.reject_if_full_with(SeededBug::FullStoreRejectsDeletions)?;
                 let own = owned.remove(&session);
                 let entry = self.sessions.get_mut(&session).filter(|entry| !entry.has_ended);
                 let Some(entry) = entry else { return Ok(()) };
@@ -537,13 +640,13 @@ impl Storage for MountedStore {
         let node = self.writer.node;
         let outage = contents.outages.get(&node).copied().unwrap_or_default();
         let latency = match now < outage.slow_until {
-            true => contents.latency + outage.slow_latency,
-            false => contents.latency,
+            true => contents.plan.latency.0 + outage.slow_latency,
+            false => contents.plan.latency.0,
         };
         // A node's commits complete in order.
         let own = contents.commits.iter().rfind(|commit| commit.node == node);
         let start = own.map_or(now, |commit| commit.completes_at.max(now));
-        let completes_at = start.after(latency);
+        let completes_at = start.after(latency + contents.transfer_time(writes));
         repaired.retain(|session, _| !contents.lost.contains_key(session));
         contents.commits.push(Commit { node, completes_at, undo, repaired });
         self.commit_latency = completes_at.since(now);
@@ -571,8 +674,13 @@ impl Storage for MountedStore {
         let mut contents = self.store.contents();
         contents.check_access(self.writer)?;
         let now = contents.clock.now();
-        let entry = contents.sessions.get(&session).filter(|entry| !entry.snapshot.is_empty());
-        let Some(entry) = entry.cloned() else {
+        let Some(entry) = contents.restorable(session, self.writer.node).cloned() else {
+            let mut repairs = contents.commits.iter().filter(|it| it.completes_at > now);
+            let is_lost = contents.lost.contains_key(&session)
+                || repairs.any(|it| it.repaired.contains_key(&session));
+            if is_lost && !contents.acquainted.contains(&self.writer) {
+                contents.overlooked_at.insert(session, now);
+            }
             self.owned.remove(&session);
             return Ok(AcquireOutcome::Missing);
         };
@@ -591,9 +699,7 @@ impl Storage for MountedStore {
                 () => {}
             }
         }
-        if contents.is_lost(session) {
-            contents.unrecoverable.insert(session);
-        }
+        contents.supersede(session);
         // The previous owner's commits in flight complete now, and so does the epoch increment.
         let others = contents.commits.iter_mut().filter(|commit| commit.node == owner.node);
         others.for_each(|commit| commit.completes_at = commit.completes_at.min(now));
@@ -702,9 +808,11 @@ impl Storage for MountedStore {
             let lease = contents.leases.get(&entry.owner.node);
             !lease.is_some_and(|it| it.process == entry.owner.process && it.until > now)
         };
-        let orphans = contents.sessions.iter().filter(|(_, entry)| {
+        let orphans = contents.sessions.iter().filter(|(session, entry)| {
             let is_own = entry.owner.node == self.writer.node || entry.owner == NO_OWNER;
-            !entry.snapshot.is_empty() && !is_own && is_orphaned(entry)
+            !is_own
+                && is_orphaned(entry)
+                && contents.restorable(**session, self.writer.node).is_some()
         });
         Ok(Orphans {
             stored: orphans.map(|(session, _)| *session).take(limit).collect(),
@@ -740,8 +848,8 @@ mod tests {
         let timeline = Timeline::default();
         let clock = Clock::simulated(&timeline, Timestamp { unix_microseconds: 0 });
         timeline.runtime().unwrap().block_on(async move {
-            let latency = Duration::from_millis(1);
-            let store = Store::new(clock.clone(), ChaCha8Rng::seed_from_u64(seed), latency, None);
+            let (plan, rng) = (StorePlan::default(), ChaCha8Rng::seed_from_u64(seed));
+            let (store, latency) = (Store::new(clock.clone(), rng, plan, 1, None), plan.latency.0);
             let mut first = store.mount(NodeId(0));
             for number in 0..4 {
                 first.commit(&[storage_write(number)]).unwrap();
@@ -760,59 +868,35 @@ mod tests {
     }
 
     #[test]
+    fn slow_commit_is_invisible_until_complete_and_full_store_permits_all_but_writes() {
+        let timeline = Timeline::default();
+        let clock = Clock::simulated(&timeline, Timestamp { unix_microseconds: 0 });
+        timeline.runtime().unwrap().block_on(async move {
+            let (bandwidth, capacity) = (2.try_into().ok(), Some(1));
+            let plan = StorePlan { bandwidth, capacity, ..StorePlan::default() };
+            let store = Store::new(clock.clone(), ChaCha8Rng::seed_from_u64(1), plan, 2, None);
+            let [mut first, mut second] = [0, 1].map(|node| store.mount(NodeId(node)));
+            let (session, mut leases) = (storage_write(0).session(), second.take_leases().unwrap());
+            first.commit(&[storage_write(0)]).unwrap();
+            assert_eq!(first.commit_latency(), Duration::from_millis(501));
+            assert_eq!(second.acquire(session, true), Ok(AcquireOutcome::Missing));
+            clock.sleep(first.commit_latency()).await;
+
+            let rejected = first.commit(&[storage_write(1)]);
+            assert_eq!(rejected, Err([(session, StorageError::Full)].into()));
+            assert!(leases.renew().unwrap().is_full);
+            assert!(second.acquire(session, true).unwrap().acquired().unwrap().updates.is_empty());
+            second.commit(&[StorageWrite::Delete(session)]).unwrap();
+            assert!(!leases.renew().unwrap().is_full);
+        });
+    }
+
+    #[test]
     fn crash_preserves_acknowledged_commits_and_a_prefix_of_the_rest() {
         for acks in 0..=4 {
             let found: std::collections::BTreeSet<usize> =
                 (0..64).map(|seed| recovered_after(acks, seed)).collect();
             assert_eq!(found, (acks as usize..=4).collect(), "after {acks} acknowledgements");
         }
-    }
-}
-
-/// One node process's access to the leases in the simulated store.
-struct MountedLeases {
-    store: Store,
-    writer: Writer,
-    losses_seen: u64,
-}
-
-impl LeaseStore for MountedLeases {
-    fn renew(&mut self) -> Result<LeaseRenewal, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
-        let (now, length) = (contents.clock.now(), contents.lease.unwrap_or_default());
-        let Writer { node, process } = self.writer;
-        let owned =
-            contents.sessions.values().filter(|it| it.owner == self.writer && !it.has_ended);
-        let lease = Lease { process, until: now.after(length), sessions: owned.count() };
-        let previous = contents.leases.insert(node, lease);
-        let was_held = previous.is_some_and(|it| it.process == process && it.until > now);
-        let is_new =
-            std::mem::replace(&mut self.losses_seen, contents.loss_count) != contents.loss_count;
-        let peer = |(node, lease): (&NodeId, &Lease)| Peer {
-            address: node_address(*node),
-            host: node.to_string(),
-            sessions: lease.sessions,
-            lease_remaining: lease.until.since(now),
-            key: Some(Writer { node: *node, process: lease.process }.key()),
-        };
-        let others = contents.leases.iter().filter(|(other, it)| **other != node && it.until > now);
-        let (local, peers) = (peer((&node, &lease)), others.map(peer).collect());
-        Ok(LeaseRenewal {
-            local,
-            peers,
-            store_was_reset: is_new || !was_held,
-            was_erased: is_new && previous.is_none(),
-            is_full: false,
-        })
-    }
-
-    fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
-        contents.leases.retain(|&node, &mut Lease { process, .. }| {
-            (socket_address(node), Writer { node, process }.key()) != (address, key)
-        });
-        Ok(())
     }
 }

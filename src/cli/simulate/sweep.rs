@@ -15,6 +15,7 @@ use crate::cli::text::{format_count, format_duration};
 use crate::policy::invariants::Invariant;
 use crate::runtime::clock::Clock;
 use crate::simulation::faults::FaultKind;
+use crate::simulation::findings::LossCause;
 use crate::simulation::machine::FaultStats;
 use crate::simulation::minimize::minimize;
 use crate::simulation::runner::{self, RunError, RunOutcome};
@@ -55,6 +56,8 @@ struct SweepSummary {
     simulated: Duration,
     faults: BTreeMap<FaultKind, FaultStats>,
     checks: BTreeMap<Invariant, u64>,
+    /// The seeds in which a client missed durable data through a fault of the store, by cause.
+    losses: BTreeMap<LossCause, BTreeSet<u64>>,
     /// The invariant violations, as text, of each seed whose simulation failed.
     failures: BTreeMap<u64, String>,
 }
@@ -69,6 +72,7 @@ impl SweepSummary {
             simulated: outcome.elapsed,
             faults: outcome.faults.clone(),
             checks: outcome.findings.check_counts.clone(),
+            losses: outcome.findings.losses.iter().map(|cause| (*cause, [seed].into())).collect(),
             failures: failures.into_iter().collect(),
         }
     }
@@ -81,6 +85,9 @@ impl SweepSummary {
         }
         for (invariant, count) in other.checks {
             *self.checks.entry(invariant).or_default() += count;
+        }
+        for (cause, seeds) in other.losses {
+            self.losses.entry(cause).or_default().extend(seeds);
         }
         self.failures.extend(other.failures);
         self
@@ -136,6 +143,14 @@ pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, S
         outln!(
             "  faults never injected: {}; run more seeds or adjust the scenario to test them",
             missing.join(", ")
+        );
+    }
+    for (cause, seeds) in &summary.losses {
+        let (count, first) =
+            (format_count(seeds.len()), seeds.first().expect("a cause has a seed"));
+        outln!(
+            "  runs that missed durable data because {}: {count} (seed {first})",
+            cause.description()
         );
     }
     if !summary.failures.is_empty() {

@@ -103,8 +103,8 @@ impl Client {
         if !process.is_clustered() {
             return;
         }
-        let is_durable =
-            self.machines.stored_epoch(session).is_some() && !self.machines.may_have_lost(session);
+        let is_durable = self.machines.stored_epoch(session).is_some()
+            && self.machines.absence_cause(session).is_none();
         let may_end = match end {
             None => process.is_draining() || self.socket.aborted().now_or_never().is_some(),
             Some(EndReason::Draining) => process.is_draining(),

@@ -79,6 +79,7 @@ impl Machine {
             (FaultKind::StoreSlow, Some(store)) => {
                 store.slow_down_for(node, duration, SLOW_COMMIT_DELAY)
             }
+            (FaultKind::StoreFull, Some(store)) => store.fill_for(duration),
             (FaultKind::StoreLosesLatest, Some(store)) => store.lose_latest(),
             (FaultKind::StoreLosesAll, Some(store)) => store.lose_all(),
             (FaultKind::BitFlip, Some(store)) if store.damage(Damage::BitFlip) => {}

@@ -12,6 +12,9 @@ const LOW_MEMORY: &str = include_str!("../../../scenarios/low_memory.yaml");
 const SLOW_READERS: &str = include_str!("../../../scenarios/slow_readers.yaml");
 const NO_FAULTS: &str = include_str!("../../../scenarios/no_faults.yaml");
 const LOST_LEASE: &str = include_str!("../../../scenarios/lost_lease.yaml");
+const LARGE_WRITE: &str = include_str!("../../../scenarios/large_write.yaml");
+const FULL_STORE: &str = include_str!("../../../scenarios/full_store.yaml");
+const LONE_NODE: &str = include_str!("../../../scenarios/lone_node.yaml");
 
 /// Defines one test per seeded bug, from the invariant that it violates, a scenario and a known
 /// seed.
@@ -59,6 +62,10 @@ seeded_bugs! {
     merges_additions: MergesAdditions breaks ReplicasAreEqual in BYZANTINE at 1;
     repeats_agreement: RepeatsAgreement breaks AgreementIsTrue in BYZANTINE at 1;
     omits_snapshot: OmitsSnapshot breaks SubscribersAreExact in SUBSCRIBERS at 1;
+    renews_lease_behind_data: RenewsLeaseBehindData breaks ExpectationsAreMet in LARGE_WRITE at 1;
+    full_store_rejects_deletions: FullStoreRejectsDeletions breaks ClientsAreServed in FULL_STORE at 1;
+    full_store_rejects_renewals: FullStoreRejectsRenewals breaks ClientsAreServed in FULL_STORE at 1;
+    continues_alone: ContinuesAlone breaks SessionsHaveOneOwner in LONE_NODE at 1;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for
