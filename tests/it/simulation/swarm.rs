@@ -8,6 +8,7 @@ use weir::protocol::frame::FrameBody;
 use weir::runtime::event::Event;
 use weir::runtime::moment::Moment;
 use weir::runtime::recorder::Record;
+use weir::simulation::findings::LossCause;
 use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::TraceEntry;
@@ -112,10 +113,33 @@ fn regression_scenarios_pass() {
         (3754, include_str!("../cases/simulations/owner-recovers-before-not-found-3754.yaml")),
         (714, include_str!("../cases/simulations/retry-delays-commits-714.yaml")),
         (2065, include_str!("../cases/simulations/epoch-issued-twice-2065.yaml")),
+        (900457, include_str!("../cases/simulations/alone-at-last-renewal-900457.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
     }
+}
+
+/// The store loses all data just after the renewals at 400 ms, and the second update is sent to node
+/// 2 before the next ones.
+#[test]
+fn missed_durable_data_is_reported_by_cause() {
+    let check = |fault: &str, expected: &[LossCause]| {
+        let text = format!(
+            "name: data loss\ntime_limit: 10 s\nnodes: 3\n\
+             node: {{ store: {{ durability: sync, lease: 300 ms }} }}\n\
+             sessions: [{{ name: grid, system: {{ kind: resistor_grid, side: 4 }}, \
+             costs: {{ starts_at: 1 ms, every: 450 ms, updates: 2, costs: 1 }}, \
+             client: {{ reconnects_after: 10 ms, sender_node: 2 }} }}]\n\
+             faults: [{{ at: 410 ms, kind: store_loses_all }}, {{ {fault} }}]\n"
+        );
+        let findings = run(&text, 1).findings;
+        assert_eq!(findings.violations, [], "{fault}");
+        assert_eq!(Vec::from_iter(findings.losses), expected, "{fault}");
+    };
+    check("at: 420 ms, kind: crash, duration: 1 s", &[LossCause::OwnerFailed]);
+    check("at: 510 ms, kind: crash, duration: 1 s", &[]);
+    check("node: 2, at: 300 ms, kind: crash, duration: 130 ms", &[LossCause::OwnerUnknown]);
 }
 
 /// Returns a three-node scenario in which the session's owner fails at `at_ms` and stays down until
