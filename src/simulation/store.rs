@@ -67,14 +67,16 @@ struct Contents {
     unrecoverable: BTreeMap<SessionId, LossCause>,
     /// The processes that have seen the lease of another node.
     acquainted: BTreeSet<Writer>,
-    /// For each session, when a process that knew of no other node last looked for it while the
-    /// store had lost it.
-    overlooked_at: BTreeMap<SessionId, Moment>,
+    /// For each session, when and why a process last failed to find it although no node was at
+    /// fault.
+    overlooked: BTreeMap<SessionId, (Moment, LossCause)>,
     /// Nodes on which a worker panicked during a solve, and which may therefore have lost in-memory
     /// state.
     failed_worker_nodes: BTreeSet<NodeId>,
     /// Time of the store's last reply to each process.
     last_reply_at: BTreeMap<Writer, Moment>,
+    /// Time of each process's last lease renewal. Unlike `leases`, this survives data loss.
+    renewed_at: BTreeMap<Writer, Moment>,
 }
 
 /// A session's data loss, and the owner that could repair it by rewriting the session from memory.
@@ -226,9 +228,10 @@ impl Store {
             lost: BTreeMap::new(),
             unrecoverable: BTreeMap::new(),
             acquainted: BTreeSet::new(),
-            overlooked_at: BTreeMap::new(),
+            overlooked: BTreeMap::new(),
             failed_worker_nodes: BTreeSet::new(),
             last_reply_at: BTreeMap::new(),
+            renewed_at: BTreeMap::new(),
         })))
     }
 
@@ -380,8 +383,9 @@ impl Store {
     pub fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
         self.loss_cause(session).or_else(|| {
             let contents = self.contents();
-            let elapsed = contents.clock.now().since(*contents.overlooked_at.get(&session)?);
-            (elapsed < contents.lease?).then_some(LossCause::OwnerUnknown)
+            // The response may reach the client after the owner has rewritten the session.
+            let (at, cause) = *contents.overlooked.get(&session)?;
+            (contents.clock.now().since(at) < contents.lease?).then_some(cause)
         })
     }
 
@@ -442,15 +446,16 @@ impl Contents {
     }
 
     /// Returns why the owner cannot be expected to rewrite the data that a session has lost: it
-    /// became unavailable too soon, or one of its workers panicked.
+    /// exited or lost its lease too soon, or one of its workers panicked.
     fn unrepaired(&self, session: SessionId) -> Option<LossCause> {
         let Loss { owner, first_reply_at, was_rejected, .. } = self.lost.get(&session)?;
         let last_reply_at = self.last_reply_at.get(owner).copied().unwrap_or_default();
         let had_time = !was_rejected
             && first_reply_at
                 .is_some_and(|first_reply_at| last_reply_at >= first_reply_at.after(REWRITE_TIME));
-        let is_silent = self.clock.now() >= last_reply_at.after(self.lease.unwrap_or_default());
-        let is_away = is_silent || self.processes.get(&owner.node) != Some(&owner.process);
+        let renewed_at = self.renewed_at.get(owner).copied().unwrap_or_default();
+        let has_expired = self.clock.now() >= renewed_at.after(self.lease.unwrap_or_default());
+        let is_away = has_expired || self.processes.get(&owner.node) != Some(&owner.process);
         let has_panicked = self.failed_worker_nodes.contains(&owner.node);
         (is_away && !had_time)
             .then_some(LossCause::OwnerFailed)
@@ -678,8 +683,10 @@ impl Storage for MountedStore {
             let mut repairs = contents.commits.iter().filter(|it| it.completes_at > now);
             let is_lost = contents.lost.contains_key(&session)
                 || repairs.any(|it| it.repaired.contains_key(&session));
-            if is_lost && !contents.acquainted.contains(&self.writer) {
-                contents.overlooked_at.insert(session, now);
+            let is_unaware = is_lost && !contents.acquainted.contains(&self.writer);
+            let cause = contents.unrepaired(session);
+            if let Some(cause) = cause.or(is_unaware.then_some(LossCause::OwnerUnknown)) {
+                contents.overlooked.insert(session, (now, cause));
             }
             self.owned.remove(&session);
             return Ok(AcquireOutcome::Missing);

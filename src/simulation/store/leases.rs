@@ -29,6 +29,7 @@ impl LeaseStore for MountedLeases {
         let owned =
             contents.sessions.values().filter(|it| it.owner == self.writer && !it.has_ended);
         let lease = Lease { process, until: now.after(length), sessions: owned.count() };
+        contents.renewed_at.insert(self.writer, now);
         let previous = contents.leases.insert(node, lease);
         let was_held = previous.is_some_and(|it| it.process == process && it.until > now);
         let is_new =

@@ -114,6 +114,8 @@ fn regression_scenarios_pass() {
         (714, include_str!("../cases/simulations/retry-delays-commits-714.yaml")),
         (2065, include_str!("../cases/simulations/epoch-issued-twice-2065.yaml")),
         (900457, include_str!("../cases/simulations/alone-at-last-renewal-900457.yaml")),
+        (4750, include_str!("../cases/simulations/freeze-before-rewrite-4750.yaml")),
+        (6471, include_str!("../cases/simulations/reply-before-renewal-6471.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
