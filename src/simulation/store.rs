@@ -417,6 +417,13 @@ impl Contents {
         }
     }
 
+    /// Completes the commits that `node` has in flight.
+    fn complete_commits(&mut self, node: NodeId) {
+        let now = self.clock.now();
+        let own = self.commits.iter_mut().filter(|commit| commit.node == node);
+        own.for_each(|commit| commit.completes_at = commit.completes_at.min(now));
+    }
+
     fn put(&mut self, session: SessionId, entry: Option<SessionEntry>) {
         match entry {
             Some(entry) => self.sessions.insert(session, entry),
@@ -708,8 +715,7 @@ impl Storage for MountedStore {
         }
         contents.supersede(session);
         // The previous owner's commits in flight complete now, and so does the epoch increment.
-        let others = contents.commits.iter_mut().filter(|commit| commit.node == owner.node);
-        others.for_each(|commit| commit.completes_at = commit.completes_at.min(now));
+        contents.complete_commits(owner.node);
         let node = self.writer.node;
         contents.commits.push(Commit {
             node,

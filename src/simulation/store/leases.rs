@@ -58,6 +58,10 @@ impl LeaseStore for MountedLeases {
     fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
         let mut contents = self.store.contents();
         contents.check_access(self.writer)?;
+        if key == self.writer.key() {
+            // A real commit blocks, so a node releases its lease only after its last one.
+            contents.complete_commits(self.writer.node);
+        }
         contents.leases.retain(|&node, &mut Lease { process, .. }| {
             (socket_address(node), Writer { node, process }.key()) != (address, key)
         });
