@@ -5,6 +5,7 @@
 //! grants each session to exactly one node. An orphan that a client requests is taken over immediately, in the
 //! same way as an evicted session is restored.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Recipient, WrapFuture};
@@ -33,6 +34,9 @@ pub struct FailoverSupervisor {
     pub status: Recipient<GetNodeStatus>,
     pub orphans: Recipient<ListOrphans>,
     pub take_over: TakeOverFn,
+    /// The sessions that have found an owner since the last pause. The store can list one again, if
+    /// it has lost the takeover, and that must not start another scan at once.
+    pub resolved: BTreeSet<SessionId>,
 }
 
 impl FailoverSupervisor {
@@ -51,9 +55,12 @@ impl FailoverSupervisor {
         ctx.spawn(orphans.then(|orphans, supervisor, _| {
             // If the store is unavailable, the next scan retries.
             let orphans = orphans.ok().and_then(Result::ok).unwrap_or_default();
-            let takeovers = join_all(orphans.into_iter().map(&supervisor.take_over));
-            takeovers.into_actor(supervisor).map(|owned, supervisor, ctx| {
-                match owned.contains(&true) {
+            let takeovers = join_all(orphans.iter().copied().map(&supervisor.take_over));
+            takeovers.into_actor(supervisor).map(move |owned, supervisor, ctx| {
+                let before = supervisor.resolved.len();
+                let owned = orphans.into_iter().zip(owned).filter(|(_, is_owned)| *is_owned);
+                supervisor.resolved.extend(owned.map(|(session, _)| session));
+                match supervisor.resolved.len() > before {
                     true => supervisor.scan(ctx),
                     false => supervisor.schedule_scan(ctx),
                 }
@@ -62,6 +69,7 @@ impl FailoverSupervisor {
     }
 
     fn schedule_scan(&mut self, ctx: &mut Context<Self>) {
+        self.resolved.clear();
         run_later(ctx, &self.clock, self.interval, Self::scan);
     }
 }

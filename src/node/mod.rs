@@ -454,6 +454,7 @@ impl Node {
             status: self.inner.directory.clone().recipient(),
             orphans: store.address.clone().recipient(),
             take_over: Box::new(take_over),
+            resolved: Default::default(),
         };
         supervisor.start();
     }
