@@ -3,6 +3,7 @@
 
 mod checks;
 
+use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -500,12 +501,22 @@ impl Client {
                 (None, None) => std::future::pending().await,
             }
         };
-        let next_batch = self.machines.call(process, frames.next());
-        match select(Box::pin(leaving), Box::pin(next_batch)).await {
-            Either::Left((next_event, _)) => next_event,
-            Either::Right((Some(Some(batch)), _)) => ReadEvent::Batch(batch),
-            Either::Right((Some(None), _)) => ReadEvent::Closed,
-            Either::Right((None, _)) => ReadEvent::Disconnected,
+        let is_in_transit = Cell::new(false);
+        let next_batch = frames.next().inspect(|_| is_in_transit.set(true));
+        let next_batch = self.machines.call(process, next_batch);
+        let received = match select(Box::pin(leaving), Box::pin(next_batch)).await {
+            // Abandoning the read would skip frames on a connection that stays open.
+            Either::Left((ReadEvent::Finish, next_batch)) if is_in_transit.get() => {
+                finished.iter().for_each(|finished| finished.notify_one());
+                next_batch.await
+            }
+            Either::Left((next_event, _)) => return next_event,
+            Either::Right((received, _)) => received,
+        };
+        match received {
+            Some(Some(batch)) => ReadEvent::Batch(batch),
+            Some(None) => ReadEvent::Closed,
+            None => ReadEvent::Disconnected,
         }
     }
 

@@ -117,6 +117,7 @@ fn regression_scenarios_pass() {
         (4750, include_str!("../cases/simulations/freeze-before-rewrite-4750.yaml")),
         (6471, include_str!("../cases/simulations/reply-before-renewal-6471.yaml")),
         (7525, include_str!("../cases/simulations/drain-after-full-store-7525.yaml")),
+        (10826, include_str!("../cases/simulations/finish-during-lost-read-10826.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
