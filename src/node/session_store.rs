@@ -179,10 +179,11 @@ impl SessionStore {
         self.pending = deferred;
         writes.retain(|write| !(is_update(write) && self.failed.contains_key(&write.session())));
         let errors = self.write(writes);
-        // A fenced session is no longer in doubt: another node definitely owns it.
+        // Only success is in doubt. A session must learn of a failure at once, or it would not write
+        // a last checkpoint if the node shuts down. That checkpoint replaces the deferred updates.
+        self.pending.retain(|it| !(is_update(it) && self.failed.contains_key(&it.session())));
         let is_unresolved = |session: &SessionId| {
-            self.in_doubt.contains(session)
-                && self.failed.get(session) != Some(&StorageError::Fenced)
+            self.in_doubt.contains(session) && !self.failed.contains_key(session)
         };
         let (pending_acks, resolved): (BTreeMap<_, _>, BTreeMap<_, _>) =
             std::mem::take(&mut self.pending_acks)

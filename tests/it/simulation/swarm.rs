@@ -116,12 +116,19 @@ fn regression_scenarios_pass() {
         (900457, include_str!("../cases/simulations/alone-at-last-renewal-900457.yaml")),
         (4750, include_str!("../cases/simulations/freeze-before-rewrite-4750.yaml")),
         (6471, include_str!("../cases/simulations/reply-before-renewal-6471.yaml")),
-        (7525, include_str!("../cases/simulations/drain-after-full-store-7525.yaml")),
+        (9581, include_str!("../cases/simulations/resident-orphan-9581.yaml")),
         (10826, include_str!("../cases/simulations/finish-during-lost-read-10826.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
     }
+}
+
+#[test]
+fn draining_node_rewrites_session_that_failed_during_quarantine() {
+    let text = include_str!("../cases/simulations/drain-after-full-store-7525.yaml");
+    let findings = run(text, 7525).findings;
+    assert_eq!((findings.violations, findings.losses), (vec![], BTreeSet::new()));
 }
 
 /// The store loses all data just after the renewals at 400 ms, and the second update is sent to node
