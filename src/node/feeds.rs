@@ -71,7 +71,8 @@ impl Node {
         updates: Vec<SourcedUpdate>,
     ) -> Result<AppendResult, NodeError> {
         let feed = FeedId { tenant: self.caller.tenant.clone(), name };
-        let max_bytes = (MAX_FEEDS * MAX_FEED_BYTES) as u64;
+        let quota = self.quotas().stored_bytes.unwrap_or(u64::MAX);
+        let max_bytes = quota.min((MAX_FEEDS * MAX_FEED_BYTES) as u64);
         Ok(self.inner.feeds.append(&feed, updates, max_bytes).await?)
     }
 

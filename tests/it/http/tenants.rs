@@ -388,3 +388,22 @@ fn long_factorizations_do_not_delay_the_setup_of_another_tenant() {
     let status = greedy.send(&format!("GET {long}"), "").json();
     assert!(status["end_reason"].is_null() && status["iteration"] == 0, "{status}");
 }
+
+#[test]
+fn stored_bytes_quota_limits_a_tenants_feeds() {
+    let settings = Settings::with_quotas("stored_bytes: 1KiB");
+    let server = settings.start("");
+    let append = |client: &Client, sequence: u64| {
+        let update = json!({
+            "feed": "prices",
+            "source_node": "test",
+            "sequence": sequence,
+            "delta_costs": {"indices": [0], "values": [1]},
+        });
+        client.send("POST /api/v1/swarm/costs", &update.to_string()).status
+    };
+    let accepted = |client| (1..=20).take_while(|it| append(client, *it) == 200).count();
+    let [greedy, polite] = clients(server.address);
+    assert!((1..6).contains(&accepted(&greedy)));
+    assert_eq!((append(&greedy, 21), accepted(&polite)), (409, 20));
+}
