@@ -54,7 +54,7 @@ fn invariants_hold_with_byzantine_minority() {
     let scenario = Scenario::from_yaml(BYZANTINE).unwrap();
     let (mut injected, mut checked, mut sizes) =
         (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-    for seed in 1..=24 {
+    for seed in (1..=24).chain([33]) {
         let outcome = runner::run(&scenario, seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         let byzantine_nodes =
