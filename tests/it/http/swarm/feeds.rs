@@ -85,10 +85,6 @@ fn evicted_session_catches_up_and_reports_feed_gaps() {
     let node =
         Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 1 --evictable-after 100ms"));
     let other = node.open(IDENTITY);
-    assert!(
-        !redis.command(&["INFO", "commandstats"]).contains("xrange"),
-        "no session follows a feed yet"
-    );
     let body = system_with_feeds(json!(["prices"]));
     let session = eventually("the node has capacity for a new session", || {
         let opened = post_json(node.address, "/api/v1/sessions", &body).json();

@@ -209,7 +209,7 @@ fn lost_connection_costs_a_node_with_many_sessions_few_round_trips() {
 
 #[test]
 fn sessions_of_a_drained_node_are_taken_over_without_a_pause() {
-    // At one batch per scan, this would take longer than `eventually` waits.
+    // With a lease period between batches, this would take longer than `eventually` waits.
     const SESSIONS: usize = 400;
     let redis = Redis::start();
     let flags = "--durability sync --lease 10s --max-sessions 1000";
