@@ -25,6 +25,9 @@ pub enum LossCause {
     Corrupted,
     NotInMemory,
     OwnerFailed,
+    /// The store lost a takeover, so another node took over while the owner could not write.
+    StoreFull,
+
     /// The session still exists, and is found again once its owner has rewritten it.
     OwnerUnknown,
 }
@@ -35,6 +38,7 @@ impl LossCause {
             Self::Corrupted => "the store corrupted a record",
             Self::NotInMemory => "the store lost data of a session that was not in memory",
             Self::OwnerFailed => "the store lost data, and the owner failed before rewriting it",
+            Self::StoreFull => "the store lost a takeover, and was too full for its rewrite",
             Self::OwnerUnknown => {
                 "the store lost all data, and a new node reported a running session as missing"
             }

@@ -469,10 +469,12 @@ impl Contents {
             .or(has_panicked.then_some(LossCause::NotInMemory))
     }
 
-    /// Records that another process supersedes the state that an unavailable owner could have
-    /// rewritten.
-    fn supersede(&mut self, session: SessionId) {
-        if let Some(cause) = self.unrepaired(session) {
+    /// Records that `writer` supersedes the state that an owner could have rewritten, had it been
+    /// available and the store had room.
+    fn supersede(&mut self, session: SessionId, writer: Writer) {
+        let loss = self.lost.get(&session).filter(|loss| loss.owner != writer);
+        let was_full = loss.is_some_and(|loss| loss.was_rejected);
+        if let Some(cause) = self.unrepaired(session).or(was_full.then_some(LossCause::StoreFull)) {
             self.unrecoverable.entry(session).or_insert(cause);
         }
     }
@@ -562,7 +564,7 @@ impl Contents {
                     return Err(StorageError::Full);
                 }
                 if self.lost.get(&session).is_some_and(|loss| loss.owner != writer) {
-                    self.supersede(session);
+                    self.supersede(session, writer);
                 }
                 let own = |loss: &Loss| (loss.epoch, loss.owner) == (*epoch, writer);
                 if self.lost.get(&session).is_some_and(own) {
@@ -713,7 +715,7 @@ impl Storage for MountedStore {
                 () => {}
             }
         }
-        contents.supersede(session);
+        contents.supersede(session, self.writer);
         // The previous owner's commits in flight complete now, and so does the epoch increment.
         contents.complete_commits(owner.node);
         let node = self.writer.node;

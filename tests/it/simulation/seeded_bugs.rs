@@ -49,11 +49,11 @@ seeded_bugs! {
     verifies_against_initial_system: VerifiesAgainstInitialSystem breaks DriftIsDetected in NO_FAULTS at 1;
     ignores_memory_limit: IgnoresMemoryLimit breaks MemoryIsBounded in LOW_MEMORY at 1;
     takes_over_from_live_owner: TakesOverFromLiveOwner breaks AcknowledgedUpdatesSurvive in LOST_LEASE at 1;
-    continues_without_lease: ContinuesWithoutLease breaks SessionsHaveOneOwner in SWARM_OWNERS at 15;
-    ignores_store_data_loss: IgnoresStoreDataLoss breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 3;
-    retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 8;
+    continues_without_lease: ContinuesWithoutLease breaks SessionsHaveOneOwner in SWARM_OWNERS at 2;
+    ignores_store_data_loss: IgnoresStoreDataLoss breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 21;
+    retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 65;
     relays_one_too_late: RelaysOneTooLate breaks FramesAreNumbered in SWARM_DAY at 7;
-    relays_twice: RelaysTwice breaks RequestsTakeOneHop in SWARM_DAY at 16;
+    relays_twice: RelaysTwice breaks RequestsTakeOneHop in SWARM_DAY at 45;
     propagates_drain: PropagatesDrain breaks StreamsContinue in SWARM_DAY at 3;
     signs_without_checking: SignsWithoutChecking breaks NoFalseCertificates in BYZANTINE at 1;
     skips_ledger: SkipsLedger breaks NoFalseCertificates in BYZANTINE at 5;

@@ -131,6 +131,13 @@ fn draining_node_rewrites_session_that_failed_during_quarantine() {
     assert_eq!((findings.violations, findings.losses), (vec![], BTreeSet::new()));
 }
 
+#[test]
+fn takeover_that_a_full_store_has_lost_is_reported_by_cause() {
+    let text = include_str!("../cases/simulations/takeover-lost-in-full-store-15972.yaml");
+    let findings = run(text, 15972).findings;
+    assert_eq!((findings.violations, findings.losses), (vec![], [LossCause::StoreFull].into()));
+}
+
 /// The store loses all data just after the renewals at 400 ms, and the second update is sent to node
 /// 2 before the next ones.
 #[test]
