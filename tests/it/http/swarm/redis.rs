@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
 use crate::http::client::{get, post_json, request};
 use crate::http::swarm::node::{IDENTITY, Node, eventually, idempotency_key, pause, reserve_port};
 use crate::http::swarm::proxy::Proxy;
@@ -299,4 +300,29 @@ fn lost_records_of_a_failed_node_and_an_erased_store_are_counted() {
     await_count("weir_sessions_lost_total");
     redis.command(&["FLUSHALL"]);
     await_count("weir_store_erasures_total");
+}
+
+#[test]
+fn signed_link_works_on_a_node_that_starts_after_redis_was_erased() {
+    let (redis, dir) = (Redis::start(), tempfile::tempdir().unwrap());
+    let (key, file) = (ApiKey::new("maker", "ours", "solve, read"), dir.path().join("access.yaml"));
+    std::fs::write(&file, access_yaml(&[&key], UNLIMITED)).unwrap();
+    let start = || Node::start(&redis, &format!("{FLAGS} --access {}", file.display()));
+    let owner = start();
+    let post = |path: &str, body: &str| {
+        let headers = [("authorization", &*key.header()), ("content-type", "application/json")];
+        let headers = &headers[..if body.is_empty() { 1 } else { 2 }];
+        request(owner.address, &format!("POST {path}"), headers, body.as_bytes()).json()
+    };
+    let id = post("/api/v1/sessions", IDENTITY)["session_id"].clone();
+    let session = format!("/api/v1/sessions/{}", id.as_str().unwrap());
+    let link = post(&format!("{session}/link"), "")["link"].clone();
+
+    redis.command(&["FLUSHALL"]);
+    let is_stored = || redis.command(&["EXISTS", &Redis::session_key(&session)]) == "1\n";
+    eventually("the owner has written the session again", || is_stored().then_some(()));
+    let (newcomer, url) = (start(), format!("{session}?link={}", link.as_str().unwrap()));
+    for node in [&newcomer, &owner] {
+        assert_eq!(node.retry_on_503(|| get(node.address, &url)).status, 200);
+    }
 }
