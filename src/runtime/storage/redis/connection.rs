@@ -37,8 +37,7 @@ pub type Reply = Result<Value, StorageError>;
 pub struct RedisConnection {
     endpoint: Arc<Endpoint>,
     link: Option<Link>,
-    /// Whether `link` has failed. A cluster link stays in use until a new one can be opened, because
-    /// it knows more nodes than the URL lists.
+
     has_failed: bool,
     /// The number of links opened so far.
     pub connects: u64,
@@ -171,14 +170,9 @@ impl RedisConnection {
 
     fn reconnect(&mut self) -> RedisResult<Link> {
         let endpoint = Arc::clone(&self.endpoint);
-        match (block_on(async move { endpoint.connect().await }), &self.link) {
-            (Ok(link), _) => {
-                self.connects += 1;
-                Ok(self.link.insert(link).clone())
-            }
-            (Err(_), Some(link @ Link::Cluster(_))) => Ok(link.clone()),
-            (Err(error), Some(Link::Primary { .. }) | None) => Err(error),
-        }
+        let link = block_on(async move { endpoint.connect().await })?;
+        self.connects += 1;
+        Ok(self.link.insert(link).clone())
     }
 }
 

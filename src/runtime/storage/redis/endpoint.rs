@@ -4,6 +4,7 @@
 //! connections of a node agree on one primary, because a lease in one server proves nothing about
 //! the data in another.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use ::redis::cluster::ClusterClient;
 use ::redis::cluster_async::ClusterConnection;
 use ::redis::sentinel::{Sentinel, SentinelNodeConnectionInfo};
 use ::redis::{
-    AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, RedisResult, TlsMode, cmd,
+    AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, RedisResult, TlsMode, Value,
+    cmd, from_redis_value,
 };
 
 use super::connection::{REPLY_TIMEOUT, within};
@@ -29,7 +31,11 @@ const CLUSTER_RETRIES: u32 = 3;
 /// A Redis deployment, shared by all connections of a node.
 pub struct Endpoint {
     pub url: RedisUrl,
-    cluster: Option<ClusterClient>,
+    is_cluster: bool,
+    /// The servers that the latest connection learned of: the nodes of a cluster, or the primary that
+    /// a replica named. They are tried in addition to the URL's hosts, which may be gone by then.
+    learned: Mutex<Vec<ConnectionInfo>>,
+
     /// The address and run ID of the primary that the latest connection reached.
     primary: Mutex<Option<(ConnectionAddr, String)>>,
 }
@@ -44,14 +50,9 @@ pub enum Link {
 impl Endpoint {
     /// Reaches any of the hosts to find out what kind of deployment it belongs to.
     pub async fn discover(url: RedisUrl) -> RedisResult<(Arc<Self>, ServerInfo)> {
-        let (_, _, info) = find_primary(&url).await?;
-        let builder = ClusterClient::builder(url.hosts.clone())
-            .connection_timeout(CONNECT_TIMEOUT)
-            .retries(CLUSTER_RETRIES)
-            .min_retry_wait(10)
-            .max_retry_wait(100);
-        let cluster = info.is_cluster().then(|| builder.build()).transpose()?;
-        let endpoint = Arc::new(Self { url, cluster, primary: Mutex::default() });
+        let (_, _, info) = find_primary(&url.hosts, url.sentinel.as_ref()).await?;
+        let (learned, primary) = Default::default();
+        let endpoint = Arc::new(Self { url, is_cluster: info.is_cluster(), learned, primary });
         if endpoint.url.sentinel.is_some() {
             tokio::spawn(watch_sentinels(Arc::downgrade(&endpoint)));
         }
@@ -59,10 +60,16 @@ impl Endpoint {
     }
 
     pub async fn connect(&self) -> RedisResult<Link> {
-        if let Some(cluster) = &self.cluster {
-            return within(REPLY_TIMEOUT, cluster.get_async_connection()).await.map(Link::Cluster);
+        let hosts = [self.url.hosts.clone(), self.learned().clone()].concat();
+        if self.is_cluster {
+            let (connection, nodes) = within(REPLY_TIMEOUT, open_cluster(hosts)).await?;
+            self.learn(nodes);
+            return Ok(Link::Cluster(connection));
         }
-        let (connection, address, info) = find_primary(&self.url).await?;
+        let (connection, address, info) = find_primary(&hosts, self.url.sentinel.as_ref()).await?;
+        if self.url.sentinel.is_none() {
+            self.learn(vec![address.clone()]);
+        }
         let run_id = info.run_id().to_owned();
         *self.primary() = Some((address, run_id.clone()));
         Ok(Link::Primary { connection, run_id })
@@ -78,6 +85,17 @@ impl Endpoint {
         }
     }
 
+    fn learn(&self, addresses: Vec<ConnectionAddr>) {
+        let hosts = &self.url.hosts;
+        let unlisted =
+            addresses.into_iter().filter(|it| hosts.iter().all(|host| host.addr() != it));
+        *self.learned() = unlisted.map(|address| hosts[0].clone().set_addr(address)).collect();
+    }
+
+    fn learned(&self) -> MutexGuard<'_, Vec<ConnectionInfo>> {
+        self.learned.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn primary(&self) -> MutexGuard<'_, Option<(ConnectionAddr, String)>> {
         self.primary.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -86,12 +104,15 @@ impl Endpoint {
 type Connected = (MultiplexedConnection, ConnectionAddr, ServerInfo);
 
 /// Connects through the first host that leads to a primary, or to any node of a cluster.
-async fn find_primary(url: &RedisUrl) -> RedisResult<Connected> {
-    let connect = async |host: &ConnectionInfo| match &url.sentinel {
+async fn find_primary(
+    hosts: &[ConnectionInfo],
+    sentinel: Option<&SentinelService>,
+) -> RedisResult<Connected> {
+    let connect = async |host: &ConnectionInfo| match sentinel {
         Some(service) => open(ask_sentinel(host, service).await?).await,
         None => follow_replica(host).await,
     };
-    let (last, others) = url.hosts.split_last().expect("a URL has a host");
+    let (last, others) = hosts.split_last().expect("a URL has a host");
     for host in others {
         if let Ok(connected) = connect(host).await {
             return Ok(connected);
@@ -102,16 +123,42 @@ async fn find_primary(url: &RedisUrl) -> RedisResult<Connected> {
 
 /// Connects to `host` or, if a failover has made it a replica, to its primary.
 async fn follow_replica(host: &ConnectionInfo) -> RedisResult<Connected> {
-    let (connection, mut address, info) = open(host.clone()).await?;
+    let (connection, address, info) = open(host.clone()).await?;
     let Some(primary) = info.primary().filter(|_| !info.is_cluster()) else {
         return Ok((connection, address, info));
     };
+    open(host.clone().set_addr(relocate(address, primary))).await
+}
+
+/// Returns `address` with another host and port, and the same TLS settings.
+fn relocate(mut address: ConnectionAddr, to: (String, u16)) -> ConnectionAddr {
     if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =
         &mut address
     {
-        (*host, *port) = primary;
+        (*host, *port) = to;
     }
-    open(host.clone().set_addr(address)).await
+    address
+}
+
+/// Connects to a cluster through any of `seeds`. Also returns the addresses of its nodes.
+async fn open_cluster(
+    seeds: Vec<ConnectionInfo>,
+) -> RedisResult<(ClusterConnection, Vec<ConnectionAddr>)> {
+    let template = seeds[0].addr().clone();
+    let builder = ClusterClient::builder(seeds)
+        .connection_timeout(CONNECT_TIMEOUT)
+        .retries(CLUSTER_RETRIES)
+        .min_retry_wait(10)
+        .max_retry_wait(100);
+    let mut connection = builder.build()?.get_async_connection().await?;
+    // Each range is its first and last slot, followed by its nodes as host, port and more.
+    let ranges: Vec<Vec<Value>> = cmd("CLUSTER").arg("SLOTS").query_async(&mut connection).await?;
+    let nodes = ranges.iter().flatten().filter_map(|node| {
+        let host_and_port = node.as_sequence()?.get(..2)?.to_vec();
+        from_redis_value(Value::Array(host_and_port)).ok()
+    });
+    let nodes: BTreeSet<(String, u16)> = nodes.collect();
+    Ok((connection, nodes.into_iter().map(|node| relocate(template.clone(), node)).collect()))
 }
 
 async fn open(host: ConnectionInfo) -> RedisResult<Connected> {

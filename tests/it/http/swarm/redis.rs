@@ -98,6 +98,19 @@ fn writes_resume_after_a_planned_failover() {
 }
 
 #[test]
+fn nodes_reconnect_to_the_new_primary_after_the_listed_one_is_gone() {
+    let mut primary = Redis::start();
+    let replica = primary.start_replica();
+    check_under_updates(start_nodes(&primary.address()), |_, await_progress| {
+        eventually("FAILOVER starts", || (primary.command(&["FAILOVER"]) == "OK\n").then_some(()));
+        await_role(&replica, "master");
+        await_progress();
+        primary.kill();
+        replica.command(&["CLIENT", "KILL", "TYPE", "normal"]);
+    });
+}
+
+#[test]
 fn writes_resume_when_a_name_moves_to_another_primary() {
     let mut primary = Redis::start();
     let (replica, port) = (primary.start_replica(), reserve_port());
@@ -149,6 +162,15 @@ fn writes_resume_after_the_seed_of_a_redis_cluster_dies() {
         await_role(&servers[3], "master");
         await_progress();
         Node::with_store(&format!("redis://{}", seeds.join(",")), FLAGS).await_nodes(3);
+    });
+}
+
+#[test]
+fn writes_resume_after_the_only_seed_of_a_redis_cluster_hangs() {
+    let servers = Redis::start_cluster(true);
+    check_under_updates(start_nodes(&servers[0].address()), |_, _| {
+        servers[0].signal("-STOP");
+        await_role(&servers[3], "master");
     });
 }
 
