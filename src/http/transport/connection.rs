@@ -91,7 +91,7 @@ impl Connection {
         self.0.supervision.take();
     }
 
-    /// Protects the connection from eviction, because a request on it has been authenticated.
+    /// Protects the connection from eviction while it has a request in progress.
     pub fn mark_authenticated(&self) {
         if let Some(supervision) = &mut *self.0.supervision.borrow_mut() {
             supervision.slot.mark_authenticated();
@@ -112,7 +112,7 @@ impl Connection {
         if version >= Version::HTTP_2 {
             self.0.with_timer(RequestTimer::mark_multiplexed);
         }
-        if self.0.with_timer(RequestTimer::begin_request) > Some(MAX_OPEN_REQUESTS) {
+        if self.0.count_requests(RequestTimer::begin_request) > Some(MAX_OPEN_REQUESTS) {
             self.shut_down();
         }
         RequestGuard(self.clone())
@@ -146,6 +146,15 @@ impl Connection {
 }
 
 impl ConnectionInner {
+    /// Begins or ends a request with `change`, and returns the number of open requests.
+    fn count_requests(&self, change: fn(&mut RequestTimer)) -> Option<usize> {
+        let mut supervision = self.supervision.borrow_mut();
+        let Supervision { slot, timer, .. } = supervision.as_mut()?;
+        change(timer);
+        slot.set_open_requests(timer.open_requests());
+        Some(timer.open_requests())
+    }
+
     fn with_timer<T>(&self, action: impl FnOnce(&mut RequestTimer) -> T) -> Option<T> {
         self.supervision.borrow_mut().as_mut().map(|supervision| action(&mut supervision.timer))
     }
@@ -202,7 +211,7 @@ impl MessageBody for CountedBody {
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.0.0.with_timer(RequestTimer::end_request);
+        self.0.0.count_requests(RequestTimer::end_request);
     }
 }
 

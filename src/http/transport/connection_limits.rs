@@ -3,9 +3,12 @@
 //! A connection is *unauthenticated* until one of its requests has been authenticated. At a limit,
 //! the oldest unauthenticated connection is evicted in favor of the new one. Rejecting the new one
 //! instead would let stalled connections lock out probes, other nodes and clients with credentials.
+//! An authenticated connection is evicted only while it is idle, so that keeping connections open
+//! gains a tenant nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -32,7 +35,7 @@ pub struct ConnectionLimits {
 #[derive(Default)]
 struct Table {
     next_id: u64,
-    authenticated: usize,
+    authenticated: BTreeMap<u64, Entry>,
     unauthenticated: BTreeMap<u64, Entry>,
     /// The connections of each address that is not exempt.
     by_address: BTreeMap<Subject, BTreeSet<u64>>,
@@ -44,6 +47,8 @@ struct Entry {
     /// `None` if the address is exempt.
     address: Option<Subject>,
     evicted: Arc<Notify>,
+    /// Whether a request is in progress.
+    is_busy: Arc<AtomicBool>,
 }
 
 /// Counts a connection toward the limits until it is dropped.
@@ -66,7 +71,7 @@ impl ConnectionLimits {
     }
 
     /// Admits a connection from `peer`, evicting others if necessary. Returns `None` if the address
-    /// is at its limit and all its connections are authenticated.
+    /// is at its limit and all its connections are authenticated and busy.
     pub fn admit(self: &Arc<Self>, peer: IpAddr) -> Option<ConnectionSlot> {
         let address = (!(self.is_exempt)(peer)).then(|| Subject::from_address(peer));
         let mut table = self.table();
@@ -74,6 +79,7 @@ impl ConnectionLimits {
             && ids.len() >= self.max_per_address
         {
             let oldest = ids.iter().copied().find(|id| table.unauthenticated.contains_key(id));
+            let oldest = oldest.or_else(|| table.first_idle(ids.iter()));
             self.warn(&mut table, || {
                 format!(
                     "{peer} has reached the limit of {} connections; if it is a proxy, pass it to \
@@ -83,8 +89,13 @@ impl ConnectionLimits {
             });
             table.evict(oldest?);
         }
+        while table.authenticated.len() > self.capacity / 2
+            && let Some(oldest) = table.first_idle(table.authenticated.keys())
+        {
+            table.evict(oldest);
+        }
         // A quarter of the remaining capacity stays free, so that accepting never has to pause.
-        let max_unauthenticated = self.capacity.saturating_sub(table.authenticated) * 3 / 4;
+        let max_unauthenticated = self.capacity.saturating_sub(table.authenticated.len()) * 3 / 4;
         while table.unauthenticated.len() >= max_unauthenticated
             && let Some(&oldest) = table.unauthenticated.keys().next()
         {
@@ -97,7 +108,7 @@ impl ConnectionLimits {
                 )
             });
         }
-        let entry = Entry { address, evicted: Arc::default() };
+        let entry = Entry { address, evicted: Arc::default(), is_busy: Arc::default() };
         let id = table.insert(entry.clone());
         Some(ConnectionSlot { limits: Arc::clone(self), id, entry, is_authenticated: false })
     }
@@ -127,8 +138,14 @@ impl Table {
         id
     }
 
+    /// Returns the first of `ids` that is authenticated and idle.
+    fn first_idle<'t>(&self, ids: impl Iterator<Item = &'t u64>) -> Option<u64> {
+        let is_idle = |entry: &Entry| !entry.is_busy.load(Ordering::Relaxed);
+        ids.copied().find(|id| self.authenticated.get(id).is_some_and(is_idle))
+    }
+
     fn evict(&mut self, id: u64) {
-        if let Some(entry) = self.unauthenticated.remove(&id) {
+        if let Some(entry) = self.unauthenticated.remove(&id).or(self.authenticated.remove(&id)) {
             self.release_address(id, &entry);
             entry.evicted.notify_one();
         }
@@ -147,13 +164,19 @@ impl Table {
 }
 
 impl ConnectionSlot {
-    /// Protects the connection from eviction, unless it has been evicted already.
+    /// Protects the connection from eviction while it is busy, unless it has been evicted already.
     pub fn mark_authenticated(&mut self) {
         if !self.is_authenticated {
             let mut table = self.limits.table();
-            self.is_authenticated = table.unauthenticated.remove(&self.id).is_some();
-            table.authenticated += usize::from(self.is_authenticated);
+            let entry = table.unauthenticated.remove(&self.id);
+            table.authenticated.extend(entry.map(|entry| (self.id, entry)));
+            self.is_authenticated = true;
         }
+    }
+
+    /// Records the number of requests in progress.
+    pub fn set_open_requests(&self, count: usize) {
+        self.entry.is_busy.store(count > 0, Ordering::Relaxed);
     }
 
     /// Returns a future that resolves when the connection is evicted and must be closed.
@@ -167,7 +190,7 @@ impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let mut table = self.limits.table();
         table.unauthenticated.remove(&self.id);
-        table.authenticated -= usize::from(self.is_authenticated);
+        table.authenticated.remove(&self.id);
         table.release_address(self.id, &self.entry);
     }
 }
@@ -193,11 +216,12 @@ mod tests {
         let mut slots = peers.map(|peer| admit(&limits, peer).unwrap());
         assert_eq!(slots.each_ref().map(is_evicted), [false, true, false, false]);
         slots.iter_mut().for_each(ConnectionSlot::mark_authenticated);
+        slots.iter().for_each(|slot| slot.set_open_requests(1));
         assert!(admit(&limits, "2001:db8::4").is_none());
         drop(slots);
         let table = limits.table();
         assert!(table.by_address.is_empty() && table.unauthenticated.is_empty());
-        assert_eq!(table.authenticated, 0);
+        assert!(table.authenticated.is_empty());
     }
 
     #[test]

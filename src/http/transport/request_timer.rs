@@ -56,14 +56,16 @@ impl RequestTimer {
         }
     }
 
-    /// Counts a request whose headers are complete, and returns the number of open requests.
-    pub fn begin_request(&mut self) -> usize {
-        let requests = match self.phase {
-            Phase::Serving { requests } => requests + 1,
-            Phase::Idle { .. } | Phase::ReadingHeaders { .. } => 1,
-        };
-        self.phase = Phase::Serving { requests };
-        requests
+    /// Counts a request whose headers are complete.
+    pub fn begin_request(&mut self) {
+        self.phase = Phase::Serving { requests: self.open_requests() + 1 };
+    }
+
+    pub fn open_requests(&self) -> usize {
+        match self.phase {
+            Phase::Serving { requests } => requests,
+            Phase::Idle { .. } | Phase::ReadingHeaders { .. } => 0,
+        }
     }
 
     pub fn end_request(&mut self) {

@@ -141,17 +141,39 @@ fn connections_per_address_are_limited_except_for_trusted_proxies() {
     let strangers = [(); 3].map(|()| stalled(from(2)));
     let clients = [(); 3].map(|()| authenticated(from(2)));
     strangers.iter().for_each(assert_closed);
-    assert_closed(&from(2));
     let _proxied = [(); 10].map(|()| authenticated(from(3))).map(authenticated);
     authenticated(from(4));
 
-    let [closed, _open @ ..] = clients.map(authenticated);
-    drop(closed);
-    eventually("the address has a free slot", || {
-        let mut socket = from(2);
-        socket.write_all(&[PARTIAL_HEADERS, b"no\r\n\r\n"].concat()).ok()?;
-        socket.read_exact(&mut [0]).ok()
-    });
+    // An idle connection gives way, and a busy one does not.
+    let [first, idle, third] = clients;
+    let _busy = [first, third].map(uploading);
+    let _newcomer = uploading(from(2));
+    assert_closed(&idle);
+    assert_closed(&from(2));
+}
+
+/// Starts an update stream, and waits for the response to begin.
+fn uploading(mut socket: TcpStream) -> TcpStream {
+    let head = format!(
+        "POST /api/v1/swarm/costs HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\
+         authorization: Bearer {OPERATOR_KEY}\r\ncontent-type: application/x-ndjson\r\n\r\n\
+         3\r\n{{}}\n\r\n"
+    );
+    socket.write_all(head.as_bytes()).unwrap();
+    let mut status = [0; 12];
+    socket.read_exact(&mut status).unwrap();
+    assert_eq!(&status, b"HTTP/1.1 200");
+    socket
+}
+
+#[test]
+fn idle_authenticated_connections_block_no_probe_or_client() {
+    let server = Process::start_with_shell_prelude(
+        &format!("ulimit -n 256; export WEIR_KEY={OPERATOR_KEY}"),
+        &["--store", "none"],
+    );
+    let _idle = [(); 200].map(|()| authenticated(connect(server.address)));
+    assert_eq!(get(server.address, "/livez").status, 200);
 }
 
 #[test]
