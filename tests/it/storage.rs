@@ -747,7 +747,8 @@ fn errors_never_print_the_store_password() {
     let addresses = schemes.map(|scheme| {
         ["127.0.0.1:1/0", ":x/"].map(|host| format!("{scheme}://user:secret@{host}"))
     });
-    for address in addresses.as_flattened() {
+    let malformed = ["redis:/:secret@host:1", ":secret@host:1", "host:6379,password=secret"];
+    for address in addresses.as_flattened().iter().map(String::as_str).chain(malformed) {
         let output = Command::new(env!("CARGO_BIN_EXE_weir"))
             .args(["serve", "--port", "0", "--store", address])
             .output()

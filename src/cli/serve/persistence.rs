@@ -105,6 +105,11 @@ impl PersistenceArguments {
                 let opened = RedisStorage::open(address, max_duration + REDIS_GRACE, identity);
                 (opened.map(|storage| Box::new(storage) as _), "Redis".to_owned())
             }
+            Some(text) if text.contains([':', '@']) && !text.starts_with(['/', '.']) => {
+                errln!("weir: --store looks like a malformed URL; expected redis://HOST:PORT");
+                errln!("hint: if it is a directory, write it with a leading ./");
+                return Err(ExitCode::from(2));
+            }
             _ => {
                 let path = PathBuf::from(store);
                 let opened = FolderStorage::open(&path);
