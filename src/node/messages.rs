@@ -51,9 +51,13 @@ pub struct OpenSession {
 }
 
 impl OpenSession {
-    /// Returns the size of the session's system in the store.
+    /// Returns what the session counts toward its tenant's `stored_bytes` quota.
     pub fn stored_bytes(&self) -> u64 {
-        checkpoint_bytes(self.solver.order(), self.solver.nonzeros())
+        let history = self
+            .checkpoint
+            .as_ref()
+            .map_or(0, |it| it.accepted.memory_bytes() + it.reports.memory_bytes());
+        checkpoint_bytes(self.solver.order(), self.solver.nonzeros()).max(history)
     }
 }
 

@@ -13,6 +13,7 @@ mod admission_queue;
 mod evicted;
 mod quotas;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -295,12 +296,17 @@ impl SessionDirectory {
         handle.stop.do_send(StopSession(EndReason::MemoryBudget));
     }
 
+    /// Purges the oldest ended session of the tenant that has the most, so that one tenant's solves
+    /// do not displace another's results.
     fn purge_oldest_ended(&mut self, pool: &Pool) {
-        let oldest = self
-            .entries_in(pool)
-            .filter(|entry| entry.is_purgeable())
-            .map(|entry| (entry.ended, entry.open_order, entry.handle.session))
-            .min();
+        let purgeable = || self.entries_in(pool).filter(|entry| entry.is_purgeable());
+        let mut counts: BTreeMap<&Tenant, usize> = BTreeMap::new();
+        purgeable().for_each(|entry| *counts.entry(&entry.handle.tenant).or_default() += 1);
+        let rank = |entry: &Entry| {
+            let count = Reverse(counts[&entry.handle.tenant]);
+            (count, entry.ended, entry.open_order, entry.handle.session)
+        };
+        let oldest = purgeable().map(rank).min();
         if let Some((.., session)) = oldest {
             self.remove(session, RemovalReason::Purged);
         }

@@ -1,5 +1,6 @@
 //! The `stored_bytes` quota for updates and replacements. The new size is reserved before a change
-//! is applied, and corrected afterward.
+//! is applied, and corrected afterward. A session is charged for its system, or for its idempotency
+//! keys and agent reports if those are larger.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -33,6 +34,19 @@ impl Solve {
         self.reserve(checkpoint_bytes(order, self.solver.nonzeros() + added.len()))
     }
 
+    /// Checks that there is space for the idempotency keys and reports to grow. The last one that is
+    /// accepted may exceed the quota.
+    pub(super) fn reserve_for_history(&self) -> Result<(), UpdateVerdict> {
+        match self.stored.upgrade().and_then(|it| it.limit()) {
+            Some(_) => self.reserve(self.history_bytes() + 1),
+            None => Ok(()),
+        }
+    }
+
+    fn history_bytes(&self) -> u64 {
+        self.accepted.memory_bytes() + self.reports.memory_bytes()
+    }
+
     pub(super) fn reserve_for_system(&self, system: &LinearSystem) -> Result<(), UpdateVerdict> {
         self.reserve(checkpoint_bytes(system.order(), system.nonzeros()))
     }
@@ -42,10 +56,11 @@ impl Solve {
         stored.grow_to(bytes).map_err(UpdateVerdict::OverQuota)
     }
 
-    /// Records the actual size of the system, which releases any unused reservation.
+    /// Records the actual size of the session, which releases any unused reservation.
     pub(super) fn record_stored_size(&self) {
         if let Some(stored) = self.stored.upgrade() {
-            stored.set(checkpoint_bytes(self.solver.order(), self.solver.nonzeros()));
+            let system_bytes = checkpoint_bytes(self.solver.order(), self.solver.nonzeros());
+            stored.set(system_bytes.max(self.history_bytes()));
         }
     }
 }

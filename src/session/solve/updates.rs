@@ -109,7 +109,9 @@ impl Solve {
         let now = now.since(Moment::default());
         match source.map_or(KeyStatus::New, |source| self.accepted.lookup(source, update)) {
             KeyStatus::New => {
-                if source.is_some_and(|source| !self.accepted.try_reserve(source, now)) {
+                let Some(source) = source else { return Ok(()) };
+                self.reserve_for_history()?;
+                if !self.accepted.try_reserve(source, now) {
                     return Err(UpdateVerdict::TooManyIds);
                 }
                 Ok(())
@@ -135,6 +137,7 @@ impl Solve {
         if let Some(system_version) = applied_version {
             return Err(UpdateVerdict::Duplicate { system_version });
         }
+        self.reserve_for_history()?;
         let rows = self.reports.record(report, SystemVersion(self.solver.version() + 1));
         Ok(self.reports.merged(rows, aggregation))
     }

@@ -407,3 +407,40 @@ fn stored_bytes_quota_limits_a_tenants_feeds() {
     assert!((1..6).contains(&accepted(&greedy)));
     assert_eq!((append(&greedy, 21), accepted(&polite)), (409, 20));
 }
+
+#[test]
+fn idempotency_keys_count_as_stored_bytes() {
+    let settings = Settings::with_quotas("stored_bytes: 10000B");
+    let server = settings.start("");
+    let [greedy, _] = clients(server.address);
+    let session = greedy.open(IDENTITY);
+    let send = |sender: usize| {
+        let costs = json!({"indices": [0], "values": [1]});
+        let update =
+            json!({"source_node": format!("n{sender}"), "sequence": 1, "delta_costs": costs});
+        greedy.send(&format!("POST {session}/costs"), &update.to_string())
+    };
+    let rejected = (0..100).map(send).find(|response| response.status != 200);
+    expect_quota(rejected.unwrap(), "stored_bytes", 10_000);
+    assert_eq!(send(0).json()["status"], "duplicate");
+    expect_quota(greedy.try_open(IDENTITY), "stored_bytes", 10_000);
+    assert_eq!(greedy.send(&format!("DELETE {session}"), "").status, 204);
+    greedy.open(IDENTITY);
+}
+
+#[test]
+fn solves_of_one_tenant_do_not_purge_the_result_of_another() {
+    let settings = Settings::new(UNLIMITED);
+    let server = settings.start("--max-memory 1MiB");
+    let [greedy, polite] = clients(server.address);
+    let solve = |client: &Client| {
+        let frames = client.solve(&poisson(20, "cg", json!({})));
+        format!("/api/v1/sessions/{}", frames[0]["session_id"].as_str().unwrap())
+    };
+    let (result, first) = (solve(&polite), solve(&greedy));
+    eventually("a session is purged", || {
+        solve(&greedy);
+        (greedy.read(&first).status == 404).then_some(())
+    });
+    assert_eq!(polite.read(&result).status, 200);
+}
