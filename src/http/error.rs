@@ -122,7 +122,8 @@ impl From<NodeError> for HttpProblem {
                     .with_hint("use an existing feed, or delete one")
             }
             NodeError::Feed(FeedError::OverQuota { .. }) => {
-                Problem::new(ProblemKind::TooManyFeeds, detail).with_hint("delete a feed")
+                Problem::new(ProblemKind::TooManyFeeds, detail)
+                    .with_hint("delete a feed, or ask the operator about the `stored_bytes` quota")
             }
             NodeError::Feed(FeedError::Full) => SessionError::StoreFull.into(),
             NodeError::Store(StorageError::Full) => SessionError::StoreFull.into(),

@@ -491,6 +491,15 @@ impl Node {
         Self { caller, ..self.clone() }
     }
 
+    /// Returns a handle through which an administrator acts within `tenant`.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`] without the `admin` permission.
+    pub fn for_tenant(&self, tenant: Tenant) -> Result<Self, NodeError> {
+        self.require(Permission::Admin)?;
+        Ok(self.for_caller(Arc::new(Caller { tenant, ..Caller::clone(&self.caller) })))
+    }
+
     /// Returns a handle whose work is attributed to the request `origin`.
     #[must_use]
     pub fn with_origin(self, origin: Arc<Origin>) -> Self {

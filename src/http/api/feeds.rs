@@ -3,16 +3,22 @@
 use actix_web::http::Method;
 use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
+use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::query_pairs;
 use crate::ids::FeedName;
-use crate::policy::access::Permission;
+use crate::node::Node;
+use crate::policy::access::{Permission, Tenant};
 use crate::protocol::feeds::FeedList;
+use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
+
+const TENANT: &str = "The tenant to use instead of the caller's. Requires the `admin` permission.";
 
 pub const LIST_FEEDS: Endpoint = Endpoint {
     method: Method::GET,
@@ -23,15 +29,15 @@ pub const LIST_FEEDS: Endpoint = Endpoint {
         operation
             .named("listFeeds", Tag::Updates, "List feeds")
             .description("Returns the feeds of the caller's tenant, ordered by name.")
+            .query("tenant", TENANT, json!({ "type": "string" }))
             .json::<FeedList>(200, "The feeds")
-            .problems(&[ProblemKind::NotAcceptable])
+            .problems(&[ProblemKind::NotAcceptable, ProblemKind::InvalidQuery])
     },
 };
 
 async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    access.authorize()?;
-    let feeds = access.node.feeds().await?;
+    let feeds = authorize_tenant(&request, &access)?.feeds().await?;
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(FeedList { feeds }))
 }
 
@@ -48,18 +54,43 @@ pub const DELETE_FEED: Endpoint = Endpoint {
                  all of them reports `missed_feed_updates`. Sessions continue to follow the name, \
                  and a later update creates the feed again.",
             )
+            .query("tenant", TENANT, json!({ "type": "string" }))
             .response(204, "The feed no longer exists")
-            .problems(&[ProblemKind::NotFound, ProblemKind::OriginNotAllowed])
+            .problems(&[
+                ProblemKind::NotFound,
+                ProblemKind::InvalidQuery,
+                ProblemKind::OriginNotAllowed,
+            ])
     },
 };
 
-async fn delete(name: Path<String>, access: Access) -> Result<HttpResponse, HttpProblem> {
-    access.authorize()?;
+async fn delete(
+    request: HttpRequest,
+    name: Path<String>,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    let node = authorize_tenant(&request, &access)?;
     let feed = FeedName::new(&name).ok_or_else(|| {
         let detail = format!("`{:.80}` is not a feed name", name.as_str());
         Problem::new(ProblemKind::NotFound, detail)
             .with_hint("list the feeds with `GET /api/v1/feeds`")
     })?;
-    access.node.delete_feed(feed).await?;
+    node.delete_feed(feed).await?;
     Ok(HttpResponse::NoContent().finish())
+}
+
+/// Authorizes the request, and returns the node for the tenant that it names, or else the caller's.
+fn authorize_tenant(request: &HttpRequest, access: &Access) -> Result<Node, HttpProblem> {
+    let (mut errors, mut tenant) = (FieldErrors::default(), None);
+    for (name, value) in query_pairs(request) {
+        match name.as_str() {
+            "tenant" => tenant = Some(Tenant::new(&value)),
+            _ => errors.push(FieldError::unknown_parameter(&name, "`tenant`")),
+        }
+    }
+    if !errors.is_empty() {
+        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
+    }
+    access.authorize()?;
+    Ok(tenant.map_or(Ok(access.node.clone()), |tenant| access.node.for_tenant(tenant))?)
 }

@@ -132,7 +132,8 @@ fn feed_is_tenant_scoped_and_requires_the_change_permission() {
     let [own, other] =
         ["a", "b"].map(|tenant| ApiKey::new("writer", tenant, "solve, change, read"));
     let reader = ApiKey::new("reader", "a", "read");
-    let server = AuthServer::start(&[&own, &other, &reader], UNLIMITED);
+    let admin = ApiKey::new("operator", "c", "admin");
+    let server = AuthServer::start(&[&own, &other, &reader, &admin], UNLIMITED);
     let send_as =
         |key: &ApiKey, line: &str, body: &str| server.request(line, Some(&key.header()), body);
     let session = session_path(
@@ -153,6 +154,19 @@ fn feed_is_tenant_scoped_and_requires_the_change_permission() {
         let list = send_as(key, "GET /api/v1/feeds", "").json();
         assert_eq!(list["feeds"].as_array().unwrap().len(), count);
     }
+
+    let first_feed =
+        || send_as(&admin, "GET /api/v1/feeds?tenant=a", "").json()["feeds"][0].clone();
+    assert_eq!(send_as(&other, "GET /api/v1/feeds?tenant=a", "").status, 403);
+    for (key, query, status) in [(&other, "tenant=a", 403), (&admin, "tenat=a", 400)] {
+        assert_eq!(
+            send_as(key, &format!("DELETE /api/v1/feeds/prices?{query}"), "").status,
+            status
+        );
+    }
+    assert_eq!(first_feed()["feed"], "prices");
+    assert_eq!(send_as(&admin, "DELETE /api/v1/feeds/prices?tenant=a", "").status, 204);
+    assert_eq!(first_feed(), Value::Null);
 }
 
 #[test]
