@@ -96,20 +96,17 @@ enum AddKeyError {
 /// Generates and prints an API key. Exits with code 2 if it cannot be added to the access file.
 pub fn run(arguments: &KeyArguments) -> ExitCode {
     let KeyArguments { name, tenant, permissions, requests, streams, add } = arguments;
-    let random: [u8; 32] = Entropy::system(NodeId::default()).stream("key").random();
-    let key = format!("{KEY_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(random));
+    let key = generate_key();
     let permissions =
         permissions.iter().map(|permission| permission.as_str()).collect::<Vec<_>>().join(", ");
-    let hash = KeyHash::from_key(&key);
+
     let limits = [("requests", requests), ("streams", streams)].into_iter();
     let limits = limits.filter_map(|(name, limit)| Some(format!("{name}: {}", limit.as_ref()?)));
     let limits = match Vec::from_iter(limits).join(", ") {
         none if none.is_empty() => none,
         limits => format!(", limits: {{{limits}}}"),
     };
-    let line = format!(
-        "- {{name: \"{name}\", tenant: \"{tenant}\", permissions: [{permissions}], hash: \"{hash}\"{limits}}}"
-    );
+    let line = entry(&key, name, tenant, &permissions, &limits);
     match add {
         Some(file) => {
             if let Err(error) = add_line(file, &line) {
@@ -134,6 +131,30 @@ pub fn run(arguments: &KeyArguments) -> ExitCode {
     }
     outln!("{key}");
     ExitCode::SUCCESS
+}
+
+/// Returns a new API key, with 256 random bits.
+pub fn generate_key() -> String {
+    let random: [u8; 32] = Entropy::system(NodeId::default()).stream("key").random();
+    format!("{KEY_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(random))
+}
+
+/// Generates a key of the default tenant, adds it to an access file, and returns it.
+///
+/// # Errors
+/// Returns a message if the file is invalid or cannot be written.
+pub fn add_key(file: &Path, name: &str, permissions: &str) -> Result<String, String> {
+    let key = generate_key();
+    let added = add_line(file, &entry(&key, name, "default", permissions, ""));
+    added.map(|()| key).map_err(|error| format!("{}: {error}", file.display()))
+}
+
+/// Returns the line for `key` in an access file.
+fn entry(key: &str, name: &str, tenant: &str, permissions: &str, limits: &str) -> String {
+    let hash = KeyHash::from_key(key);
+    format!(
+        "- {{name: \"{name}\", tenant: \"{tenant}\", permissions: [{permissions}], hash: \"{hash}\"{limits}}}"
+    )
 }
 
 /// Atomically adds `line` to the `keys:` list of an access file.

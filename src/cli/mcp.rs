@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use tracing::level_filters::LevelFilter;
 
+use crate::cli::memory::MemoryLimit;
 use crate::http::server::{HttpConfig, serve_mcp_on_stdio};
 use crate::ids::NodeId;
 use crate::node::Node;
@@ -29,16 +30,19 @@ In the configuration of an MCP client:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct McpArguments {
-    /// Memory limit for all sessions together
-    #[arg(long, value_name = "SIZE", default_value = "8GiB", value_parser = parse_bytes, env = "WEIR_MAX_MEMORY")]
-    max_memory: u64,
+    /// Memory limit for all sessions together [default: about 3/8 of the memory of the machine or
+    /// the container]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_MEMORY")]
+    max_memory: Option<u64>,
 }
 
 pub fn run(arguments: &McpArguments) -> ExitCode {
     let _log = LogWriter::install(LevelFilter::ERROR, LogFormat::Text);
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let config = NodeConfig {
-        max_memory_bytes: arguments.max_memory,
+        max_memory_bytes: arguments
+            .max_memory
+            .unwrap_or_else(|| MemoryLimit::detect(None).systems()),
         max_session_duration: NO_EXPIRY,
         session_idle_timeout: NO_EXPIRY,
         ended_session_retention: NO_EXPIRY,

@@ -24,10 +24,12 @@ mod completions;
 mod demo;
 mod duration;
 mod generate;
+mod health;
 mod key;
 mod keygen;
 mod man;
 mod mcp;
+mod memory;
 mod replay;
 mod report;
 mod serve;
@@ -37,6 +39,7 @@ mod sparsity_plot;
 mod status;
 mod text;
 mod verify_certificate;
+mod workflow;
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -55,7 +58,9 @@ pub struct Cli {
 enum Command {
     Serve(Box<serve::ServeArguments>),
     Cluster(cluster::ClusterArguments),
+    Workflow(workflow::WorkflowArguments),
     Status(status::StatusArguments),
+    Health(health::HealthArguments),
     Mcp(mcp::McpArguments),
     Key(key::KeyArguments),
     Keygen(keygen::KeygenArguments),
@@ -78,7 +83,9 @@ pub fn main() -> ExitCode {
         Err(error) => return handle_parse_error(&error),
     };
     match cli.command {
-        Command::Serve(arguments) => serve::run(&arguments),
+        Command::Serve(arguments) => serve::run(*arguments),
+        Command::Workflow(arguments) => workflow::run(&arguments, &serve::command()),
+        Command::Health(arguments) => health::run(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Mcp(arguments) => mcp::run(&arguments),

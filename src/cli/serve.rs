@@ -2,10 +2,12 @@
 
 mod access;
 mod agents;
+mod defaults;
 mod monitoring;
 mod persistence;
 mod test_hooks;
 mod validator;
+mod workflow;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -16,18 +18,23 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, Command, FromArgMatches};
 use futures_util::future::{Either, select};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use weir_solver::advanced::ByteSize;
 
 use crate::cli::address::{parse_address, parse_host};
 use crate::cli::duration::{parse_interval, parse_limit};
+use crate::cli::memory::MemoryLimit;
 use crate::cli::serve::access::AccessArguments;
 use crate::cli::serve::persistence::PersistenceArguments;
+use crate::cli::serve::workflow::Assignment;
+use crate::cli::workflow::Requirement;
+use crate::cli::{OutputFormat, fail};
 use crate::http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
 use crate::http::transport::tls::TlsAcceptor;
 use crate::ids::NodeId;
-use crate::node::{Node, NodeParts, RestoreSummary};
+use crate::node::{Node, NodeError, NodeParts, RestoreSummary};
 use crate::protocol::byte_size::parse_bytes;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
@@ -43,6 +50,7 @@ Signals:
 
 Examples:
   weir serve
+    weir serve --workflow workflow.yaml
   weir serve --record today.ndjson
   curl -N http://127.0.0.1:3000/api/v1/solve-stream -H 'content-type: application/json' \\
        -d '{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}'
@@ -73,10 +81,10 @@ pub struct ServeArguments {
     /// own server
     #[arg(long, value_name = "PID")]
     parent: Option<u32>,
-    /// Number of HTTP threads [default: one per core, at most 8]
+    /// Number of HTTP threads [default: one per core of the machine or the container, at most 8]
     #[arg(long, value_name = "COUNT", env = "WEIR_HTTP_THREADS", value_parser = clap::value_parser!(u16).range(1..=256))]
     http_threads: Option<u16>,
-    /// Number of solver workers [default: one per core]
+    /// Number of solver workers [default: one per core of the machine or the container]
     #[arg(long, value_name = "COUNT", env = "WEIR_WORKERS", value_parser = clap::value_parser!(u16).range(1..=256))]
     workers: Option<u16>,
     /// Allowed CORS origin, in addition to localhost; * allows all. Repeat the flag or separate
@@ -103,7 +111,11 @@ pub struct ServeArguments {
     record: Option<PathBuf>,
     // Flattened groups come last, because each group's help heading applies to all flags after it.
     #[command(flatten)]
+    workflow: workflow::WorkflowArguments,
+    #[command(flatten)]
     access: AccessArguments,
+    #[command(flatten)]
+    defaults: defaults::DefaultArguments,
     #[command(flatten)]
     limits: LimitArguments,
     #[command(flatten)]
@@ -117,26 +129,35 @@ pub struct ServeArguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Limits")]
 struct LimitArguments {
-    /// Maximum number of concurrently running sessions
+    /// Maximum number of concurrently running sessions. With 0, a node of a cluster only relays
+    /// and validates
     #[arg(long, value_name = "COUNT", default_value_t = 1_000, env = "WEIR_MAX_SESSIONS")]
     max_sessions: usize,
     /// Maximum number of persistent sessions per tenant, in the whole cluster
     #[arg(long, value_name = "COUNT", default_value_t = 100, env = "WEIR_MAX_PERSISTENT_SESSIONS")]
     max_persistent_sessions: usize,
-    /// Maximum number of concurrent streams, over all transports
-    #[arg(long, value_name = "COUNT", default_value_t = 1_000, env = "WEIR_MAX_STREAMS")]
-    max_streams: usize,
+    /// Maximum number of concurrent streams, over all transports [default: 1000, or one per 2MiB of
+    /// --memory-limit if that is fewer]
+    #[arg(long, value_name = "COUNT", env = "WEIR_MAX_STREAMS")]
+    max_streams: Option<usize>,
+    /// Memory for the whole process, from which the defaults of the other memory limits follow
+    /// [default and maximum: the memory of the machine or the container]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MEMORY_LIMIT")]
+    memory_limit: Option<u64>,
     /// Memory limit for all sessions together. Under memory pressure, idle live sessions are
-    /// evicted to the store, largest first, and restored on demand
-    #[arg(long, value_name = "SIZE", default_value = "8GiB", value_parser = parse_bytes, env = "WEIR_MAX_MEMORY")]
-    max_memory: u64,
-    /// Maximum request body size, both before and after decompression
-    #[arg(long, value_name = "SIZE", default_value = "50MiB", value_parser = parse_bytes, env = "WEIR_MAX_BODY")]
-    max_body: u64,
+    /// evicted to the store, largest first, and restored on demand [default: about 3/8 of
+    /// --memory-limit, or a quarter on a validator]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_MEMORY")]
+    max_memory: Option<u64>,
+    /// Maximum request body size, both before and after decompression [default: 50MiB, or 1/32 of
+    /// --memory-limit if that is less]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_BODY")]
+    max_body: Option<u64>,
     /// Memory limit for all request bodies being read, raised to --max-body if that is larger. The
-    /// same amount again is allowed for their decoded form
-    #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse_bytes, env = "WEIR_MAX_BODY_MEMORY")]
-    max_body_memory: u64,
+    /// same amount again is allowed for their decoded form [default: 512MiB, or 1/16 of
+    /// --memory-limit if that is less]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_BODY_MEMORY")]
+    max_body_memory: Option<u64>,
     /// Size of each session's frame history, from which subscribers resume after reconnecting
     #[arg(long, value_name = "SIZE", default_value = "128KiB", value_parser = parse_bytes, env = "WEIR_HISTORY_SIZE")]
     history_size: u64,
@@ -176,7 +197,7 @@ struct LimitArguments {
 
 impl ServeArguments {
     /// Builds the node and HTTP configurations for a machine with `cores` cores.
-    fn configs(&self, cores: usize) -> (NodeConfig, HttpConfig) {
+    fn configs(&self, cores: usize, memory: MemoryLimit) -> (NodeConfig, HttpConfig) {
         let Self {
             access,
             limits,
@@ -187,17 +208,26 @@ impl ServeArguments {
             allow_host,
             ..
         } = self;
+        let replica_bytes = match limits.max_sessions {
+            0 => memory.systems(),
+            _ => memory.systems() / 3,
+        };
+        let session_bytes = match self.validator.is_validator() && limits.max_sessions > 0 {
+            true => memory.systems() - replica_bytes,
+            false => memory.systems(),
+        };
         let defaults = NodeConfig::for_cores(cores);
         let node = NodeConfig {
             workers: workers.unwrap_or(defaults.workers),
             heavy_workers: workers.unwrap_or(defaults.heavy_workers),
             max_running_sessions: limits.max_sessions,
-            max_streams: limits.max_streams,
+            max_streams: limits.max_streams.unwrap_or(memory.streams()),
             max_persistent_sessions: limits.max_persistent_sessions,
             session_idle_timeout: limits.max_idle,
             evictable_after: limits.evictable_after,
-            max_memory_bytes: limits.max_memory,
-            max_replica_bytes: self.validator.max_replica_memory,
+            max_memory_bytes: limits.max_memory.unwrap_or(session_bytes),
+            max_local_feed_bytes: memory.buffers(),
+            max_replica_bytes: self.validator.max_replica_memory.unwrap_or(replica_bytes),
             max_history_bytes: usize::try_from(limits.history_size).unwrap_or(usize::MAX),
             stall_timeout: limits.stall_timeout,
             max_session_duration: limits.max_session_duration,
@@ -209,8 +239,11 @@ impl ServeArguments {
             ..defaults
         };
         let defaults = HttpConfig::new(self.address(), cores);
-        let max_body_bytes = usize::try_from(limits.max_body).unwrap_or(usize::MAX);
-        let max_total_body_bytes = usize::try_from(limits.max_body_memory).unwrap_or(usize::MAX);
+        let max_body_bytes =
+            usize::try_from(limits.max_body.unwrap_or(memory.body())).unwrap_or(usize::MAX);
+        let max_total_body_bytes =
+            usize::try_from(limits.max_body_memory.unwrap_or(memory.buffers()))
+                .unwrap_or(usize::MAX);
         let http = HttpConfig {
             threads: http_threads.map_or(defaults.threads, usize::from),
             max_body_bytes,
@@ -221,6 +254,8 @@ impl ServeArguments {
             cors_origins: cors_origin.clone(),
             allowed_hosts: allow_host.clone(),
             proxies: access.trusted_proxy.clone(),
+            defaults: self.defaults.request_defaults(),
+            aliases: self.monitoring.aliases(),
             ..defaults
         };
         (node, http)
@@ -257,15 +292,43 @@ impl ServeArguments {
     }
 }
 
+/// Returns the parser of this command's flags.
+pub fn command() -> Command {
+    ServeArguments::augment_args(Command::new("weir serve"))
+}
+
+/// Parses the command line again with the defaults of the workflow, if it names one.
+fn apply_workflow(
+    arguments: ServeArguments,
+) -> Result<(ServeArguments, Option<Assignment>), String> {
+    let Some(assignment) = arguments.workflow.read(&command())? else {
+        return Ok((arguments, None));
+    };
+    let matches = assignment.apply(command()).try_get_matches_from(std::env::args_os().skip(1));
+    let parsed = matches.and_then(|matches| ServeArguments::from_arg_matches(&matches));
+    let mut arguments = parsed.map_err(|error| error.to_string())?;
+    if arguments.access.is_undecided() {
+        arguments.access.no_auth = assignment.workflow.is_open;
+        assignment.workflow.describe_unmet(Requirement::Credentials).map_or(Ok(()), Err)?;
+    }
+    Ok((arguments, Some(assignment)))
+}
+
 /// Serves until SIGTERM or SIGINT. Exits with code 0 after a graceful shutdown, 1 on a runtime
 /// failure, and 2 if the configuration is invalid or the address cannot be bound.
-pub fn run(arguments: &ServeArguments) -> ExitCode {
+pub fn run(arguments: ServeArguments) -> ExitCode {
+    let (arguments, assignment) = match apply_workflow(arguments) {
+        Ok(applied) => applied,
+        Err(error) => return fail(OutputFormat::Text, &error),
+    };
     let (mut telemetry, _log_guard) = match arguments.monitoring.start() {
         Ok(started) => started,
         Err(code) => return code,
     };
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let (mut node, mut http) = arguments.configs(cores);
+    let memory = MemoryLimit::detect(arguments.limits.memory_limit);
+    let (mut node, mut http) = arguments.configs(cores, memory);
+    memory.tune_allocator(cores.max(node.workers.into()));
     match arguments.agents.as_deref().map(agents::read_roster).transpose() {
         Ok(agents) => node.agents = agents,
         Err(code) => return code,
@@ -295,7 +358,7 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
     let code = system.block_on(async {
         // Install the handlers before printing the startup line, so that no signal is missed.
         let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-        let (Ok(terminate), Ok(interrupt)) = signals else {
+        let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
             errln!(
                 "weir: cannot install the SIGTERM and SIGINT handlers; check that the sandbox \
                  allows signal handling"
@@ -347,23 +410,56 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         );
         telemetry.alert_interval = test_hooks::alert_interval().unwrap_or(telemetry.alert_interval);
         let links = http.links.clone().map(|links| links as _);
+        let is_met = |requirement| match requirement {
+            Requirement::Redis => http.links.is_some(),
+            Requirement::Validators => keys.is_some(),
+            // Without them the server does not start, unless --no-auth overrides the workflow.
+            Requirement::Credentials => true,
+            Requirement::IdentityProvider => {
+                !arguments.access.accept_tokens
+                    || http.authenticator.as_ref().is_none_or(|it| it.has_identity_provider())
+            }
+            Requirement::TraceCollector => {
+                !arguments.monitoring.wants_traces() || telemetry.traces.is_some()
+            }
+        };
+        assignment.iter().for_each(|assignment| assignment.warn_of_unmet(is_met));
+        tracing::info!(
+            event = "limits",
+            "workers: {}, memory: {}, of which for sessions: {}, largest request body: {}",
+            node.workers,
+            ByteSize(memory.0),
+            ByteSize(node.max_memory_bytes),
+            ByteSize(http.max_body_bytes as u64)
+        );
 
         let (id, fault_injector) = (NodeId(bound.port()), test_hooks::fault_injector());
         let parts = NodeParts { id, storage, links, keys, telemetry, fault_injector };
         let node = Node::launch_with(&node, parts);
-        if let Err(code) = restore(&node).await {
-            return code;
-        }
-        let warnings = node.store_warnings();
-        let server = match serve_on_socket(socket, &http, node) {
+        // The server starts first, so that it can respond to probes in the meantime.
+        let restoring = pin!(node.restore());
+        let server = match serve_on_socket(socket, &http, node.clone()) {
             Ok(server) => server,
             Err(error) => return cannot_listen(error),
         };
-        print_banner(&server, &http);
-        for warning in warnings {
-            tracing::warn!(event = "configuration", "{warning}");
-        }
-        let served = pin!(serve_until_signal(server, terminate, interrupt));
+        let served = pin!(async {
+            let restored =
+                match select(restoring, pin!(next_signal(&mut terminate, &mut interrupt))).await {
+                    Either::Left((restored, _)) => Some(restored),
+                    Either::Right(_) => None,
+                };
+            if let Some(restored) = restored {
+                if let Err(code) = report_restore(restored) {
+                    return code;
+                }
+                print_banner(&server, &http);
+                for warning in node.store_warnings() {
+                    tracing::warn!(event = "configuration", "{warning}");
+                }
+                next_signal(&mut terminate, &mut interrupt).await;
+            }
+            shut_down(server, terminate, interrupt).await
+        });
         let parent_exited = pin!(wait_for_parent_exit(arguments.parent));
         match select(served, parent_exited).await {
             Either::Left((code, _)) => code,
@@ -377,10 +473,10 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
     code
 }
 
-/// Restores the persisted sessions and prints a summary. Called before any request is served.
-async fn restore(node: &Node) -> Result<(), ExitCode> {
+/// Logs the result of restoring the persisted sessions.
+fn report_restore(result: Result<RestoreSummary, NodeError>) -> Result<(), ExitCode> {
     let RestoreSummary { restored, evicted, expired, failed, truncated } =
-        node.restore().await.map_err(|error| {
+        result.map_err(|error| {
             errln!("weir: {error}");
             ExitCode::FAILURE
         })?;
@@ -425,14 +521,13 @@ fn print_banner(server: &RunningServer, http: &HttpConfig) {
     }
 }
 
-/// Serves until the first SIGTERM or SIGINT, then shuts the server down gracefully. A second signal
-/// ends the shutdown immediately with a failure exit code.
-async fn serve_until_signal(
+/// Shuts the server down gracefully. Another signal ends the shutdown immediately with a failure
+/// exit code.
+async fn shut_down(
     server: RunningServer,
     mut terminate: Signal,
     mut interrupt: Signal,
 ) -> ExitCode {
-    next_signal(&mut terminate, &mut interrupt).await;
     tracing::info!(event = "signal", "draining; send a second signal to exit immediately");
     let drained = pin!(server.drain());
     let second_signal = pin!(next_signal(&mut terminate, &mut interrupt));

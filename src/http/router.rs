@@ -67,15 +67,47 @@ static ENDPOINTS: &[Endpoint] = &[
     resource_metadata::GET_MCP_METADATA,
 ];
 
+/// Another path for an endpoint, for monitoring systems that expect it there.
+#[derive(Debug, Clone)]
+pub struct PathAlias {
+    alias: String,
+    path: &'static str,
+}
+
+impl PathAlias {
+    /// Creates an alias for the endpoint at `path`.
+    ///
+    /// # Errors
+    /// Returns a message if `alias` is not a plain path, or could be that of another endpoint.
+    pub fn new(alias: &str, path: &'static str) -> Result<Self, String> {
+        let is_segment = |segment: &str| {
+            !segment.is_empty()
+                && segment.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
+        };
+        if !alias.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_segment)) {
+            return Err(format!("expected a path of letters, digits, `_` and `-`, such as {path}"));
+        }
+        let root = |path: &str| path.split('/').nth(1).unwrap_or_default().to_owned();
+        let mut taken = ENDPOINTS.iter().map(|endpoint| endpoint.path).chain(["/mcp"]);
+        match alias != path && taken.any(|it| it != path && root(it) == root(alias)) {
+            true => Err(format!("expected a path outside /{}, which weir uses", root(alias))),
+            false => Ok(Self { alias: alias.to_owned(), path }),
+        }
+    }
+}
+
 /// Adds the routes of all API endpoints to the actix application, with a 404 handler for any other
 /// path.
-pub(super) fn register(config: &mut ServiceConfig) {
+pub(super) fn register(config: &mut ServiceConfig, aliases: &[PathAlias]) {
     let mut paths = vec![];
     for Endpoint { path, .. } in ENDPOINTS {
         if !paths.contains(path) {
             paths.push(path);
-            config.service(resource(path));
+            config.service(resource(path, path));
         }
+    }
+    for PathAlias { alias, path } in aliases.iter().filter(|it| it.alias != it.path) {
+        config.service(resource(alias, path));
     }
     mcp::register(config);
     config.default_service(web::to(not_found));
@@ -86,14 +118,15 @@ pub(super) fn register(config: &mut ServiceConfig) {
     }));
 }
 
-fn resource(path: &'static str) -> actix_web::Resource {
+/// Returns the resource that serves the endpoints of `path` at `route`.
+fn resource(route: &str, path: &'static str) -> actix_web::Resource {
     let endpoints = || ENDPOINTS.iter().filter(|endpoint| endpoint.path == path);
     let allowed = Vec::from_iter(endpoints().map(|it| it.method.as_str())).join(", ");
     let reject_method = move || std::future::ready(method_not_allowed(&allowed));
     let by_method = endpoints().map(|it| (it.method.clone(), it.access)).collect();
     let rules = AccessRules { path, by_method };
     let routes = endpoints().map(|it| (it.handler)(web::method(it.method.clone())));
-    let resource = web::resource(path).app_data(rules).default_service(web::to(reject_method));
+    let resource = web::resource(route).app_data(rules).default_service(web::to(reject_method));
     routes.fold(resource, actix_web::Resource::route)
 }
 

@@ -30,7 +30,9 @@ use crate::http::middleware::{final_newline, observe};
 use crate::http::request::body::BodyLimits;
 use crate::http::request::decoder::DecoderPools;
 use crate::http::request::fair_semaphore::FairSemaphore;
+pub use crate::http::router::PathAlias;
 use crate::http::state::AppState;
+pub use crate::http::state::RequestDefaults;
 use crate::http::transport::acceptor::PortAcceptor;
 use crate::http::transport::connection::{Connection, CountedBody};
 use crate::http::transport::connection_limits::ConnectionLimits;
@@ -102,6 +104,8 @@ pub struct HttpConfig {
     /// TLS settings for incoming connections from other nodes of the cluster, which use the same
     /// port as HTTP clients.
     pub links: Option<Arc<TlsLinks>>,
+    pub defaults: RequestDefaults,
+    pub aliases: Vec<PathAlias>,
 }
 
 impl HttpConfig {
@@ -126,6 +130,8 @@ impl HttpConfig {
             proxies: vec![],
             tls: None,
             links: None,
+            defaults: RequestDefaults::default(),
+            aliases: vec![],
         }
     }
 }
@@ -212,6 +218,7 @@ pub fn serve_on_socket(
     if let Some(authenticator) = &config.authenticator {
         actix_rt::spawn(watch_access_file(Arc::clone(authenticator)));
     }
+    let aliases = config.aliases.clone();
     let service = move || {
         let app = App::new()
             .app_data(state.clone())
@@ -225,7 +232,7 @@ pub fn serve_on_socket(
             .wrap(middleware::from_fn(final_newline::append_newline_to_json))
             .wrap(middleware::from_fn(manage_connection))
             .wrap(middleware::from_fn(observe::observe_request))
-            .configure(router::register);
+            .configure(|config| router::register(config, &aliases));
         let app = app.into_factory().map_err(|error| error.error_response());
         let shutdown_signal = shutdown_signal.clone();
         let http = HttpService::build()
@@ -294,9 +301,11 @@ fn app_state(config: &HttpConfig, draining: watch::Receiver<bool>) -> AppState {
         config.max_total_body_bytes,
         config.max_queued_decodes,
         per_tenant,
+        config.defaults.options.clone(),
     );
     AppState {
         decoder_pools: Arc::new(decoder_pools),
+        defaults: config.defaults.clone(),
         clock,
         download_slots: Arc::new(FairSemaphore::new(MAX_DOWNLOADS, per_tenant(MAX_DOWNLOADS))),
         max_subscriptions: config.max_subscriptions,

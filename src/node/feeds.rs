@@ -72,7 +72,9 @@ impl Node {
     ) -> Result<AppendResult, NodeError> {
         let feed = FeedId { tenant: self.caller.tenant.clone(), name };
         let quota = self.quotas().stored_bytes.unwrap_or(u64::MAX);
-        let max_bytes = quota.min((MAX_FEEDS * MAX_FEED_BYTES) as u64);
+        let is_shared = self.inner.store.as_ref().is_some_and(|store| store.is_shared);
+        let limit = if is_shared { u64::MAX } else { self.inner.max_local_feed_bytes };
+        let max_bytes = quota.min(limit).min((MAX_FEEDS * MAX_FEED_BYTES) as u64);
         Ok(self.inner.feeds.append(&feed, updates, max_bytes).await?)
     }
 

@@ -90,6 +90,7 @@ use crate::runtime::origin::{Origin, Scope};
 use crate::runtime::recorder::Recorder;
 use crate::runtime::stopwatch::WorkCost;
 use crate::runtime::storage::{AcquireOutcome, Storage, StorageError};
+use crate::runtime::watched::Watched;
 use crate::session::actor::{Session, SessionLinks, StoreLink};
 use crate::session::inline_dispatcher::InlineDispatcher;
 use crate::session::messages::{
@@ -223,6 +224,9 @@ struct NodeInner {
     agents: Agents,
     quotas: SharedQuotas,
     uploads: Uploads,
+    max_local_feed_bytes: u64,
+    /// Whether the stored sessions are being restored at startup.
+    is_restoring: Watched<bool>,
 }
 
 /// The address, settings and shared state of the node's session store.
@@ -421,6 +425,8 @@ impl Node {
             agents: Agents::new(config.agents.clone()),
             quotas: config.quotas.clone(),
             uploads: Uploads::default(),
+            max_local_feed_bytes: config.max_local_feed_bytes,
+            is_restoring: Watched::default(),
         };
         let node = Self {
             inner: Arc::new(inner),
@@ -610,11 +616,32 @@ impl Node {
     }
 
     /// Restores the stored sessions one at a time. A session that cannot be restored is reported in
-    /// the summary, and its records are left untouched.
+    /// the summary, and its records are left untouched. The node [is restoring](Self::is_restoring)
+    /// from this call until it has succeeded.
+
     ///
     /// # Errors
     /// [`NodeError::Store`] if the stored sessions cannot be listed.
-    pub async fn restore(&self) -> Result<RestoreSummary, NodeError> {
+    pub fn restore(&self) -> impl Future<Output = Result<RestoreSummary, NodeError>> {
+        self.inner.is_restoring.replace(true);
+        async move {
+            let summary = self.restore_all().await?;
+            self.inner.is_restoring.replace(false);
+            Ok(summary)
+        }
+    }
+
+    /// Returns whether the node is restoring its sessions, and must not be sent requests for them.
+    pub fn is_restoring(&self) -> bool {
+        *self.inner.is_restoring.borrow()
+    }
+
+    /// Waits while the node is restoring its sessions.
+    pub async fn restored(&self) {
+        self.inner.is_restoring.wait_for(|is_restoring| (!is_restoring).then_some(())).await;
+    }
+
+    async fn restore_all(&self) -> Result<RestoreSummary, NodeError> {
         let mut summary = RestoreSummary::default();
         let Some(store) = &self.inner.store else { return Ok(summary) };
         for session in store.address.send(ListStored).await?? {

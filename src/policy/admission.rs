@@ -60,10 +60,7 @@ pub enum Admission {
 /// The limit that a new session or stream would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Overload {
-    #[error(
-        "the limit on running sessions ({limit}) is reached; retry later, delete a session, or \
-         increase `--max-sessions`"
-    )]
+    #[error("{}", describe_session_limit(*limit))]
     Sessions { limit: usize },
     #[error(
         "the limit on open streams ({limit}) is reached; retry later, close a stream, or increase \
@@ -77,6 +74,18 @@ pub enum Overload {
     Memory { needed_bytes: u64, free_bytes: u64, limit_bytes: u64 },
     #[error(transparent)]
     Quota(QuotaError),
+}
+
+fn describe_session_limit(limit: usize) -> String {
+    match limit {
+        0 => "this node owns no sessions, and no other node has room for this one; retry later, \
+              delete a session, or add a node or memory"
+            .to_owned(),
+        _ => format!(
+            "the limit on running sessions ({limit}) is reached; retry later, delete a session, or \
+             increase `--max-sessions`"
+        ),
+    }
 }
 
 impl Overload {

@@ -43,6 +43,22 @@ pub struct AccessSettings {
     pub quotas: QuotaTable,
 }
 
+/// The settings that apply where the access file has none.
+#[derive(Debug, Clone, Copy)]
+pub struct AccessDefaults {
+    pub user: Limit,
+    /// The `sessions` quota of each tenant.
+    pub sessions: Option<u64>,
+    /// If `false`, the file's issuers and introspection endpoint are checked, but not used.
+    pub accepts_tokens: bool,
+}
+
+impl Default for AccessDefaults {
+    fn default() -> Self {
+        Self { user: Limits::default().user, sessions: None, accepts_tokens: true }
+    }
+}
+
 /// The identity and limits associated with an API key.
 #[derive(Debug, Clone)]
 pub struct ApiKeyEntry {
@@ -230,14 +246,23 @@ impl AccessSettings {
     /// # Errors
     /// Returns the first error found, with its location. API keys in the message are redacted.
     pub fn from_yaml(text: &str) -> Result<Self, AccessFileError> {
+        Self::with_defaults(text, AccessDefaults::default())
+    }
+
+    /// Like [`from_yaml`](Self::from_yaml), with other defaults.
+    ///
+    /// # Errors
+    /// The same as `from_yaml`.
+    pub fn with_defaults(text: &str, defaults: AccessDefaults) -> Result<Self, AccessFileError> {
         // Disable source snippets: if a file of secret keys is passed by mistake, they must not end
         // up in the log.
         let options = serde_saphyr::options! { with_snippet: false };
         let file = serde_saphyr::from_str_with_options(text, options);
         let RawAccessFile { keys, issuers, introspection, limits, quotas } =
             file.map_err(|error| AccessFileError::Syntax(redact_keys(&error.to_string())))?;
-        let limits = limits.parse()?;
-        let mut settings = Self { limits, quotas: quotas.parse()?, ..Self::default() };
+        let limits = limits.parse(defaults.user)?;
+        let mut settings =
+            Self { limits, quotas: quotas.parse(defaults.sessions)?, ..Self::default() };
         for (index, key) in keys.into_iter().enumerate() {
             let path = format!("keys[{index}]");
             let (hash, entry) = key.parse(&path, limits.user)?;
@@ -271,6 +296,9 @@ impl AccessSettings {
             let grant = Grant::parse("introspection", tenant, tenant_claim, &permissions)?;
             settings.introspection =
                 Some(Introspection { url, audience, client_id, client_secret, grant });
+        }
+        if !defaults.accepts_tokens {
+            (settings.issuers, settings.introspection) = (vec![], None);
         }
         Ok(settings)
     }
@@ -319,8 +347,8 @@ impl RawKey {
 }
 
 impl RawLimits {
-    fn parse(self) -> Result<Limits, AccessFileError> {
-        let defaults = Limits::default();
+    fn parse(self, user: Limit) -> Result<Limits, AccessFileError> {
+        let defaults = Limits { user, ..Limits::default() };
         Ok(Limits {
             user: self.user.parse("limits.user", defaults.user)?,
             address: parse_field(
@@ -347,8 +375,9 @@ impl RawLimit {
 }
 
 impl RawQuotaTable {
-    fn parse(self) -> Result<QuotaTable, AccessFileError> {
-        let default = self.default.parse("quotas.default", TenantQuotas::default())?;
+    fn parse(self, sessions: Option<u64>) -> Result<QuotaTable, AccessFileError> {
+        let default = TenantQuotas { sessions, ..TenantQuotas::default() };
+        let default = self.default.parse("quotas.default", default)?;
         let tenants = self.tenants.into_iter().map(|(name, quotas)| {
             Ok((Tenant::new(&name), quotas.parse(&format!("quotas.tenants.{name}"), default)?))
         });

@@ -155,7 +155,18 @@ impl RequestOptions {
     pub fn from_query<'q>(
         pairs: impl IntoIterator<Item = (&'q str, &'q str)>,
     ) -> Result<Self, Problem> {
-        let mut options = Self::default();
+        Self::default().with_query(pairs)
+    }
+
+    /// Like [`from_query`](Self::from_query), with these options as the defaults.
+    ///
+    /// # Errors
+    /// The same as `from_query`.
+    pub fn with_query<'q>(
+        self,
+        pairs: impl IntoIterator<Item = (&'q str, &'q str)>,
+    ) -> Result<Self, Problem> {
+        let mut options = self;
         let mut errors = crate::protocol::json::FieldErrors::default();
         for (name, value) in pairs {
             let mut text = value.to_owned();

@@ -2,7 +2,7 @@
 
 /// Returns the name in `known` that is closest to the lowercased `found`, among those whose edit
 /// distance is at most 1 or a third of the name's length.
-pub fn closest(found: &str, known: &[&'static str]) -> Option<&'static str> {
+pub fn closest<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
     let found = found.to_ascii_lowercase();
     // No known name is this long, and the edit distance takes quadratic time.
     if found.len() > 64 {

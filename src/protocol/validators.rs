@@ -8,7 +8,7 @@ use crate::protocol::keys::{Hex, Signature, VerifyingKey};
 
 /// Maximum number of validators. Each one receives every update, so a long list slows sessions
 /// down.
-const MAX_VALIDATORS: usize = 64;
+pub const MAX_VALIDATORS: usize = 64;
 const MAX_NAME_BYTES: usize = 64;
 
 /// A non-empty list of validators with distinct names and keys.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use weir_solver::advanced::Claim;
 
 use crate::ids::{ProbeId, SessionName, SystemVersion};
-use crate::policy::verification::{CONFIDENCE, DEFAULT_PROBES, MAX_PROBES, RowFaults, Verdict};
+use crate::policy::verification::{CONFIDENCE, MAX_PROBES, RowFaults, Verdict};
 use crate::protocol::certificate::MAX_NONCE_CHARS;
 use crate::protocol::certification::{
     CertificateRequest, Certification, DEFAULT_TIMEOUT, Freshness, MAX_TIMEOUT,
@@ -51,7 +51,8 @@ pub struct VerifyRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowSelection {
     /// Verifies the solution with this number of probes, each a random sample of the system's rows.
-    Probes(usize),
+    /// `None` stands for the server's default.
+    Probes(Option<usize>),
     /// Verifies the solution against these row indices, which are distinct and in ascending order.
     Rows(Vec<u32>),
     All,
@@ -102,9 +103,7 @@ impl VerifyRequest {
                 let distinct: BTreeSet<u32> = rows.into_iter().collect();
                 RowSelection::Rows(distinct.into_iter().collect())
             }
-            (None, false) => {
-                RowSelection::Probes(probes.map_or(DEFAULT_PROBES, |probes| probes as usize))
-            }
+            (None, false) => RowSelection::Probes(probes.map(|probes| probes as usize)),
         };
         Ok(Self { session, selection, certificate, warnings })
     }
@@ -345,8 +344,8 @@ mod tests {
     #[test]
     fn parses_each_row_selection() {
         let selection = |fields| read(fields).unwrap().selection;
-        assert_eq!(selection(""), RowSelection::Probes(DEFAULT_PROBES));
-        assert_eq!(selection(r#", "probe_count": 100"#), RowSelection::Probes(100));
+        assert_eq!(selection(""), RowSelection::Probes(None));
+        assert_eq!(selection(r#", "probe_count": 100"#), RowSelection::Probes(Some(100)));
         assert_eq!(selection(r#", "rows": [7, 2, 7]"#), RowSelection::Rows(vec![2, 7]));
         assert_eq!(selection(r#", "exhaustive": true, "rows": null"#), RowSelection::All);
         let unknown = read(r#", "probe_cuont": 3"#).unwrap();

@@ -36,6 +36,8 @@ pub struct NodeConfig {
     /// Memory limit for the copies of sessions' `A` and `b` that a validator holds to check
     /// solutions, in addition to `max_memory_bytes`.
     pub max_replica_bytes: u64,
+    /// Memory limit for each tenant's feeds, if they are held in memory and not in a shared store.
+    pub max_local_feed_bytes: u64,
     /// Time slice for which a worker runs a solve before yielding. At least one iteration always
     /// runs.
     pub quantum: Duration,
@@ -84,6 +86,7 @@ impl NodeConfig {
             max_memory_bytes: 8 << 30,
             quotas: SharedQuotas::default(),
             max_replica_bytes: 2 << 30,
+            max_local_feed_bytes: 512 << 20,
             quantum: Duration::from_micros(500),
             heartbeat_interval: Duration::from_secs(15),
             max_history_bytes: 128 << 10,

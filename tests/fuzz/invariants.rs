@@ -104,7 +104,7 @@ pub fn verify(bytes: &[u8]) -> bool {
             true
         }
         Ok(VerifyRequest { selection: RowSelection::Probes(probes), .. }) => {
-            assert!((1..=MAX_PROBES).contains(&probes));
+            assert!((1..=MAX_PROBES).contains(&probes.unwrap_or(1)));
             true
         }
         Ok(VerifyRequest { selection: RowSelection::All, .. }) => true,
@@ -208,7 +208,7 @@ fn assert_finite(update: &Update) {
 /// Asserts that no credential other than [`API_KEY`] is accepted.
 pub fn access(bytes: &[u8]) -> bool {
     static AUTHENTICATOR: LazyLock<Authenticator> = LazyLock::new(|| {
-        let source = KeySource { file: None, key: Some(API_KEY.to_owned()) };
+        let source = KeySource { key: Some(API_KEY.to_owned()), ..KeySource::default() };
         Authenticator::new(source, [7; 32].into(), Clock::system())
             .expect("an API key is configured")
     });

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use clap::Args;
+use clap::{ArgAction, Args};
 use rand::RngExt;
 
 use crate::http::access::{Authenticator, KeySource, TrustedProxy};
 use crate::ids::NodeId;
+use crate::policy::quota::{Limit, Quota};
+use crate::protocol::access_file::{AccessDefaults, parse_request_limit, parse_stream_limit};
 use crate::runtime::clock::Clock;
 use crate::runtime::entropy::Entropy;
 use crate::runtime::storage::Storage;
@@ -23,17 +25,47 @@ pub struct AccessArguments {
     access: Option<PathBuf>,
     /// Disable authentication, even on a non-loopback address: every client has all permissions
     #[arg(long, env = "WEIR_NO_AUTH", conflicts_with = "access")]
-    no_auth: bool,
+    pub no_auth: bool,
     /// Proxy address or network whose X-Forwarded-For header is trusted, and whose connections are
     /// not limited per address. Repeat the flag or separate values with commas
     #[arg(long, value_name = "ADDRESS[/BITS]", env = "WEIR_TRUSTED_PROXY", value_delimiter = ',')]
     pub trusted_proxy: Vec<TrustedProxy>,
+    /// Whether the tokens of the access file's identity providers are accepted, besides API keys
+    #[arg(long, value_name = "BOOL", default_value_t = true, env = "WEIR_ACCEPT_TOKENS", action = ArgAction::Set)]
+    pub accept_tokens: bool,
+    /// Request rate limit per user, or `off`, unless the access file sets one
+    #[arg(long, value_name = "COUNT/WINDOW", default_value = "1000/1h", env = "WEIR_USER_REQUESTS", value_parser = expecting(parse_request_limit))]
+    user_requests: Limited<Quota>,
+    /// Maximum number of concurrent streams per user, or `off`, unless the access file sets one
+    #[arg(long, value_name = "COUNT", default_value = "10", env = "WEIR_USER_STREAMS", value_parser = expecting(parse_stream_limit))]
+    user_streams: Limited<u32>,
+    /// Maximum number of running sessions per tenant, or `off`, unless the access file sets one
+    #[arg(long, value_name = "COUNT", default_value = "off", env = "WEIR_TENANT_SESSIONS", value_parser = expecting(parse_stream_limit))]
+    tenant_sessions: Limited<u32>,
+}
+
+/// A limit, or `None` for `off`. Under this name, clap does not take it for an optional flag.
+type Limited<T> = Option<T>;
+
+fn expecting<T>(
+    parse: fn(&str) -> Result<T, &'static str>,
+) -> impl Fn(&str) -> Result<T, String> + Clone {
+    move |text| parse(text).map_err(|expected| format!("expected {expected}"))
+}
+
+fn admin_key() -> Option<String> {
+    std::env::var("WEIR_KEY").ok().filter(|key| !key.is_empty())
 }
 
 /// Minimum length of `WEIR_KEY`. A shorter key could be guessed.
 const MIN_KEY_BYTES: usize = 20;
 
 impl AccessArguments {
+    /// Returns whether neither a flag nor a variable turns authentication on or off.
+    pub fn is_undecided(&self) -> bool {
+        self.access.is_none() && admin_key().is_none() && !self.no_auth
+    }
+
     /// Builds the authenticator for a server that listens on `bound`, or returns `None` if
     /// authentication is off.
     ///
@@ -48,7 +80,7 @@ impl AccessArguments {
         bound: SocketAddr,
         storage: Option<&mut (dyn Storage + 'static)>,
     ) -> Result<Option<Arc<Authenticator>>, ExitCode> {
-        let key = std::env::var("WEIR_KEY").ok().filter(|key| !key.is_empty());
+        let key = admin_key();
         if self.no_auth {
             if key.is_some() {
                 tracing::warn!(
@@ -64,7 +96,12 @@ impl AccessArguments {
             errln!("hint: generate a key with `weir key --name operator --permissions admin`");
             return Err(ExitCode::from(2));
         }
-        let source = KeySource { file: self.access.clone(), key };
+        let defaults = AccessDefaults {
+            user: Limit { requests: self.user_requests, streams: self.user_streams },
+            sessions: self.tenant_sessions.map(u64::from),
+            accepts_tokens: self.accept_tokens,
+        };
+        let source = KeySource { file: self.access.clone(), key, defaults };
         if source.file.is_none() && source.key.is_none() {
             if bound.ip().is_loopback() {
                 return Ok(None);
@@ -72,7 +109,11 @@ impl AccessArguments {
             errln!(
                 "weir: authentication is required, because {bound} is reachable from other machines"
             );
-            errln!("hint: generate an API key, and start the server with its access file:");
+            errln!(
+                "hint: set WEIR_KEY to a random key of at least {MIN_KEY_BYTES} characters, such as \
+                 the output of `openssl rand -hex 24`,"
+            );
+            errln!("      or generate an API key, and start the server with its access file:");
             errln!("        weir key --name operator --permissions admin --add access.yaml");
             errln!("        weir serve --bind {bound} --access access.yaml");
             errln!("      or disable authentication with --no-auth");

@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{Args, ValueEnum};
+use clap::{ArgAction, Args, ValueEnum};
 use rustix::system::uname;
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::WorkerGuard;
 
+use crate::http::server::PathAlias;
 use crate::telemetry::{Destination, LogFormat, LogWriter, TelemetryConfig, TraceExporter};
 
 #[derive(Debug, Args)]
@@ -27,6 +28,15 @@ pub struct MonitoringArguments {
     /// OpenTelemetry collector to send traces to, with OTLP over HTTP, such as http://HOST:4318
     #[arg(long, value_name = "URL", env = "OTEL_EXPORTER_OTLP_ENDPOINT", hide_env_values = true)]
     otlp_endpoint: Option<String>,
+    /// Whether to send traces, if there is a collector
+    #[arg(long, value_name = "BOOL", default_value_t = true, env = "WEIR_TRACING", action = ArgAction::Set)]
+    tracing: bool,
+    /// Path at which the metrics are served, in addition to /metrics
+    #[arg(long, value_name = "PATH", env = "WEIR_METRICS_PATH", value_parser = |path: &str| PathAlias::new(path, "/metrics"))]
+    metrics_path: Option<PathAlias>,
+    /// Path at which the health check is served, in addition to /health
+    #[arg(long, value_name = "PATH", env = "WEIR_HEALTH_PATH", value_parser = |path: &str| PathAlias::new(path, "/health"))]
+    health_path: Option<PathAlias>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -59,6 +69,15 @@ impl MonitoringArguments {
         Ok((TelemetryConfig { log: Some(log), alertmanager, traces, ..Default::default() }, guard))
     }
 
+    pub fn aliases(&self) -> Vec<PathAlias> {
+        self.metrics_path.iter().chain(&self.health_path).cloned().collect()
+    }
+
+    /// Returns whether tracing is on, so that a collector is expected.
+    pub fn wants_traces(&self) -> bool {
+        self.tracing
+    }
+
     fn alertmanager(&self) -> Result<Option<Destination>, String> {
         let url = self.alertmanager.as_deref().filter(|url| !url.is_empty());
         url.map(|url| Destination::parse(url, "/api/v2/alerts")).transpose().map_err(|error| {
@@ -72,6 +91,7 @@ impl MonitoringArguments {
     fn traces(&self) -> Result<Option<TraceExporter>, String> {
         const FULL_URL: &str = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
         let (source, parsed) = match (variable(FULL_URL), self.otlp_endpoint.as_deref()) {
+            _ if !self.tracing => return Ok(None),
             (Some(url), _) => (FULL_URL, Destination::parse(&url, "")),
             (None, None | Some("")) => return Ok(None),
             (None, Some(url)) => (

@@ -27,12 +27,16 @@ pub struct ValidatorArguments {
     #[arg(long, value_name = "FILE", env = "WEIR_LEDGER", requires = "validator_key")]
     ledger: Option<PathBuf>,
     /// Memory limit for this validator's replicas of the systems it certifies, in addition to
-    /// --max-memory
-    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_bytes, env = "WEIR_MAX_REPLICA_MEMORY")]
-    pub max_replica_memory: u64,
+    /// --max-memory [default: about 1/8 of --memory-limit, or 3/8 with --max-sessions 0]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_REPLICA_MEMORY")]
+    pub max_replica_memory: Option<u64>,
 }
 
 impl ValidatorArguments {
+    pub fn is_validator(&self) -> bool {
+        self.validator_key.is_some()
+    }
+
     /// Loads the validator list and this node's signing key, if any. Returns `None` without
     /// `--validators`.
     ///

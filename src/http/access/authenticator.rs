@@ -20,7 +20,7 @@ use crate::policy::access::{Caller, Permission, Permissions, Tenant};
 use crate::policy::quota::{Limit, Limits, Quota, QuotaExceeded, QuotaState, RateLimiter, Subject};
 use crate::policy::tenant_quota::SharedQuotas;
 use crate::protocol::access_file::{
-    AccessFileError, AccessSettings, ApiKeyEntry, KEY_PREFIX, KeyHash,
+    AccessDefaults, AccessFileError, AccessSettings, ApiKeyEntry, KEY_PREFIX, KeyHash,
 };
 use crate::protocol::problem::{Problem, ProblemExtensions, ProblemKind};
 use crate::runtime::clock::Clock;
@@ -100,6 +100,7 @@ pub struct KeySource {
     pub file: Option<PathBuf>,
     /// An API key with all permissions.
     pub key: Option<String>,
+    pub defaults: AccessDefaults,
 }
 
 /// Why the server's API keys and token issuers cannot be loaded: the access file is unreadable or
@@ -166,9 +167,9 @@ struct AccessConfig {
 }
 
 impl AccessConfig {
-    fn parse(text: String, key: Option<&String>) -> Result<Self, KeySourceError> {
-        let mut settings = AccessSettings::from_yaml(&text)?;
-        key.into_iter().for_each(|key| settings.add_admin_key(key));
+    fn parse(text: String, source: &KeySource) -> Result<Self, KeySourceError> {
+        let mut settings = AccessSettings::with_defaults(&text, source.defaults)?;
+        source.key.iter().for_each(|key| settings.add_admin_key(key));
         let issuers = JwtValidator::for_entries(&settings.issuers);
         let tokens =
             Cache::builder().max_capacity(MAX_CACHED_TOKENS).expire_after(TokenExpiry).build();
@@ -216,7 +217,7 @@ impl Authenticator {
         clock: Clock,
     ) -> Result<Self, KeySourceError> {
         signatures::install_crypto_provider();
-        let state = Arc::new(AccessConfig::parse(source.read()?, source.key.as_ref())?);
+        let state = Arc::new(AccessConfig::parse(source.read()?, &source)?);
         if state.settings.has_no_credentials() {
             return Err(KeySourceError::NoCredentials);
         }
@@ -234,6 +235,12 @@ impl Authenticator {
     /// Reloads the access file if it has changed.
     pub fn reload(&self) {
         self.config();
+    }
+
+    /// Returns whether an issuer or an introspection endpoint is in use.
+    pub fn has_identity_provider(&self) -> bool {
+        let settings = &self.config().settings;
+        !settings.issuers.is_empty() || settings.introspection.is_some()
     }
 
     pub fn issuers(&self) -> Vec<String> {
@@ -256,7 +263,7 @@ impl Authenticator {
         state.version = version;
         let config = match contents {
             Ok(text) if text == state.config.text => Ok(Arc::clone(&state.config)),
-            Ok(text) => AccessConfig::parse(text, self.source.key.as_ref()).map(Arc::new),
+            Ok(text) => AccessConfig::parse(text, &self.source).map(Arc::new),
             Err(error) => Err(error.into()),
         };
         let error = config.as_ref().err().map(ToString::to_string);

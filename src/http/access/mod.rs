@@ -103,6 +103,11 @@ impl AccessControl {
         self.node.record(scope, event);
     }
 
+    /// Returns whether requests wait until the node has restored its sessions.
+    pub fn is_restoring(&self) -> bool {
+        self.node.is_restoring()
+    }
+
     /// Returns the node's health without its details. Needs no credential.
     ///
     /// # Errors
@@ -260,6 +265,7 @@ impl Access {
             (request.app_data::<Data<AccessControl>>(), request.app_data::<Data<AppState>>());
         let (control, state) =
             control.zip(state).expect("`AccessControl` and `AppState` are registered at startup");
+        control.node.restored().await;
         let (state, rule) = (state.clone(), AccessRule::for_request(request));
         let context = request.extensions().get::<Rc<RequestContext>>().cloned().unwrap_or_default();
         let routed = control.route(request, &context);

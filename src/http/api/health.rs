@@ -32,7 +32,8 @@ async fn livez() -> HttpResponse {
 }
 
 const READY: &str = "The server accepts sessions";
-const NOT_READY: &str = "The server is shutting down, or its lease has expired";
+const NOT_READY: &str =
+    "The server is restoring its sessions or shutting down, or its lease has expired";
 
 pub const GET_HEALTH: Endpoint = Endpoint {
     method: Method::GET,
@@ -84,6 +85,9 @@ async fn health(
     request: HttpRequest,
     control: Data<AccessControl>,
 ) -> Result<HttpResponse, HttpProblem> {
+    if control.is_restoring() {
+        return Ok(respond(&Health { status: HealthStatus::Restoring, version: None, node: None }));
+    }
     let health = match Access::optional(&request, &control).await? {
         Some(access) => {
             access.authorize()?;
@@ -91,9 +95,15 @@ async fn health(
         }
         None => control.public_health().await?,
     };
+    Ok(respond(&health))
+}
+
+fn respond(health: &Health) -> HttpResponse {
     let mut response = match health.status {
         HealthStatus::Ok | HealthStatus::Degraded => HttpResponse::Ok(),
-        HealthStatus::LeaseExpired | HealthStatus::Draining => HttpResponse::ServiceUnavailable(),
+        HealthStatus::LeaseExpired | HealthStatus::Restoring | HealthStatus::Draining => {
+            HttpResponse::ServiceUnavailable()
+        }
     };
-    Ok(response.insert_header(("cache-control", "no-store")).json(health))
+    response.insert_header(("cache-control", "no-store")).json(health)
 }

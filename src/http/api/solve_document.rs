@@ -66,10 +66,11 @@ pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
 /// disconnects.
 ///
 /// # Errors
-/// 500 if the stream closes without an `end` frame.
+/// 503 if the solve runs out of memory, unless the request `has_own_limit`. 500 if the stream closes without an `end` frame.
 pub async fn respond(
     session: SessionName,
     mut frames: FrameReceiver,
+    has_own_limit: bool,
 ) -> Result<HttpResponse, HttpProblem> {
     let mut summary = SolveSummary::default();
     while let Some(batch) = frames.next().await {
@@ -82,6 +83,12 @@ pub async fn respond(
         )
         .into());
     };
+    if end.reason == EndReason::MemoryBudget && !has_own_limit {
+        let hint = summary.hint.unwrap_or_else(|| "retry when the server is less busy".to_owned());
+        return Err(Problem::new(ProblemKind::InsufficientMemory, end.detail)
+            .with_hint(hint)
+            .into());
+    }
     let mut response = HttpResponse::Ok();
     response
         .insert_header(("cache-control", "no-store, no-transform"))

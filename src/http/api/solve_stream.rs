@@ -16,7 +16,7 @@ use crate::http::api::subscribe::describe_frames;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
-use crate::http::request::negotiation::negotiate;
+use crate::http::request::negotiation::{negotiate, stream_types};
 use crate::http::request::params::query_pairs;
 use crate::node::{Creation, NewSession, OpenedSession};
 use crate::policy::access::Permission;
@@ -79,7 +79,8 @@ async fn solve_stream(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let supported = ["application/x-ndjson", "text/event-stream", "application/json"];
+    let [first, second] = stream_types(access.defaults.stream_format);
+    let supported = [first, second, "application/json"];
     let format = match negotiate(&request, &supported)? {
         "application/json" => None,
         "text/event-stream" => Some(StreamFormat::Sse),
@@ -90,6 +91,8 @@ async fn solve_stream(
     let prepared = access.decoder.read_session(&request, payload, &query_pairs(&request)).await?;
     access.revalidate().await?;
     let prepared = if format.is_some() { prepared } else { disable_live(prepared) };
+    let has_own_limit = prepared.solver.options().max_memory_bytes
+        != access.defaults.options.solve.max_memory_bytes;
     let (name, flush_interval) = (prepared.stream.name, prepared.stream.flush_interval);
     let (OpenedSession { session, frames }, _) =
         open_session(&access, prepared, Some(ClientSocket::default())).await?;
@@ -101,7 +104,7 @@ async fn solve_stream(
         )
     })?;
     let Some(format) = format else {
-        let pending_response = pin!(solve_document::respond(name, frames));
+        let pending_response = pin!(solve_document::respond(name, frames, has_own_limit));
         return match select(pending_response, pin!(access.clone().revoked())).await {
             Either::Left((response, _)) => response,
             Either::Right((problem, _)) => Err(problem.into()),

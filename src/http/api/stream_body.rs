@@ -77,7 +77,8 @@ pub fn stream_response(
     subscription: FrameSubscription,
     access: &Access,
 ) -> HttpResponse {
-    let gzip = GzipEncoder::negotiate(request);
+    let gzip =
+        access.defaults.compresses_streams.then(|| GzipEncoder::negotiate(request)).flatten();
     let coding = gzip.as_ref().map(|_| GzipEncoder::CONTENT_CODING);
     let FrameSubscription { session, name, frames, format, flush_interval, permit } = subscription;
     let (content_type, start) = match format {

@@ -79,7 +79,8 @@ async fn subscribe(
     path: Path<String>,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let (format, name) = (stream_format(&request)?, parse_session_name(&path)?);
+    let (format, name) =
+        (stream_format(&request, access.defaults.stream_format)?, parse_session_name(&path)?);
     let is_sse_reconnect =
         format == StreamFormat::Sse && request.headers().contains_key("last-event-id");
     match open_stream(request, name, format, access).await {

@@ -88,7 +88,9 @@ pub async fn run_verification(
         None => None,
     };
     let challenge = match &selection {
-        RowSelection::Probes(probes) => Challenge::Random { probes: *probes },
+        RowSelection::Probes(probes) => {
+            Challenge::Random { probes: probes.unwrap_or(access.defaults.probe_count) }
+        }
         RowSelection::Rows(rows) => Challenge::Rows(rows.clone()),
         RowSelection::All => Challenge::Exhaustive,
     };

@@ -44,6 +44,8 @@ pub struct DecoderPools {
     /// reserves all that it needs at once, so requests cannot deadlock.
     memory_kib: FairSemaphore,
     max_decoded_bytes: usize,
+    /// The options of a request that sets none.
+    default_options: RequestOptions,
 }
 
 impl DecoderPools {
@@ -56,10 +58,12 @@ impl DecoderPools {
         max_decoded_bytes: usize,
         max_queued: usize,
         per_tenant: impl Fn(usize) -> usize,
+        default_options: RequestOptions,
     ) -> Self {
         let pool = |permits| FairSemaphore::new(permits, per_tenant(permits));
         Self {
             limits,
+            default_options,
             memory_kib: pool(max_decoded_bytes.div_ceil(1_024)),
             max_decoded_bytes,
             decode_slots: FairSemaphore::with_spare(max_concurrent),
@@ -98,7 +102,7 @@ impl RequestDecoder {
     ) -> Result<PreparedSession, Problem> {
         let format = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
         let pairs = pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let options = RequestOptions::from_query(pairs)?;
+        let options = self.pools.default_options.clone().with_query(pairs)?;
         Ok(self.read_system(request, payload, format, options, prepare_session).await?.0)
     }
 
@@ -216,7 +220,7 @@ impl RequestDecoder {
         text: String,
         permit: Option<BodyPermit>,
     ) -> Result<PreparedSession, Problem> {
-        let options = RequestOptions::default();
+        let options = self.pools.default_options.clone();
         let unpack = move || Ok(RawRequest::Json(text.into_bytes(), options));
         Ok(self.decode_system(permit, prepare_session, unpack).await?.0)
     }

@@ -26,11 +26,24 @@ pub fn negotiate(
     })
 }
 
-/// Negotiates the stream format: NDJSON, unless the client prefers server-sent events.
-pub fn stream_format(request: &HttpRequest) -> Result<StreamFormat, HttpProblem> {
-    match negotiate(request, &["application/x-ndjson", "text/event-stream"])? {
+/// Negotiates the stream format, which is `default` unless the client prefers the other.
+pub fn stream_format(
+    request: &HttpRequest,
+    default: StreamFormat,
+) -> Result<StreamFormat, HttpProblem> {
+    match negotiate(request, &stream_types(default))? {
         "text/event-stream" => Ok(StreamFormat::Sse),
         _ => Ok(StreamFormat::Ndjson),
+    }
+}
+
+/// Returns the media types of streams, with that of `default` first.
+pub fn stream_types(default: StreamFormat) -> [&'static str; 2] {
+    match default {
+        StreamFormat::Sse => ["text/event-stream", "application/x-ndjson"],
+        StreamFormat::Ndjson | StreamFormat::Messages => {
+            ["application/x-ndjson", "text/event-stream"]
+        }
     }
 }
 

@@ -90,7 +90,10 @@ impl PortAcceptor {
             (Some(links), _) if TlsLinks::is_peer_hello(&handshake.client_hello()) => {
                 let ((stream, key), node) = (links.accept(handshake).await?, self.node.clone());
                 connection.end_supervision();
-                actix_web::rt::spawn(async move { node.serve_link(stream, key).await });
+                actix_web::rt::spawn(async move {
+                    node.restored().await;
+                    node.serve_link(stream, key).await
+                });
                 Err(io::Error::other("the connection was handed over as a link between nodes"))
             }
             (_, Some(tls)) => tls.accept(handshake).await,

@@ -70,7 +70,7 @@ impl AuthServer {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("access.yaml");
         fs::write(&file, access_yaml(keys, extra_config)).unwrap();
-        let source = KeySource { file: Some(file), key: None };
+        let source = KeySource { file: Some(file), ..KeySource::default() };
         let authenticator = Authenticator::new(source, [7; 32].into(), Clock::system()).unwrap();
         let inner = TestServer::with_config(|http, _| {
             http.authenticator = Some(Arc::new(authenticator));

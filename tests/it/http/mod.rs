@@ -1,6 +1,6 @@
 //! End-to-end tests of the HTTP API, with a real server on a free port and real clients.
 
-mod access;
+pub mod access;
 mod block_solves;
 mod browser;
 pub mod client;
@@ -41,6 +41,6 @@ mod subscribers;
 pub mod swarm;
 pub mod systems;
 mod tenants;
-mod tls;
+pub mod tls;
 mod waits;
 pub mod websocket;

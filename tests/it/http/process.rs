@@ -20,7 +20,7 @@ pub struct Process {
     /// Listening address; `0.0.0.0:0` for a process wrapped by [`Self::from_child`].
     pub address: SocketAddr,
     /// Base URL from the startup line, including the scheme.
-    origin: String,
+    pub origin: String,
     owner: Option<Box<Owner>>,
 }
 

@@ -12,7 +12,7 @@ mod memory;
 mod names;
 pub mod node;
 mod outcomes;
-mod proxy;
+pub mod proxy;
 mod redis;
 mod relay;
 mod replacements;

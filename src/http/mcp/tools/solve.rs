@@ -22,7 +22,7 @@ use crate::http::mcp::tool::{Call, Effect, Outcome, Tool};
 use crate::ids::SessionId;
 use crate::node::{Creation, Node};
 use crate::policy::access::Permission;
-use crate::policy::verification::DEFAULT_PROBES;
+
 use crate::protocol::certificate::Certificate;
 use crate::protocol::certification::{CertificateRequest, Freshness};
 use crate::protocol::follow::Follow;
@@ -101,7 +101,10 @@ async fn run(mut call: Call) -> Outcome {
         summary.warnings.push(ALREADY_UPDATED.to_owned());
     }
 
-    let verification = options.verification_enabled.then(|| verify(access, session));
+    let verification = options
+        .verification_enabled
+        .unwrap_or(access.defaults.options.stream.verification_enabled)
+        .then(|| verify(access, session));
     let verification = futures_util::future::OptionFuture::from(verification).await.transpose()?;
     let certificate = match options.swarm_coordination {
         true => Some(certificate(access, session, &summary).await?),
@@ -146,7 +149,7 @@ async fn open(
 }
 
 async fn verify(access: &Access, session: SessionId) -> Result<Verified, Problem> {
-    let challenge = Challenge::Random { probes: DEFAULT_PROBES };
+    let challenge = Challenge::Random { probes: access.defaults.probe_count };
     let verdict = access.node.verify(session, challenge).await?.probe.verdict;
     Ok(Verified { verified: verdict.verified, rows_probed: verdict.rows })
 }

@@ -56,8 +56,8 @@ pub struct StreamOptions {
     #[schemars(extend("default" = true))]
     real_time: bool,
     /// Check the solution by recomputing rows of `b − A x`.
-    #[schemars(extend("default" = true))]
-    pub verification_enabled: bool,
+    #[schemars(with = "bool", extend("default" = true))]
+    pub verification_enabled: Option<bool>,
     /// Return a certificate that a quorum of the cluster's validators has signed.
     #[schemars(extend("default" = false))]
     pub swarm_coordination: bool,
@@ -65,7 +65,7 @@ pub struct StreamOptions {
 
 impl Default for StreamOptions {
     fn default() -> Self {
-        Self { real_time: true, verification_enabled: true, swarm_coordination: false }
+        Self { real_time: true, verification_enabled: None, swarm_coordination: false }
     }
 }
 
@@ -94,7 +94,8 @@ impl Arguments {
                 (None, _) => Err(no_system(call).into()),
             };
         };
-        let (options, selection) = (self.request_options()?, selection.clone());
+        let (options, selection) =
+            (self.request_options(call.access.defaults.options.clone())?, selection.clone());
         let prepare = move || {
             let request = read(options)?;
             selection.check(request.system.order())?;
@@ -132,17 +133,17 @@ impl Arguments {
         }
     }
 
-    fn request_options(self) -> Result<RequestOptions, Problem> {
+    fn request_options(self, defaults: RequestOptions) -> Result<RequestOptions, Problem> {
         let StreamOptions { real_time, verification_enabled, swarm_coordination } =
             self.stream_options;
         let mut options = self.options;
         options.extend(self.method.map(|method| ("method".to_owned(), method)));
         options.extend(self.session_id.map(|name| ("session_id".to_owned(), name.into())));
         options.insert("live".to_owned(), real_time.into());
-        options.insert("verification_enabled".to_owned(), verification_enabled.into());
+        options
+            .extend(verification_enabled.map(|it| ("verification_enabled".to_owned(), it.into())));
         options.insert("swarm_enabled".to_owned(), swarm_coordination.into());
-        RequestOptions::default()
-            .with_json(Value::Object(options).to_string().as_bytes(), "options")
+        defaults.with_json(Value::Object(options).to_string().as_bytes(), "options")
     }
 }
 

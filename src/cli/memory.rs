@@ -1,0 +1,65 @@
+//! The memory that this process may use, and how it is divided by default.
+
+use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System, get_current_pid};
+
+/// Memory for the program, its threads and its connections.
+const RESERVED_BYTES: u64 = 64 << 20;
+
+/// The limit that is assumed if none can be read. The server logs the limit at startup.
+const FALLBACK_BYTES: u64 = 1 << 30;
+
+/// The memory limit of the whole process, from which the defaults of the other limits follow.
+#[derive(Debug, Clone, Copy)]
+pub struct MemoryLimit(pub u64);
+
+impl MemoryLimit {
+    /// Returns the least of the machine's memory, the limits of the process's cgroup (v1 or v2) and
+    /// its ancestors, and `requested`.
+    pub fn detect(requested: Option<u64>) -> Self {
+        let known = [detected_limit(), requested].into_iter().flatten();
+        Self(known.min().unwrap_or(FALLBACK_BYTES))
+    }
+
+    /// Makes the allocator return freed memory at once, if there is less than 1 GiB per core. By
+    /// default it waits a second, in which each busy core can free several hundred megabytes.
+    pub fn tune_allocator(self, cores: usize) {
+        /// `mi_option_purge_delay`, for which the bindings have no name.
+        const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
+        if self.0 >> 30 < cores as u64 {
+            // SAFETY: the option exists, and mimalloc allows it to change at any time.
+            unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, 0) };
+        }
+    }
+
+    /// Returns the limit for sessions and a validator's replicas together. The rest is for request
+    /// bodies, streams and checkpoints, and for sessions that are being stopped: under overload, the
+    /// process was measured at up to 2.3 times this limit.
+    pub fn systems(self) -> u64 {
+        (self.0.saturating_sub(RESERVED_BYTES) / 8 * 3).max(self.0 / 8)
+    }
+
+    /// Returns the limit for one request body. Its decoded form can be eight times as large.
+    pub fn body(self) -> u64 {
+        (self.0 / 32).min(50 << 20)
+    }
+
+    /// Returns the limit for all request bodies, which is also that for feeds held in memory.
+    pub fn buffers(self) -> u64 {
+        (self.0 / 16).min(512 << 20)
+    }
+
+    /// Returns the limit on the number of streams. A compressed one takes about 0.5 MiB.
+    pub fn streams(self) -> usize {
+        (self.0 >> 21).clamp(1, 1_000) as usize
+    }
+}
+
+fn detected_limit() -> Option<u64> {
+    let (mut system, pid) = (System::new().ok()?, get_current_pid().ok()?);
+    system.refresh_memory();
+    let own = ProcessesToUpdate::Some(&[pid]);
+    system.refresh_processes_specifics(own, false, ProcessRefreshKind::nothing());
+    let cgroup = system.process(pid).and_then(|process| process.cgroup_limits());
+    // A cgroup's total is at most the machine's.
+    Some(cgroup.map_or(system.total_memory(), |it| it.total_memory)).filter(|bytes| *bytes > 0)
+}
