@@ -1,15 +1,33 @@
-# Build from the repository root: docker build -f deploy/Dockerfile -t weir:0.1.0 .
-FROM rust:1.95-bookworm AS build
-WORKDIR /weir
-COPY . .
-RUN cargo build --release --locked --bin weir
+# Build from the repository root:
+#
+#   docker build -f deploy/Dockerfile -t weir:0.1.0 .
 
-# This image provides the C runtime, and the CA certificates for rediss:// and identity providers.
-FROM gcr.io/distroless/cc-debian12:nonroot
-COPY --from=build /weir/target/release/weir /usr/local/bin/weir
+# Any image with glibc and libgcc will do. This one also has CA certificates, and no shell.
+ARG BASE_IMAGE=gcr.io/distroless/cc-debian12:nonroot
+# The path of a prebuilt binary in the build context. Without it, weir is compiled.
+ARG BINARY
+
+FROM rust:1.95-bookworm AS binary
+WORKDIR /source
+COPY . .
+RUN cargo build --release --locked --bin weir && strip -o /weir target/release/weir
+
+FROM scratch AS binary-prebuilt
+ARG BINARY
+COPY ${BINARY} /weir
+
+FROM binary${BINARY:+-prebuilt} AS selected
+
+FROM ${BASE_IMAGE}
+COPY --from=selected /weir /usr/local/bin/weir
+# A new volume inherits the owner of this directory.
+COPY --chown=65532:65532 deploy/volume /var/lib/weir
 # Kubernetes can verify runAsNonRoot only for a numeric user ID.
 USER 65532:65532
-ENV WEIR_BIND=0.0.0.0:3000
+# `docker stop` waits 10 s, so streams get half of that to finish.
+ENV WEIR_BIND=0.0.0.0:3000 WEIR_STORE=/var/lib/weir/sessions WEIR_DRAIN_TIMEOUT=5s
+VOLUME /var/lib/weir
 EXPOSE 3000
+HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["/usr/local/bin/weir", "health"]
 ENTRYPOINT ["/usr/local/bin/weir"]
 CMD ["serve"]

@@ -1,0 +1,63 @@
+# Three nodes with Redis, Prometheus and Grafana. See README.md.
+name: weir
+
+x-node: &node
+  image: weir:0.1.0
+  pull_policy: never
+  environment:
+    WEIR_KEY: ${WEIR_KEY:?set it to the output of `openssl rand -hex 24`}
+    WEIR_STORE: redis://redis:6379
+    WEIR_DURABILITY: sync
+  depends_on:
+    redis: {condition: service_healthy}
+  networks: [default, store]
+  mem_limit: 1g
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  restart: unless-stopped
+
+services:
+  weir-1: {<<: *node, ports: ["127.0.0.1:3000:3000"]}
+  weir-2: {<<: *node, ports: ["127.0.0.1:3001:3000"]}
+  weir-3: {<<: *node, ports: ["127.0.0.1:3002:3000"]}
+
+  # It has no password, so only the nodes share its network.
+  redis:
+    image: redis:7.2-bookworm
+    command: [redis-server, --appendonly, "yes", --appendfsync, always, --maxmemory, 1gb]
+    healthcheck: {test: [CMD, redis-cli, -e, ping], interval: 2s}
+    networks: [store]
+    volumes: ["redis:/data"]
+    restart: unless-stopped
+
+  prometheus:
+    image: prom/prometheus:v3.5.0
+    ports: ["127.0.0.1:9090:9090"]
+    secrets: [weir-key]
+    volumes:
+      - ./compose/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ../dashboards/alerts.yml:/etc/prometheus/alerts.yml:ro
+    restart: unless-stopped
+
+  grafana:
+    image: grafana/grafana:12.1.0
+    ports: ["127.0.0.1:3030:3000"]
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_SECURITY_ADMIN_PASSWORD: ${WEIR_KEY}
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/weir.json
+    volumes:
+      - ./compose/datasource.yml:/etc/grafana/provisioning/datasources/weir.yml:ro
+      - ./compose/dashboards.yml:/etc/grafana/provisioning/dashboards/weir.yml:ro
+      - ../dashboards/grafana.json:/etc/grafana/dashboards/weir.json:ro
+    restart: unless-stopped
+
+networks:
+  store: {internal: true}
+
+secrets:
+  weir-key: {environment: WEIR_KEY}
+
+volumes:
+  redis:

@@ -1,0 +1,25 @@
+"""Compose accepts deploy/compose.yaml, and the files that it mounts agree with it. Nothing is run."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+from conftest import KEY, ROOT, run
+
+CONFIG = ["docker-compose", "--file", ROOT / "deploy/compose.yaml", "config", "--format=json"]
+
+
+def test_compose_file_is_valid_and_prometheus_scrapes_every_node():
+    services = json.loads(run(*CONFIG, env=os.environ | {"WEIR_KEY": KEY}))["services"]
+    mounts = [mount for it in services.values() for mount in it.get("volumes", []) if mount["type"] == "bind"]
+    assert len(mounts) == 5 and all(Path(mount["source"]).is_file() for mount in mounts)
+    prometheus = ROOT / "deploy/compose/prometheus.yml"
+    run("promtool", "check", "config", "--syntax-only", prometheus)
+    nodes = [name for name, it in services.items() if it["image"].startswith("weir:")]
+    assert len(nodes) == 3 and all(f'"{name}:3000"' in prometheus.read_text() for name in nodes)
+
+
+def test_compose_file_asks_for_a_key():
+    done = subprocess.run(CONFIG, env=os.environ | {"WEIR_KEY": ""}, capture_output=True, text=True)
+    assert done.returncode != 0 and "WEIR_KEY" in done.stderr
