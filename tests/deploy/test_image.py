@@ -179,8 +179,8 @@ def test_hundred_clients_that_need_twenty_times_the_memory_kill_nothing(start, s
                 megabytes = max(megabytes, frame.get("performance", frame).get("memory_usage_mb", 0))
                 if "x" in frame:
                     return "solved" if is_solution(A, b, frame["x"], tolerance) else "wrong", megabytes
-                if frame["type"] == "end":
-                    return frame["reason"], megabytes
+                if frame.get("type", "end") in ("end", "error"):
+                    return frame.get("reason") or json.dumps(frame), megabytes
         return response.status, megabytes
 
     outcome, megabytes = solve("application/x-ndjson")

@@ -135,8 +135,12 @@ impl SessionDirectory {
         };
         // An explicit method is stopped when it outgrows a quota, so that the error can name it.
         let quota = self.tenant_pool(&tenant).filter(|_| can_adapt);
-        let max_solver_bytes =
-            free_bytes_in(&Pool::Node).min(quota.as_ref().map_or(u64::MAX, free_bytes_in));
+        // With less room than this, `hybrid` would settle for a method that may never converge, and
+        // keep it. It is better to stop the session if the memory is still in use when it grows.
+        let alone_bytes =
+            self.capacity.max_memory_bytes.saturating_sub(memory_bytes + vector_bytes);
+        let node_bytes = free_bytes_in(&Pool::Node).max(alone_bytes.min(2 * memory_bytes));
+        let max_solver_bytes = node_bytes.min(quota.as_ref().map_or(u64::MAX, free_bytes_in));
         let session = match &restored {
             Some(restored) => restored.session,
             None => SessionId::from_random_bits(self.session_ids.random()),
