@@ -225,6 +225,7 @@ metadata:
     app.kubernetes.io/instance: distributed-sublinear-solver
 spec:
   replicas: 3
+  minReadySeconds: 10
   selector:
     matchLabels:
       app.kubernetes.io/name: weir
@@ -266,6 +267,7 @@ spec:
         - --workflow-agent=primary-solver
         - --durability=sync
         - --drain-timeout=30s
+        - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
         - --validators=/etc/weir/validators.json
         - --key=/etc/weir/signing.key
@@ -365,6 +367,7 @@ metadata:
     app.kubernetes.io/instance: distributed-sublinear-solver
 spec:
   replicas: 2
+  minReadySeconds: 10
   selector:
     matchLabels:
       app.kubernetes.io/name: weir
@@ -406,6 +409,7 @@ spec:
         - --workflow-agent=verifier
         - --durability=sync
         - --drain-timeout=30s
+        - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
         - --validators=/etc/weir/validators.json
         - --key=/etc/weir/signing.key
@@ -505,6 +509,7 @@ metadata:
     app.kubernetes.io/instance: distributed-sublinear-solver
 spec:
   replicas: 1
+  minReadySeconds: 10
   selector:
     matchLabels:
       app.kubernetes.io/name: weir
@@ -546,6 +551,7 @@ spec:
         - --workflow-agent=cost-aggregator
         - --durability=sync
         - --drain-timeout=30s
+        - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
         - --validators=/etc/weir/validators.json
         - --key=/etc/weir/signing.key

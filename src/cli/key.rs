@@ -139,14 +139,13 @@ pub fn generate_key() -> String {
     format!("{KEY_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(random))
 }
 
-/// Generates a key of the default tenant, adds it to an access file, and returns it.
+/// Adds a key of the default tenant to an access file.
 ///
 /// # Errors
 /// Returns a message if the file is invalid or cannot be written.
-pub fn add_key(file: &Path, name: &str, permissions: &str) -> Result<String, String> {
-    let key = generate_key();
-    let added = add_line(file, &entry(&key, name, "default", permissions, ""));
-    added.map(|()| key).map_err(|error| format!("{}: {error}", file.display()))
+pub fn add_key(file: &Path, key: &str, name: &str, permissions: &str) -> Result<(), String> {
+    let added = add_line(file, &entry(key, name, "default", permissions, ""));
+    added.map_err(|error| format!("{}: {error}", file.display()))
 }
 
 /// Returns the line for `key` in an access file.

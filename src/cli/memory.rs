@@ -2,6 +2,11 @@
 
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System, get_current_pid};
 
+use crate::protocol::byte_size::parse_bytes;
+
+/// The least limit that may be requested.
+pub const MIN_LIMIT_BYTES: u64 = 128 << 20;
+
 /// Memory for the program, its threads and its connections.
 const RESERVED_BYTES: u64 = 64 << 20;
 
@@ -52,6 +57,12 @@ impl MemoryLimit {
     pub fn streams(self) -> usize {
         (self.0 >> 21).clamp(1, 1_000) as usize
     }
+}
+
+/// Parses a size of at least [`MIN_LIMIT_BYTES`].
+pub fn parse_memory_limit(text: &str) -> Result<u64, String> {
+    let bytes = Some(parse_bytes(text)?).filter(|bytes| *bytes >= MIN_LIMIT_BYTES);
+    bytes.ok_or_else(|| "expected at least 128MiB".to_owned())
 }
 
 fn detected_limit() -> Option<u64> {

@@ -25,7 +25,7 @@ use weir_solver::advanced::ByteSize;
 
 use crate::cli::address::{parse_address, parse_host};
 use crate::cli::duration::{parse_interval, parse_limit};
-use crate::cli::memory::MemoryLimit;
+use crate::cli::memory::{MemoryLimit, parse_memory_limit};
 use crate::cli::serve::access::AccessArguments;
 use crate::cli::serve::persistence::PersistenceArguments;
 use crate::cli::serve::workflow::Assignment;
@@ -142,7 +142,7 @@ struct LimitArguments {
     max_streams: Option<usize>,
     /// Memory for the whole process, from which the defaults of the other memory limits follow
     /// [default and maximum: the memory of the machine or the container]
-    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MEMORY_LIMIT")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_memory_limit, env = "WEIR_MEMORY_LIMIT")]
     memory_limit: Option<u64>,
     /// Memory limit for all sessions together. Under memory pressure, idle live sessions are
     /// evicted to the store, largest first, and restored on demand [default: about 3/8 of
@@ -308,7 +308,9 @@ fn apply_workflow(
     let parsed = matches.and_then(|matches| ServeArguments::from_arg_matches(&matches));
     let mut arguments = parsed.map_err(|error| error.to_string())?;
     if arguments.access.is_undecided() {
-        arguments.access.no_auth = assignment.workflow.is_open;
+        // WEIR_NO_AUTH=false overrides the workflow too.
+        let is_overridden = std::env::var_os("WEIR_NO_AUTH").is_some();
+        arguments.access.no_auth = assignment.workflow.is_open && !is_overridden;
         assignment.workflow.describe_unmet(Requirement::Credentials).map_or(Ok(()), Err)?;
     }
     Ok((arguments, Some(assignment)))
@@ -415,6 +417,7 @@ pub fn run(arguments: ServeArguments) -> ExitCode {
             Requirement::Validators => keys.is_some(),
             // Without them the server does not start, unless --no-auth overrides the workflow.
             Requirement::Credentials => true,
+            Requirement::AccessFile => arguments.access.access.is_some(),
             Requirement::IdentityProvider => {
                 !arguments.access.accept_tokens
                     || http.authenticator.as_ref().is_none_or(|it| it.has_identity_provider())

@@ -20,7 +20,7 @@ const EXAMPLES: &str = "\
 Examples:
   weir workflow workflow.yaml
   weir serve --workflow workflow.yaml
-  weir workflow workflow.yaml --secrets secrets | kubectl apply -f -
+  weir workflow workflow.yaml --secrets secrets | kubectl apply --server-side -f -
   weir workflow workflow.yaml --kubernetes | kubectl apply -f -";
 
 /// Explain a SolverWorkflow configuration file, or generate Kubernetes manifests from it
@@ -66,12 +66,22 @@ pub fn run(arguments: &WorkflowArguments, serve: &Command) -> ExitCode {
 
 fn explain(workflow: &Workflow) -> String {
     let lines = workflow.effects.iter().map(|(field, effect)| {
-        format!("{:>4}  {}: {}\n        {effect}\n", field.line, field.path, field.value)
+        format!(
+            "{:>4}  {}: {}\n        {effect}\n",
+            field.line,
+            field.path,
+            field.value.escape_debug()
+        )
     });
     lines.collect()
 }
 
 fn to_yaml(objects: &[Value]) -> String {
-    let documents = objects.iter().map(|it| serde_saphyr::to_string(it).expect("JSON is YAML"));
+    let documents = objects.iter().map(|object| {
+        // Kubernetes cannot read a block of text that starts with a tab.
+        let has_tab = object.to_string().contains("\\t");
+        let options = serde_saphyr::ser_options! { prefer_block_scalars: !has_tab };
+        serde_saphyr::to_string_with_options(object, options).expect("JSON is YAML")
+    });
     Vec::from_iter(documents).join("---\n")
 }

@@ -70,7 +70,7 @@ static ENDPOINTS: &[Endpoint] = &[
 /// Another path for an endpoint, for monitoring systems that expect it there.
 #[derive(Debug, Clone)]
 pub struct PathAlias {
-    alias: String,
+    pub alias: String,
     path: &'static str,
 }
 

@@ -13,7 +13,7 @@ WORKFLOW = (ROOT / "deploy/workflow.yaml").read_text()
 MINIMAL = """
 apiVersion: flow-nexus.ruv.io/v1
 kind: SolverWorkflow
-metadata: {name: "no"}
+metadata: {name: "no", description: "\\ta\\nb"}
 spec:
   agents: [{name: "on", type: solver, replicas: 2, resources: {cpu: 1.5}}]
   authentication: {type: none}
@@ -70,8 +70,8 @@ def restricted_namespace(kubectl, name):
 def test_manifests_are_accepted_and_their_pods_are_admitted(kubectl, tmp_path, text, nodes):
     kubectl, apply = restricted_namespace(kubectl, f"nodes-{nodes}")
     (tmp_path / "workflow.yaml").write_text(text)
-    for flags in [["--secrets", "secrets"], ["--kubernetes"]]:
-        run(*apply, input=run(WEIR, "workflow", "workflow.yaml", *flags, cwd=tmp_path))
+    for flags, mode in [(["--secrets", "secrets"], ["--server-side"]), (["--kubernetes"], [])]:
+        run(*apply, *mode, input=run(WEIR, "workflow", "workflow.yaml", *flags, cwd=tmp_path))
 
     def get(kind, selector=None):
         selector = [f"--selector={','.join(map('='.join, selector.items()))}"] if selector else []

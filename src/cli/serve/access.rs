@@ -22,7 +22,7 @@ pub struct AccessArguments {
     /// Access file with the accepted API keys and tokens; reloaded when it changes. `weir key` adds
     /// keys to it. A key in the environment variable WEIR_KEY has all permissions
     #[arg(long, value_name = "FILE.yaml", env = "WEIR_ACCESS")]
-    access: Option<PathBuf>,
+    pub access: Option<PathBuf>,
     /// Disable authentication, even on a non-loopback address: every client has all permissions
     #[arg(long, env = "WEIR_NO_AUTH", conflicts_with = "access")]
     pub no_auth: bool,
@@ -54,7 +54,9 @@ fn expecting<T>(
 }
 
 fn admin_key() -> Option<String> {
-    std::env::var("WEIR_KEY").ok().filter(|key| !key.is_empty())
+    // A key that is not UTF-8 must not count as absent.
+    let key = std::env::var_os("WEIR_KEY").filter(|key| !key.is_empty());
+    key.map(|key| key.to_string_lossy().into_owned())
 }
 
 /// Minimum length of `WEIR_KEY`. A shorter key could be guessed.

@@ -56,6 +56,15 @@ impl MonitoringArguments {
     /// # Errors
     /// Prints the error and returns exit code 2 if a destination is invalid.
     pub fn start(&self) -> Result<(TelemetryConfig, WorkerGuard), ExitCode> {
+        if self
+            .metrics_path
+            .as_ref()
+            .zip(self.health_path.as_ref())
+            .is_some_and(|(one, other)| one.alias == other.alias)
+        {
+            errln!("weir: --metrics-path and --health-path are the same; change one of them");
+            return Err(ExitCode::from(2));
+        }
         let destinations = self.alertmanager().and_then(|it| Ok((it, self.traces()?)));
         let (alertmanager, traces) = destinations.map_err(|error| {
             errln!("weir: {error}");

@@ -9,6 +9,9 @@ use serde_saphyr::{Spanned, UserMessageFormatter};
 
 use crate::protocol::spelling::closest;
 
+/// Bounds the time for lookups, which scan the document.
+const MAX_ENTRIES: usize = 700;
+
 /// A scalar in a document. `path` is like `spec.agents[0].name`.
 #[derive(Debug, Clone)]
 pub struct Field {
@@ -53,7 +56,17 @@ impl Document {
         })?;
         let mut document = Self { entries: vec![], known: BTreeSet::new(), errors: vec![] };
         document.add_children("", root);
-        Ok(document)
+        if let Some(excess) = document.entries.get(MAX_ENTRIES) {
+            return Err((excess.line, format!("expected at most {MAX_ENTRIES} fields and items")));
+        }
+        // The parser allows a repeated key if its tag differs.
+        let mut paths = BTreeSet::new();
+        match document.entries.iter().find(|entry| !paths.insert(&entry.path)) {
+            Some(Entry { line, path, .. }) => {
+                Err((*line, format!("{path}: this field is repeated")))
+            }
+            None => Ok(document),
+        }
     }
 
     fn add_children(&mut self, parent: &str, node: Node) {
@@ -126,7 +139,7 @@ impl Document {
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
         let parsed = parse(&field.value);
-        let found = format!("found `{:.80}`", field.value);
+        let found = format!("found `{:.80}`", field.value.escape_debug().to_string());
         parsed.map_err(|reason| self.reject_at(&field.path, format!("{found}; {reason}"))).ok()
     }
 

@@ -34,7 +34,7 @@ pub const FLAG_FIELDS: [FlagField; 17] = [
     ("monitoring.log_level", "log-level", "", "the least severe level that is logged"),
     ("monitoring.tracing", "tracing", "", "whether traces go to OTEL_EXPORTER_OTLP_ENDPOINT"),
     (TOKENS, "accept-tokens", "", "whether the identity providers of the access file are used"),
-    (REQUESTS, "user-requests", "/1h", "per user and node"),
+    (REQUESTS, "user-requests", "/1h", "per user and node, except for administrators"),
     (SESSIONS, "tenant-sessions", "", "per tenant and node"),
     (SESSIONS, "user-streams", "", "so that one user can follow them all"),
 ];

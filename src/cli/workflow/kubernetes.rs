@@ -92,8 +92,8 @@ fn workload(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
     let digest = blake3::hash(workflow.text.as_bytes()).to_hex()[..16].to_owned();
     let metadata = json!({"labels": own, "annotations": {"weir/workflow-digest": digest}});
     let template = json!({"metadata": metadata, "spec": merge(restricted_pod(USER), pod)});
-    let spec =
-        json!({"replicas": agent.replicas, "selector": {"matchLabels": own}, "template": template});
+    // A new node takes over no session during its first lease, so a rollout waits for that.
+    let spec = json!({"replicas": agent.replicas, "minReadySeconds": 10, "selector": {"matchLabels": own}, "template": template});
     let (kind, more) = match workflow.is_byzantine {
         true => (
             "StatefulSet",
@@ -120,6 +120,9 @@ fn container(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
         "--durability=sync".to_owned(),
         "--drain-timeout=30s".to_owned(),
     ];
+    // Any node may receive a request, so all must accept the same ones.
+    let max_body = workflow.agents.iter().filter_map(|it| Some(it.memory?.body())).min();
+    arguments.extend(max_body.map(|bytes| format!("--max-body={}MiB", bytes >> 20)));
     let store = format!("redis://:$(REDIS_PASSWORD)@{name}-redis:{REDIS_PORT}");
     let mut variables = vec![
         redis_password(workflow, "REDIS_PASSWORD"),

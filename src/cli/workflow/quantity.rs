@@ -1,7 +1,6 @@
 //! Kubernetes resource quantities, such as `500m` or `4Gi`.
 
-/// Less is not enough for a node to work.
-const MIN_MEMORY_BYTES: f64 = 128.0 * 1_048_576.0;
+use crate::cli::memory::MIN_LIMIT_BYTES;
 
 /// Parses an amount of CPU, and returns the number of threads that can use it.
 pub fn parse_cores(text: &str) -> Result<u16, String> {
@@ -16,7 +15,7 @@ pub fn parse_memory(text: &str) -> Result<u64, String> {
     let binary = binary.map(|(suffix, power)| (suffix, 1_024f64.powi(power)));
     let units = [binary, [("k", 1e3), ("M", 1e6), ("G", 1e9), ("T", 1e12)]];
     let bytes =
-        scale(text, units.as_flattened()).filter(|it| (MIN_MEMORY_BYTES..1e15).contains(it));
+        scale(text, units.as_flattened()).filter(|it| (MIN_LIMIT_BYTES as f64..1e15).contains(it));
     let expected = "expected at least 128Mi, in the units of Kubernetes, such as 512Mi or 4Gi";
     bytes.map(|bytes| bytes as u64).ok_or_else(|| expected.to_owned())
 }

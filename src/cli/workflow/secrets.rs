@@ -11,8 +11,10 @@ use serde_json::{Value, json};
 use super::kubernetes::{object, workload_name};
 use super::spec::Workflow;
 use crate::cli::key::{add_key, generate_key};
-use crate::cli::keygen::{io_error_at, load_or_create_validator, with_path, write_validators};
-use crate::protocol::access_file::AccessSettings;
+use crate::cli::keygen::{
+    io_error_at, load_or_create_validator, read_validators, with_path, write_validators,
+};
+use crate::protocol::access_file::{AccessSettings, KeyHash};
 
 /// Returns the Secrets, after creating the files that `directory` lacks.
 ///
@@ -26,16 +28,14 @@ pub fn manifests(workflow: &Workflow, directory: &Path) -> Result<Vec<Value>, St
         .map_err(io_error_at(directory))?;
     let secret =
         |suffix, data: Value| object(workflow, "Secret", suffix, json!({"stringData": data}));
-    let password = read_or_create(&directory.join("redis-password"), || Ok(generate_key()))?;
+    let password = read_or_generate(&directory.join("redis-password"))?;
     let mut secrets = vec![secret("-redis", json!({"password": password}))];
     if !workflow.is_open {
         let access = directory.join("access.yaml");
-        let api_key = |name: &str| {
-            read_or_create(&directory.join(format!("{name}.key")), || add_key(&access, name, name))
-        };
-        let (_, metrics) = (api_key("admin")?, api_key("metrics")?);
+        let is_new = !access.exists();
+        api_key(&access, "admin", is_new)?;
+        let metrics = api_key(&access, "metrics", is_new)?;
         let text = fs::read_to_string(&access).map_err(io_error_at(&access))?;
-        AccessSettings::from_yaml(&text).map_err(with_path(&access))?;
         secrets.push(secret("-access", json!({"access.yaml": text})));
         secrets.push(secret("-metrics", json!({"key": metrics})));
     }
@@ -45,13 +45,52 @@ pub fn manifests(workflow: &Workflow, directory: &Path) -> Result<Vec<Value>, St
     Ok(secrets)
 }
 
+/// Returns the API key that has the permission `name`, and makes sure that the access file lists it.
+/// Only a new key, or a file that `is_new`, gets an entry: any other may have been revoked.
+fn api_key(access: &Path, name: &str, is_new: bool) -> Result<String, String> {
+    let path = access.with_file_name(format!("{name}.key"));
+    let text = if access.exists() { fs::read_to_string(access) } else { Ok(String::new()) };
+    let settings = AccessSettings::from_yaml(&text.map_err(io_error_at(access))?);
+    let (keys, had_key) = (settings.map_err(with_path(access))?.keys, path.exists());
+    if !had_key && keys.values().any(|entry| *entry.caller.name == *name) {
+        let reason =
+            format!("{name}.key is missing; to replace the key, remove the entry `{name}` here");
+        return Err(with_path(access)(reason));
+    }
+    let key = read_or_generate(&path)?;
+    match keys.contains_key(&KeyHash::from_key(&key)) {
+        true => Ok(key),
+        false if is_new || !had_key => add_key(access, &key, name, name).map(|()| key),
+        false => Err(with_path(&path)(
+            "access.yaml lacks this key; delete the file to generate a new one",
+        )),
+    }
+}
+
 /// Returns the contents of the validator list and of each pod's signing key, by file name.
 fn validator_files(workflow: &Workflow, directory: &Path) -> Result<Value, String> {
     let mut files = Vec::from_iter(workflow.agents.iter().flat_map(|agent| {
         (0..agent.replicas).map(|index| format!("{}-{index}.key", workload_name(workflow, agent)))
     }));
-    let validators = files.iter().map(|file| load_or_create_validator(&directory.join(file)));
-    write_validators(&directory.join("validators.json"), validators.collect::<Result<_, _>>()?)?;
+    let load = |file: &String| {
+        let path = directory.join(file);
+        if !path.exists() {
+            errln!("generating {}", path.display());
+        }
+        load_or_create_validator(&path)
+    };
+    let validators: Vec<_> = files.iter().map(load).collect::<Result<_, _>>()?;
+    let list = directory.join("validators.json");
+    let former = list.exists().then(|| read_validators(&list)).transpose()?;
+    if let Some(former) = former.filter(|former| former.all() != validators) {
+        let archive = directory.join(format!("validators-{:.8}.json", former.digest().to_string()));
+        fs::copy(&list, &archive).map_err(io_error_at(&archive))?;
+        errln!(
+            "the validators have changed; verify earlier certificates with {}",
+            archive.display()
+        );
+    }
+    write_validators(&list, validators)?;
     files.push("validators.json".to_owned());
     let read = |file: String| {
         let path = directory.join(&file);
@@ -60,16 +99,14 @@ fn validator_files(workflow: &Workflow, directory: &Path) -> Result<Value, Strin
     files.into_iter().map(read).collect()
 }
 
-/// Returns the line in the file at `path`. If there is no file, creates one that only its owner
+/// Returns the secret in the file at `path`. If there is no file, generates one that only its owner
 /// can read.
-fn read_or_create(
-    path: &Path,
-    create: impl FnOnce() -> Result<String, String>,
-) -> Result<String, String> {
+fn read_or_generate(path: &Path) -> Result<String, String> {
     if !path.exists() {
-        let line = create()?;
+        errln!("generating {}", path.display());
         let file = File::options().write(true).create_new(true).mode(0o600).open(path);
-        file.and_then(|mut file| writeln!(file, "{line}")).map_err(io_error_at(path))?;
+        file.and_then(|mut file| writeln!(file, "{}", generate_key()))
+            .map_err(io_error_at(path))?;
     }
     let line = fs::read_to_string(path).map_err(io_error_at(path))?.trim().to_owned();
     // The password becomes part of a URL.

@@ -10,6 +10,7 @@ use clap::{Arg, Command};
 use super::document::{Document, Field};
 use super::fields::{FIXED_FIELDS, FLAG_FIELDS, REQUESTS, SESSIONS, TOKENS};
 use super::quantity::{parse_cores, parse_memory};
+use crate::cli::memory::MemoryLimit;
 use crate::policy::quorum::quorum_size;
 use crate::protocol::validators::MAX_VALIDATORS;
 
@@ -48,6 +49,7 @@ pub struct Agent {
     pub replicas: usize,
     /// The Kubernetes resources `cpu` and `memory`, as far as they are given.
     pub resources: Vec<(&'static str, String)>,
+    pub memory: Option<MemoryLimit>,
     pub flags: Flags,
 }
 
@@ -57,6 +59,7 @@ pub enum Requirement {
     Redis,
     Validators,
     Credentials,
+    AccessFile,
     IdentityProvider,
     TraceCollector,
 }
@@ -120,6 +123,9 @@ impl Workflow {
             }
             Requirement::Validators => "nothing is certified; pass --validators and --key",
             Requirement::Credentials => "no key is configured; set WEIR_KEY, or pass --access",
+            Requirement::AccessFile => {
+                "WEIR_KEY has no rate limit; pass --access with keys that are not `admin`"
+            }
             Requirement::IdentityProvider => {
                 "only API keys are accepted; add `issuers` or `introspection` to the access file"
             }
@@ -247,6 +253,7 @@ impl Reader {
             let size = format!("{}MiB", bytes >> 20);
             agent.flags.push(("memory-limit", size.clone()));
             agent.resources.push(("memory", text.to_owned()));
+            agent.memory = Some(MemoryLimit(bytes));
             Ok(((), format!("--memory-limit {size}, and the pod's memory")))
         });
         let note =
@@ -339,6 +346,9 @@ impl Reader {
                 Some(_) => self.require(Requirement::Credentials, &path),
                 None => {}
             }
+        }
+        if self.workflow.flag("user-requests").is_some() {
+            self.require(Requirement::AccessFile, &format!("spec.{REQUESTS}"));
         }
         if accepts_tokens {
             self.require(Requirement::IdentityProvider, &format!("spec.{TOKENS}"));

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::{WORKFLOW, run_workflow, stdout, weir};
+use super::{WORKFLOW, edited, run_workflow, stdout, weir};
 use crate::http::client::{get, request};
 use crate::http::process::Process;
 use crate::http::swarm::node::eventually;
@@ -178,4 +178,27 @@ fn pods_form_a_cluster_that_certifies_and_fails_over() {
     nodes[owner].signal("-KILL");
     eventually("the update survives", || (send_update()["status"] == "duplicate").then_some(()));
     assert_ne!(certify(), owner, "five of six validators are a quorum");
+}
+
+#[test]
+fn secrets_neither_revive_a_revoked_key_nor_lose_a_validator_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let read = |file: &str| fs::read_to_string(dir.path().join(file)).unwrap();
+    let run = |text: &str| run_workflow(text, &["--secrets", dir.path().to_str().unwrap()]);
+    assert!(String::from_utf8(run(WORKFLOW).stderr).unwrap().contains("redis-password"));
+    assert_eq!(run(WORKFLOW).stderr, b"");
+
+    let (list, notice) = (read("validators.json"), run(&edited(&[("replicas: 3", "replicas: 4")])));
+    let notice = String::from_utf8(notice.stderr).unwrap();
+    assert_eq!(read(notice.split_whitespace().last().unwrap()), list);
+
+    let (key, access) = (read("admin.key"), read("access.yaml"));
+    fs::remove_file(dir.path().join("admin.key")).unwrap();
+    assert_eq!(run(WORKFLOW).status.code(), Some(2), "the old key would remain valid");
+    fs::write(dir.path().join("admin.key"), &key).unwrap();
+    let revoked = Vec::from_iter(access.lines().filter(|line| !line.contains("admin")));
+    fs::write(dir.path().join("access.yaml"), revoked.join("\n")).unwrap();
+    assert_eq!(run(WORKFLOW).status.code(), Some(2), "the key has been revoked");
+    fs::remove_file(dir.path().join("admin.key")).unwrap();
+    assert!(run(WORKFLOW).status.success() && read("admin.key") != key);
 }

@@ -1,6 +1,8 @@
 //! Every field of a workflow is explained, is checked, and takes effect.
 
+use std::ffi::OsStr;
 use std::io::Read;
+use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -40,6 +42,7 @@ const BROKEN: &[(&str, &str)] = &[
     ("topology: mesh", "topology: mesh\n  topology: mesh #!"),
     ("  topology: mesh", "\ttopology: mesh #!"),
     ("  topology: mesh", "  streaming.protocol: sse #!"),
+    ("type: bearer_token", "type: none\n    !tag type: bearer_token #!"),
     ("type: solver", "type: oracle #!"),
     (
         "  agents:\n    - name: primary-solver\n      type: solver",
@@ -248,6 +251,7 @@ fn authentication_follows_the_workflow_unless_it_is_overridden() {
     let open = Settings::new(&[(limits, "none\n")], "");
     assert_eq!(status(&mut open.command("")), 200);
     assert_eq!(status(open.command("").env("WEIR_KEY", OPERATOR_KEY)), 401);
+    assert_eq!(status(open.command("").env("WEIR_KEY", OsStr::from_bytes(&[0xff; 24]))), 401);
 }
 
 #[test]
@@ -268,6 +272,10 @@ fn fields_that_a_lone_node_cannot_honor_are_logged_with_their_lines() {
     };
     assert_eq!(lines(&[], ""), [11, 48, 41, 51]);
     assert_eq!(lines(&[], "--otlp-endpoint http://127.0.0.1:1 --accept-tokens false"), [11, 41]);
+    let settings = Settings::new(&[], "");
+    let server =
+        Process::spawn_and_await_listening(settings.command("").env("WEIR_KEY", OPERATOR_KEY));
+    assert!(log_of(server).contains("workflow.yaml:53:"), "WEIR_KEY has no rate limit");
     // With tracing off, not even the collector's URL is read.
     assert_eq!(lines(&[("tracing: true", "tracing: false")], "--otlp-endpoint ?"), [11, 41, 51]);
 }
