@@ -27,6 +27,7 @@ before:
 scenarios:
   - name: "Streaming solver test"
     weight: 80
+    beforeScenario: "setVariables"
     flow:
       - post:
           url: "/api/v1/solve-stream"

@@ -16,12 +16,15 @@ for (let row = 0; row < ORDER; row++) {
   }
 }
 
-/** Sets the API key and the system. Every virtual user inherits them. */
+/** Hides a large value from Artillery, which would otherwise spend 60 ms per request on searching it for templates. */
+const opaque = value => Object.create({ toJSON: () => value });
+
+/** Sets the API key and the system. */
 async function setVariables({ vars }) {
   if (!process.env.WEIR_KEY) throw new Error('set WEIR_KEY to an API key of the server');
   vars.auth_token = process.env.WEIR_KEY;
-  vars.matrix_1000x1000 = { rows: ORDER, cols: ORDER, format: 'coo', data: laplacian };
-  vars.vector_1000 = Array(ORDER).fill(1);
+  vars.matrix_1000x1000 = opaque({ rows: ORDER, cols: ORDER, format: 'coo', data: laplacian });
+  vars.vector_1000 = opaque(Array(ORDER).fill(1));
 }
 
 /** Checks the streamed solution, because a stream has the status 200 even if its solve fails. */
