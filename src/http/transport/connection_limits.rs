@@ -78,8 +78,14 @@ impl ConnectionLimits {
         if let Some(ids) = address.as_ref().and_then(|address| table.by_address.get(address))
             && ids.len() >= self.max_per_address
         {
-            let oldest = ids.iter().copied().find(|id| table.unauthenticated.contains_key(id));
-            let oldest = oldest.or_else(|| table.first_idle(ids.iter()));
+            let waiting =
+                || ids.iter().copied().filter(|id| table.unauthenticated.contains_key(id));
+            // If there are only a few, they are probably new and about to send their requests.
+            let has_few = waiting().nth(self.max_per_address / 4).is_none();
+            let oldest = has_few
+                .then(|| table.first_idle(ids.iter()))
+                .flatten()
+                .or_else(|| waiting().next());
             self.warn(&mut table, || {
                 format!(
                     "{peer} has reached the limit of {} connections; if it is a proxy, pass it to \
@@ -222,6 +228,16 @@ mod tests {
         let table = limits.table();
         assert!(table.by_address.is_empty() && table.unauthenticated.is_empty());
         assert!(table.authenticated.is_empty());
+    }
+
+    #[test]
+    fn idle_connections_give_way_before_a_few_new_ones() {
+        let limits = ConnectionLimits::new(100, 8, |_| false);
+        let mut idle = [(); 8].map(|()| admit(&limits, "10.0.0.1").unwrap());
+        idle.iter_mut().for_each(ConnectionSlot::mark_authenticated);
+        let new = [(); 4].map(|()| admit(&limits, "10.0.0.1").unwrap());
+        assert_eq!(new.each_ref().map(is_evicted), [true, false, false, false]);
+        assert_eq!(idle.iter().filter(|slot| is_evicted(slot)).count(), 3);
     }
 
     #[test]
