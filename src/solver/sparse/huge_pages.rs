@@ -5,6 +5,7 @@
 //! only performance is affected.
 
 /// Minimum array size for huge pages. The TLB covers smaller arrays with ordinary pages.
+#[cfg(any(target_os = "linux", test))]
 const MIN_BYTES: usize = 4 << 20;
 
 /// Returns a vector of `n` zeros, on huge pages if it is large.

@@ -46,9 +46,20 @@ impl Matrix {
         I: TryInto<u32> + Copy + Display,
     {
         let (rows, cols, values): (Vec<I>, Vec<I>, Vec<f64>) = triplets.into_iter().collect();
+        Self::from_coo(n, rows, cols, values)
+    }
+
+    /// Creates an n × n matrix from COO arrays of equal length: `values[k]` is in row `rows[k]` and
+    /// column `cols[k]`.
+    pub fn from_coo(
+        n: usize,
+        rows: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
+        cols: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
+        values: impl Into<Vec<f64>>,
+    ) -> Self {
         let arrays = to_u32_indices(SystemField::RowIndices, rows).and_then(|row_indices| {
             let col_indices = to_u32_indices(SystemField::ColIndices, cols)?;
-            Ok(MatrixArrays::Coordinates { row_indices, col_indices, values })
+            Ok(MatrixArrays::Coordinates { row_indices, col_indices, values: values.into() })
         });
         Self { shape: (n, n), arrays }
     }
