@@ -26,10 +26,10 @@ const pollDelayMs = () => 100_000 / (access.remainingRequests + 1);
 
 /** Like `fetch`, but adds the signed link or the API key. */
 function fetchWithCredentials(path, request) {
-  const headers = { ...request.headers };
-  if (access.link) path += `${path.includes('?') ? '&' : '?'}link=${access.link}`;
-  else if (access.key) headers.authorization = `Bearer ${access.key}`;
-  return fetch(path, { ...request, headers });
+  const url = new URL(path, location), headers = new Headers(request.headers);
+  if (access.link) url.searchParams.set('link', access.link);
+  else if (access.key) headers.set('authorization', `Bearer ${access.key}`);
+  return fetch(url, { ...request, headers });
 }
 
 /** Sends an authenticated request. Retries when rate limited; throws the server's message for any other error. */
@@ -84,12 +84,6 @@ function setKey(key) {
   $('sign-in').hidden = true;
   $('api-key').value = '';
   updateControls();
-}
-
-/** Returns the WebSocket URL. Browsers cannot send an API key in the handshake, so the URL carries a signed link. */
-async function socketUrl(sessionId) {
-  const link = access.link ?? (access.key && (await createLink(sessionId)).link);
-  return `${location.origin.replace('http', 'ws')}/ws/solver${link ? `?link=${link}` : ''}`;
 }
 
 /** Requests a shareable `url` for a session, and its signed `link` if the server requires authentication. */

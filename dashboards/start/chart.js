@@ -7,10 +7,12 @@ const MIN_WINDOW_MS = 10_000, MAX_WINDOW_MS = 60_000;
 /** Above this many points, every second point is dropped. */
 const MAX_CHART_POINTS = 4000;
 
+const isPlottable = value => value > 0 && value < Infinity;
+
 class Chart {
   constructor(canvas) {
     this.canvas = canvas;
-    this.reset(() => 0);
+    this.reset();
     new ResizeObserver(() => this.requestPaint()).observe(canvas);
     matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => this.requestPaint());
     setInterval(() => {
@@ -18,20 +20,19 @@ class Chart {
     }, 1000);
   }
 
-  /** Clears the chart for another session. `now` returns the server's time in milliseconds. */
-  reset(now) {
-    Object.assign(this, { now, points: [] });
+  reset() {
+    this.points = [];
     this.requestPaint();
   }
 
-  /** Adds a point. `time` is the server's time in milliseconds; `bound` is undefined if the frame has no error bound. */
-  add(time, iteration, residual, bound) {
-    this.points.push({ time, iteration, residual, bound });
+  /** Adds a point at the current time. `bound` is undefined for a point of the initial solve. */
+  add(iteration, residual, bound) {
+    this.points.push({ time: performance.now(), iteration, residual, bound });
     if (this.points.length > MAX_CHART_POINTS) this.points = this.points.filter((_, i) => i % 2);
     this.requestPaint();
   }
 
-  /** Returns whether all points come from the initial solve, whose frames have no error bound. */
+  /** Returns whether all points come from the initial solve. */
   isInitialSolve() { return this.points.every(point => point.bound === undefined); }
 
   requestPaint() { this.pendingPaint ??= requestAnimationFrame(() => { this.pendingPaint = null; this.paint(); }); }
@@ -43,11 +44,11 @@ class Chart {
     canvas.height = height * scale;
     context.scale(scale, scale);
     context.font = '11px system-ui, sans-serif';
-    const byIteration = this.isInitialSolve(), now = this.now();
+    const byIteration = this.isInitialSolve(), now = performance.now();
     const points = this.points.filter(point => byIteration || point.bound !== undefined);
     const recent = points.filter((_, i) => byIteration || now - (points[i + 1]?.time ?? now) < MAX_WINDOW_MS);
     const windowMs = Math.min(MAX_WINDOW_MS, Math.max(MIN_WINDOW_MS, now - recent[0]?.time));
-    const exponents = recent.flatMap(point => [point.residual, point.bound]).filter(value => value > 0).map(Math.log10);
+    const exponents = recent.flatMap(point => [point.residual, point.bound]).filter(isPlottable).map(Math.log10);
     if (!exponents.length) return;
     const low = Math.floor(Math.min(...exponents)) - 1, high = Math.max(Math.ceil(Math.max(...exponents)) + 1, low + 4);
     const top = 26, bottom = height - 20, left = 38, right = width - 4;
@@ -70,7 +71,7 @@ class Chart {
     context.fillText(byIteration ? '0' : `${Math.round(windowMs / 1000)} s ago`, left, height - 4);
     let legendX = left;
     for (const [series, label, color] of [['residual', 'Residual', '--accent'], ['bound', 'Error bound', '--text']]) {
-      const plotted = recent.filter(point => point[series] > 0);
+      const plotted = recent.filter(point => isPlottable(point[series]));
       if (!plotted.length) continue;
       context.strokeStyle = context.fillStyle = style.getPropertyValue(color);
       context.lineWidth = 1.75;

@@ -172,7 +172,7 @@ class Editor {
       const estimate = previousTotal + (target.value - before) * (stiffness.get(index) ?? initialStiffness);
       const total = stiffness.has(index) ? Number(estimate.toPrecision(3)) : estimate, step = total - previousTotal;
       if (!Number.isFinite(step) || step === 0) continue;
-      if (!await this.sendUpdate({ delta_costs: { indices: [index], values: [step] } })) break;
+      if (!await this.sendUpdate('add', index, step)) break;
       rhsDeltas.set(index, total);
       const moved = session.x[index] - before, remaining = target.value - session.x[index];
       if (moved) stiffness.set(index, step / moved);
@@ -202,7 +202,8 @@ class Editor {
     });
     const [row, col] = ends.map(end => picture.indexOf(end));
     const entries = [[row, col, couplings[0]], [col, row, couplings[1]], [row, row, diagonal[0]], [col, col, diagonal[1]]];
-    if (!await this.sendUpdate({ matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) })) return;
+    const column = i => entries.map(entry => entry[i]);
+    if (!await this.sendUpdate('set', { row: column(0), col: column(1) }, column(2))) return;
     picture.couplings[edge] = couplings;
     ends.forEach((end, i) => { picture.diagonal[end] = diagonal[i]; });
     reconnect ? disconnected.delete(edge) : disconnected.set(edge, original);
@@ -212,10 +213,10 @@ class Editor {
   }
 
   /** Sends an update and returns whether it was applied to the system that is still being edited. */
-  async sendUpdate(update) {
+  async sendUpdate(change, index, value) {
     const { session, rhsDeltas } = this;
     try {
-      await session.update(update);
+      await session.update(change, index, value);
       return this.rhsDeltas === rhsDeltas;
     } catch (error) {
       this.onEdit({ error });
@@ -226,8 +227,8 @@ class Editor {
   async undo() {
     const deltas = [...this.rhsDeltas];
     for (const edge of [...this.disconnected.keys()]) await this.toggleEdge(edge);
-    const delta_costs = { indices: deltas.map(([index]) => index), values: deltas.map(([, delta]) => -delta) };
-    if (deltas.length && !await this.sendUpdate({ delta_costs })) return;
+    const indices = deltas.map(([index]) => index), values = deltas.map(([, delta]) => -delta);
+    if (deltas.length && !await this.sendUpdate('add', indices, values)) return;
     this.rhsDeltas.clear();
     this.updateLabels();
     this.onEdit({});

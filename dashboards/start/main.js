@@ -16,7 +16,7 @@ const editor = new Editor(picture, edit => {
 
 /** The displayed session. */
 let session;
-/** Its `session_opened` frame, extended with the current `method`, the `strategy` and the `solvedHeadline`. */
+/** Until it ends: its current `method`, its latest `strategy`, and the `version` up to which updates have been counted. */
 let sessionInfo;
 /** Set if this page opened the session or enabled editing: its `id`, its `example`, the edits and their `editedVersion`. */
 let owned;
@@ -38,22 +38,35 @@ function restoreSessionStatus() {
   if (sessionStatus) showStatus(...sessionStatus);
 }
 
-const describeBound = ({ kind, absolute }) => ({
-  proven: `Error at most ${formatBound(absolute)} (proven).`,
-  estimated: `Error about ${formatBound(absolute)} (estimated).`,
+const describeBound = ({ errorBound, errorBoundKind }) => ({
+  proven: `Error at most ${formatBound(errorBound)} (proven).`,
+  estimated: `Error about ${formatBound(errorBound)} (estimated).`,
   none: 'No error bound is available.',
-})[kind];
+})[errorBoundKind];
+
+/** Shows a state in the status message and the chart. */
+function showProgress(state) {
+  const { converged, error, strategy, iteration, residualNorm, relativeResidual, errorBound } = state;
+  if (error) return setSessionStatus('Solve failed.', toSentence(error.problem?.detail ?? error.message), 'error');
+  // A point with a bound switches the chart to the time axis. A few points make no useful convergence plot.
+  const isOverTime = strategy || converged && (chart.points.length < 5 || !chart.isInitialSolve());
+  chart.add(iteration, residualNorm, isOverTime ? errorBound : undefined);
+  if (converged) setSessionStatus(strategy ? `Re-solved in ${formatDuration(strategy.elapsedMs)}.` : 'Solved.', describeBound(state));
+  else if (isPreview(state) && !strategy) {
+    setSessionStatus('Solving…', `Relative residual ${formatNumber(relativeResidual, 2)} after ${formatCount(iteration)} iterations.`);
+  }
+}
 
 /** The updates of the last three seconds, as `{ time, count }`. */
 const recentUpdates = [];
 
 function renderStats() {
-  while (recentUpdates.length && session.serverTime() - recentUpdates[0].time > 3000) recentUpdates.shift();
+  while (recentUpdates.length && performance.now() - recentUpdates[0].time > 3000) recentUpdates.shift();
   const rate = recentUpdates.reduce((sum, { count }) => sum + count, 0) / 3;
   const stats = {
     unknowns: formatCount(session.x.length),
     'updates/s': formatNumber(rate, 2),
-    strategy: sessionInfo.strategy ?? sessionInfo.method,
+    strategy: sessionInfo.strategy ?? sessionInfo.method ?? '–',
   };
   $('stats').replaceChildren(...Object.entries(stats).map(([name, value]) =>
     createElement('div', {}, createElement('dt', {}, name), createElement('dd', {}, value))));
@@ -61,16 +74,15 @@ function renderStats() {
 
 let pendingBoundRefresh;
 
-/** Fetches and shows the error bound, which can improve after the solve. Calls within 50 ms share one request. */
+/** Fetches and shows the error bound, whose improvements a stream does not report. Calls within 50 ms share one request. */
 function refreshErrorBound() {
   return pendingBoundRefresh ??= new Promise(resolve => setTimeout(resolve, 50)).then(async () => {
     pendingBoundRefresh = null;
-    const info = sessionInfo, headline = info?.solvedHeadline;
-    if (!headline) return {};
-    const solution = await (await apiFetch(`${session.path}/solution?indices=0`)).json();
-    if (info !== sessionInfo || headline !== info.solvedHeadline) return {};
-    if (solution.settled) setSessionStatus(headline, solution.error_bound && describeBound(solution.error_bound));
-    return solution;
+    const state = sessionInfo && session.state;
+    if (!state?.converged) return;
+    const { settled, error_bound } = await (await apiFetch(`/api/v1/sessions/${session.id}/solution?indices=0`)).json();
+    if (!settled || !error_bound || !sessionInfo || !session.state?.converged || session.state.version !== state.version) return;
+    showProgress({ ...state, errorBound: error_bound.absolute ?? Infinity, errorBoundKind: error_bound.kind });
   });
 }
 
@@ -97,38 +109,32 @@ function updateControls() {
   $('link-notice').hidden = !access.link;
 }
 
-// ---- Frames ----
+// ---- States and frames ----
 
+function showState(state) {
+  const { version, size, strategy } = state;
+  if (version > sessionInfo.version) recentUpdates.push({ time: performance.now(), count: version - sessionInfo.version });
+  Object.assign(sessionInfo, { version, strategy: strategy?.name ?? sessionInfo.strategy });
+  // A stream does not report the replacements of earlier epochs, and a failover can undo one.
+  if (picture.positions && size !== picture.unknowns && version > layoutVersions.shown) {
+    reportErrors(async () => frameHandlers.system_replaced({ system_version: version, unknowns: size }));
+  }
+  showProgress(state);
+  drawSolution();
+  renderStats();
+}
+
+/** Handles what a server reports besides states. */
 const frameHandlers = {
-  session_opened(frame) {
-    sessionInfo = frame;
-    editor.matrixNorm = frame.analysis.norm_infinity;
-    if (!owned?.example) $('caption').textContent = toSentence(frame.reasons[0]);
-    if (owned && !owned.example) $('upload-message').textContent = frame.warnings.map(warning => toSentence(warning.detail)).join(' ');
-    setSessionStatus('Solving…');
-  },
-  iteration_update({ timestamp, iteration, residual_norm, relative_residual, error_bound, converged, strategy }) {
-    chart.add(Date.parse(timestamp), iteration, residual_norm, error_bound?.absolute);
-    if (strategy) sessionInfo.strategy = strategy.name;
-    const headline = strategy ? `Re-solved in ${formatDuration(strategy.elapsed_ms)}.` : 'Re-solved.';
-    sessionInfo.solvedHeadline = converged ? headline : null;
-    if (converged) setSessionStatus(headline, describeBound(error_bound));
-    else if (!error_bound) {
-      // Only the frames of the initial solve have no error bound.
-      setSessionStatus('Solving…', `Relative residual ${formatNumber(relative_residual, 2)} after ${formatCount(iteration)} iterations.`);
-    }
-  },
-  async convergence_signal({ timestamp, converged, system_version, settled_version }) {
-    // With validators, the signal can be for an earlier version.
-    if (!converged || settled_version < system_version || sessionInfo.solvedHeadline) return;
-    sessionInfo.solvedHeadline = 'Solved.';
-    const { iteration, residual_norm, error_bound } = await refreshErrorBound();
-    // A few iterations make no useful convergence plot. A point with a bound switches the chart to the time axis.
-    if (iteration < 5) chart.add(Date.parse(timestamp), iteration, residual_norm, error_bound?.absolute);
+  session_opened({ method, analysis, reasons, warnings }) {
+    sessionInfo = { method };
+    editor.matrixNorm = analysis.norm_infinity;
+    if (!owned?.example) $('caption').textContent = toSentence(reasons[0]);
+    if (owned && !owned.example) $('upload-message').textContent = warnings.map(warning => toSentence(warning.detail)).join(' ');
   },
   system_replaced({ system_version, unknowns }) {
     $('caption').textContent = `The system was replaced by one with ${formatCount(unknowns)} unknowns.`;
-    sessionInfo.solvedHeadline = sessionInfo.strategy = null;
+    sessionInfo.strategy = null;
     setSessionStatus('Solving…');
     if (owned && system_version > (owned.editedVersion ?? -1)) {
       // The edits belong to the previous system, so they cannot be undone.
@@ -140,15 +146,15 @@ const frameHandlers = {
     if (session.follow === 'all') session.select(unknowns);
     return refreshLayout(system_version);
   },
-  restored({ system_version }) {
-    // A stream does not report the replacements of earlier epochs, and a failover can undo one.
-    const unknowns = session.x.length, isResized = picture.positions && unknowns !== picture.unknowns;
-    if (isResized && system_version > layoutVersions.shown) return frameHandlers.system_replaced({ system_version, unknowns });
-  },
-  prepared() { return sessionInfo.solvedHeadline && refreshErrorBound(); },
-  costs_accepted({ timestamp, updates }) { recentUpdates.push({ time: Date.parse(timestamp), count: updates }); },
+  // The version jumps ahead without any updates.
+  restored() { sessionInfo.version = undefined; },
+  convergence_signal({ converged }) { return converged && !session.state?.strategy && refreshErrorBound(); },
+  prepared: refreshErrorBound,
   method_changed({ to }) { sessionInfo.method = to; },
-  error({ problem }) { setSessionStatus('Solve failed.', toSentence(problem.detail), 'error'); },
+  error({ problem }) {
+    // The other errors are part of the state.
+    if (problem.type.startsWith('/problems/feed-')) setSessionStatus('Solve failed.', toSentence(problem.detail), 'error');
+  },
   end({ reason, detail }) {
     if (!isFinal(reason) || reason === 'converged') return;
     showEnd(detail, reason === 'unknown' ? 'Session not found.' : undefined);
@@ -166,18 +172,6 @@ function drawSolution() {
   editor.render();
 }
 
-/** Fetches the layout of a session. A session that has converged and ended has none, so its x is drawn as a profile. */
-async function fetchLayout({ path }) {
-  try {
-    return await (await apiFetch(`${path}/picture`)).json();
-  } catch (error) {
-    if (!['session-ended', 'solution-not-ready', 'busy'].includes(error.code)) throw error;
-    const { end_reason, unknowns, system_version } = await (await apiFetch(path)).json();
-    if (end_reason === 'converged') return { kind: 'profile', edges: [], unknowns, system_version };
-    if (isFinal(end_reason)) throw error;
-  }
-}
-
 /** Loads layouts, one at a time, until the picture shows the system at `version` or later. */
 async function refreshLayout(version) {
   const current = session, versions = layoutVersions;
@@ -186,7 +180,7 @@ async function refreshLayout(version) {
   versions.isLoading = true;
   try {
     while (session === current && versions.shown < versions.required) {
-      const layout = await fetchLayout(current);
+      const layout = await backend.layout(current.id);
       if (session !== current || $('live').classList.contains('ended')) return;
       if (layout) showLayout(layout);
       if (versions.shown < versions.required) await new Promise(resolve => setTimeout(resolve, Math.max(500, pollDelayMs())));
@@ -222,7 +216,7 @@ function updateEditor() {
 const describeEnd = reason => ({ reason, detail: `reason: ${reason.replaceAll('_', ' ')}` });
 const NOT_FOUND = { reason: 'unknown', detail: 'it was deleted, has expired, or never existed on this server' };
 
-/** Counts the calls of `showSession`, so that only the latest one takes effect. */
+/** Counts the calls of `route` and `showSession`, so that only the latest one takes effect. */
 let showCount = 0;
 
 /** Removes the displayed session, and labels the page with the `name` of the next one. */
@@ -248,9 +242,7 @@ function showName(name) {
 async function showSession(name) {
   const count = ++showCount;
   clearSession(name);
-  const status = await apiFetch(`/api/v1/sessions/${name}`).then(response => response.json(), error => {
-    if (error.status !== 404) throw error;
-  });
+  const status = await backend.status(name);
   if (count !== showCount) return;
   if (!status) return frameHandlers.end(NOT_FOUND);
   if (!access.link) owned ??= findOwned(({ id }) => id === status.internal_id);
@@ -263,57 +255,51 @@ async function showSession(name) {
   }
   $('caption').textContent = example?.caption ?? '';
   if (isFinal(status.end_reason) && status.end_reason !== 'converged') return frameHandlers.end(describeEnd(status.end_reason));
-  const newSession = session = new Session(status, {
-    onFrame: frame => {
-      reportErrors(async () => frameHandlers[frame.type]?.(frame));
-      if (sessionInfo) renderStats();
-    },
-    onSolution: drawSolution,
+  sessionInfo = {};
+  setSessionStatus('Solving…');
+  chart.reset();
+  session = new Session(status, {
+    onState: showState,
+    onFrame: frame => reportErrors(async () => frameHandlers[frame.type]?.(frame)),
     onConnect: () => {
       restoreSessionStatus();
       // Repeats a request for the layout that has failed.
       reportErrors(() => refreshLayout(0));
     },
-    onDisconnect: reconnect,
+    onRetry: showRetry,
+    onFailure: handleFailure,
   });
-  chart.reset(() => newSession.serverTime());
   await refreshLayout(0);
 }
 
-/** Shows why the connection was lost and schedules a reconnect, unless the session has ended or access is denied. */
-async function reconnect({ wasOpen, error }) {
-  const disconnected = session;
-  try {
-    if (error) throw error;
-    const { end_reason } = await (await apiFetch(disconnected.path)).json();
-    if (session !== disconnected) return;
-    if (isFinal(end_reason) && end_reason !== 'converged') return frameHandlers.end(describeEnd(end_reason));
-    if (!wasOpen && !end_reason) {
-      const controller = new AbortController();
-      await apiFetch(`${disconnected.path}/stream?follow=progress`, { signal: controller.signal });
-      controller.abort();
-      // The server accepts an HTTP stream and the rate limit is not exhausted, so something else blocked the WebSocket.
-      if (access.remainingRequests > 2) {
-        showError('WebSocket connection failed.', 'This page requires WebSockets. Check that no proxy or firewall blocks them.');
-      }
-    }
-  } catch (error) {
-    if (session !== disconnected) return;
-    if (error.status === 404) return frameHandlers.end(NOT_FOUND);
-    // Retrying with the same credentials cannot succeed. Submitting the sign-in form reconnects.
-    if (error.status === 401 || error.requiredPermission) return;
-    showUnreachable();
-  }
-  setTimeout(() => session === disconnected && disconnected.connect(), access.remainingRequests > 2 ? 2000 : 10_000);
+/** Shows why the stream is being reconnected. */
+function showRetry({ code, detail }) {
+  if (/quota-exceeded$/.test(code)) showError('Rate limited. Waiting to retry.', toSentence(detail));
+  else showUnreachable();
+}
+
+/** Shows why the stream has failed. Schedules another attempt, unless the session has ended or access is denied. */
+function handleFailure(error) {
+  const failed = session;
+  if (error.status === 404) return frameHandlers.end(NOT_FOUND);
+  if (isFinal(error.reason)) return frameHandlers.end(describeEnd(error.reason));
+  // Retrying with the same credentials cannot succeed. Submitting the sign-in form reconnects.
+  if (error.status === 401 || error.requiredPermission) return;
+  if (error.code === 'session-ended' || !backend.url) return showEnd(error.detail);
+  showRetry(error);
+  setTimeout(() => session === failed && !document.hidden && failed.connect(), access.remainingRequests > 2 ? 2000 : 10_000);
 }
 
 /** Opens and displays a session, either for the named example or for `files` and `options`. */
 async function startSession(example, files, options) {
+  const count = showCount;
   showStatus('Solving…');
-  const id = await openSession(files ?? await examples[example].loadFiles(), options).catch(error => {
+  const id = await backend.create(example, files, options).catch(error => {
     if (error.status !== 401) showStatus('Solve failed.');
     throw error;
   });
+  // The user has chosen something else while the example was loading.
+  if (example && count !== showCount) return;
   owned = { id, example, reopen: () => startSession(example, files, options) };
   editor.reset();
   saveOwnedSession();
@@ -329,11 +315,11 @@ const reopenSession = () => owned.reopen ? owned.reopen() : startSession(owned.e
 
 /** Saves the session ID and the edits, so that the page resumes the session after a reload. */
 function saveOwnedSession() {
-  sessionStorage.setItem('owned', JSON.stringify(Object.assign(owned, editor.savedEdits())));
+  backend.storage.setItem('owned', JSON.stringify(Object.assign(owned, editor.savedEdits())));
 }
 
 /** Returns the current or the saved value of `owned`, if it satisfies `matches`. */
-const findOwned = matches => [owned, JSON.parse(sessionStorage.getItem('owned'))].find(it => it && matches(it));
+const findOwned = matches => [owned, JSON.parse(backend.storage.getItem('owned'))].find(it => it && matches(it));
 
 /** Displays the example or session that the URL fragment names. */
 async function route() {
@@ -345,6 +331,7 @@ async function route() {
     return showEnd('a name has only letters, digits and the characters “_”, “.” and “-”', 'Invalid session name.');
   }
   if (fragment && !id && !examples[fragment]) return;
+  showCount++;
   access.link = link;
   updateControls();
   const example = id ? undefined : fragment || 'ieee118';
@@ -367,7 +354,7 @@ async function showActiveSession() {
   await showSession(active.session_id);
 }
 
-/** Runs an async task and shows its error, except for 401 and 404, which `promptForKey` and `reconnect` handle. */
+/** Runs an async task and shows its error, except for 401 and 404, which `promptForKey` and `handleFailure` handle. */
 const reportErrors = task => task().catch(error => {
   if ([401, 404].includes(error.status)) return;
   if (error.code === 'session-ended') return showEnd(error.detail);
@@ -378,13 +365,26 @@ const reportErrors = task => task().catch(error => {
 
 // ---- Startup ----
 
-initUpload((files, options) => startSession(undefined, files, options));
-initSessionList(name => {
-  // A name that is already in the URL may have been given to a new session.
-  if (location.hash !== `#session=${name}`) history.pushState(null, '', `#session=${name}`);
-  scrollTo({ top: 0 });
-  reportErrors(route);
-});
+/** Sets up the controls that need a server. */
+function initServerControls() {
+  initUpload((files, options) => startSession(undefined, files, options));
+  initSessionList(name => {
+    // A name that is already in the URL may have been given to a new session.
+    if (location.hash !== `#session=${name}`) history.pushState(null, '', `#session=${name}`);
+    scrollTo({ top: 0 });
+    reportErrors(route);
+  });
+  let lastListRefresh = 0;
+  setInterval(() => {
+    const isDue = performance.now() - lastListRefresh > 4 * pollDelayMs();
+    const isInView = $('sessions').getBoundingClientRect().top < innerHeight;
+    if (document.hidden || !isDue || !isInView || !$('sign-in').hidden) return;
+    lastListRefresh = performance.now();
+    refreshSessionList().catch(error => error.status || showUnreachable());
+  }, 2000);
+  reportErrors(refreshSessionList);
+}
+
 $('reopen').addEventListener('click', () => reportErrors(reopenSession));
 $('enable-editing').addEventListener('click', () => {
   owned = { id: session.id };
@@ -410,15 +410,6 @@ $('share').addEventListener('click', () => reportErrors(async () => {
 addEventListener('hashchange', () => reportErrors(route));
 // The server limits concurrent streams per caller, so a hidden tab closes its connection.
 document.addEventListener('visibilitychange', () => document.hidden ? session?.close() : session?.connect());
-let lastListRefresh = 0;
-setInterval(() => {
-  if (document.hidden) return;
-  if (sessionInfo) renderStats();
-  const isDue = performance.now() - lastListRefresh > 4 * pollDelayMs();
-  const isInView = $('sessions').getBoundingClientRect().top < innerHeight;
-  if (!isDue || !isInView || !$('sign-in').hidden) return;
-  lastListRefresh = performance.now();
-  refreshSessionList().catch(error => error.status || showUnreachable());
-}, 2000);
+setInterval(() => sessionInfo && !document.hidden && renderStats(), 2000);
 reportErrors(route);
-reportErrors(refreshSessionList);
+if (backend.url) initServerControls();

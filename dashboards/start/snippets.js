@@ -1,13 +1,17 @@
 'use strict';
 // Client code that reproduces the most recent edit.
 
+/** Formats the rows, the columns and the values of `entries` as three lists. */
+const formatEntries = entries => [0, 1, 2].map(i => `[${entries.map(entry => entry[i]).join(', ')}]`);
+
+/** Without a server, there is no `origin`, and the code solves locally. */
 const snippetTemplates = {
   python: ({ origin, name, index, delta, entries }) => {
-    const column = i => `[${entries.map(entry => entry[i]).join(', ')}]`;
+    const [rows, cols, values] = formatEntries(entries ?? []), usesKey = origin && access.key;
     return [
-      access.key ? 'import os, weir' : 'import weir',
-      `system = weir.connect("${origin}"${access.key ? ', os.environ["WEIR_KEY"]' : ''}).open("${name}")`,
-      isPermitted('change') && (entries ? `system.set((${column(0)}, ${column(1)}), ${column(2)})` : `system.add(${index}, ${delta})`),
+      usesKey ? 'import os, weir' : 'import weir',
+      `system = weir.${origin ? `connect("${origin}"${usesKey ? ', os.environ["WEIR_KEY"]' : ''}).open("${name}")` : 'live(A, b)'}`,
+      isPermitted('change') && (entries ? `system.set((${rows}, ${cols}), ${values})` : `system.add(${index}, ${delta})`),
       `print(system.x[${index}], system.error_bound)`,
     ];
   },
@@ -18,17 +22,20 @@ const snippetTemplates = {
       isPermitted('read') && `curl '${url}/solution?settled=1&indices=${index}'${authorization}`,
     ];
   },
-  javascript: ({ url, index, body }) => [
-    `const url = '${url}', headers = { 'content-type': 'application/json'${access.key ? ', authorization: `Bearer ${process.env.WEIR_KEY}`' : ''} }`,
-    isPermitted('change') && `await fetch(url + '/costs', { method: 'POST', headers, body: '${body}' })`,
-    isPermitted('read') && `const response = await fetch(url + '/solution?settled=1&indices=${index}'${access.key ? ', { headers }' : ''})`,
-    isPermitted('read') && 'console.log((await response.json()).x[0])',
-  ],
+  javascript: ({ origin, name, index, delta, entries }) => {
+    const [rows, cols, values] = formatEntries(entries ?? []), options = access.key ? ', { key: process.env.WEIR_KEY }' : '';
+    return [
+      `import { ${origin ? 'connect' : 'live'} } from 'weir-solver';`,
+      `const system = await ${origin ? `connect('${origin}'${options}).open('${name}')` : 'live(A, b)'};`,
+      isPermitted('change') && `await system.${entries ? `set({ row: ${rows}, col: ${cols} }, ${values})` : `add(${index}, ${delta})`};`,
+      isPermitted('read') && `console.log((await system.read()).x[${index}]);`,
+    ];
+  },
 };
 
 class Snippets {
   constructor() {
-    this.tabs = [...document.querySelectorAll('[role=tab]')];
+    this.tabs = [...document.querySelectorAll('[role=tab]')].filter(tab => backend.url || tab.dataset.only !== 'server');
     for (const [i, tab] of this.tabs.entries()) {
       tab.addEventListener('click', () => this.selectTab(tab));
       tab.addEventListener('keydown', event => {
@@ -56,7 +63,7 @@ class Snippets {
     const update = entries
       ? { matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) }
       : { delta_costs: { indices: [index], values: [delta] } };
-    const { origin } = location, url = `${origin}/api/v1/sessions/${name}`;
+    const origin = backend.url, url = `${origin}/api/v1/sessions/${name}`;
     this.edit = { name, origin, url, index: index ?? entries[0][0], delta, entries, body: JSON.stringify(update) };
     this.render();
   }

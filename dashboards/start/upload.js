@@ -6,7 +6,7 @@ const isEdgeTable = file => /\.csv$/i.test(file?.name);
 /** Returns the comma-separated items of a text input. */
 const listItems = input => input.value.split(',').map(item => item.trim()).filter(Boolean);
 
-/** Returns the system that the form describes, as the first argument of `openSession`. */
+/** Returns the system that the form describes, as the `files` of `backend.create`. */
 function chosenSystem() {
   const [matrix] = $('matrix').files, json = $('json').value.trim();
   if (isEdgeTable(matrix)) {

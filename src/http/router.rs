@@ -23,6 +23,7 @@ static ENDPOINTS: &[Endpoint] = &[
     costs::UPDATE_COSTS,
     solution::GET_SOLUTION,
     subscribe::SUBSCRIBE,
+    subscribe::SUBSCRIBE_TO_ENTRIES,
     sessions::GET_SESSION,
     solve_stream::SOLVE,
     sessions::CREATE_SESSION,
@@ -61,6 +62,7 @@ static ENDPOINTS: &[Endpoint] = &[
     pages::GET_START_PAGE,
     pages::HEAD_START_PAGE,
     pages::GET_STATUS_PAGE,
+    pages::GET_CLIENT_MODULE,
     examples::GET_EXAMPLE,
     pages::GET_PROBLEM,
     resource_metadata::GET_METADATA,
@@ -126,6 +128,8 @@ fn resource(route: &str, path: &'static str) -> actix_web::Resource {
     let by_method = endpoints().map(|it| (it.method.clone(), it.access)).collect();
     let rules = AccessRules { path, by_method };
     let routes = endpoints().map(|it| (it.handler)(web::method(it.method.clone())));
+    // OpenAPI has no notation for a parameter that can contain slashes.
+    let route = route.replace("{path}", "{path:.*}");
     let resource = web::resource(route).app_data(rules).default_service(web::to(reject_method));
     routes.fold(resource, actix_web::Resource::route)
 }

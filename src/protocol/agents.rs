@@ -10,8 +10,7 @@ use crate::protocol::costs::{MAX_NAME_BYTES, read_name, report_missing, skip_unk
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError};
 use crate::protocol::keys::{Hex, KeyError, VerifyingKey};
 use crate::protocol::options::unused_field_warning;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::decode_utf8;
+use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 use crate::protocol::warning::Warning;
 
 pub(super) const FIELDS: [&str; 4] = ["node_id", "public_key", "roles", "capacity"];

@@ -9,8 +9,7 @@ use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::accuracy::ErrorBoundDef;
 use crate::protocol::costs::{report_missing, skip_unknown_field};
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, finite, to_vec};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::decode_utf8;
+use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 use crate::protocol::warning::Warning;
 
 /// Maximum number of right-hand sides in one request.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
+use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 
 /// Maximum number of entries that a subscriber can list.
 pub const MAX_FOLLOWED_ENTRIES: usize = 10_000;
@@ -34,6 +35,18 @@ impl Follow {
             None | Some(Self::Largest { .. }) => Self::Largest { include_solution },
             Some(follow) => follow,
         }
+    }
+
+    /// Parses a JSON body that holds only this value.
+    ///
+    /// # Errors
+    /// Returns a problem if the body is malformed or the value is invalid.
+    pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
+        let mut reader = JsonReader::new(decode_utf8(body)?, "");
+        let follow = Self::read(&mut reader)?;
+        reader.finish()?;
+        let valid = follow.filter(|_| reader.errors.is_empty());
+        valid.ok_or_else(|| Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors))
     }
 
     /// Reads a keyword, an array of indices, or a string of comma-separated indices. If the value

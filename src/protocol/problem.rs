@@ -211,6 +211,16 @@ impl From<QuotaError> for Problem {
     }
 }
 
+/// Decodes a body as UTF-8, removing the byte order mark that some Windows programs add.
+pub(super) fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
+    let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
+    std::str::from_utf8(body).map_err(|error| {
+        let detail =
+            format!("invalid UTF-8 at byte {}; encode the body as UTF-8", error.valid_up_to());
+        Problem::new(ProblemKind::MalformedBody, detail)
+    })
+}
+
 impl From<MethodError> for Problem {
     fn from(rejection: MethodError) -> Self {
         let detail = rejection.to_string();

@@ -18,4 +18,4 @@ pub use costs::{
 };
 pub use queries::{BlockSolveRequest, EntriesRequest, EntriesUpload, VerifyRequest};
 pub use socket::SocketRequest;
-pub use solve::{Matrix, Options, SolveRequest, System, SystemUpload, Vector};
+pub use solve::{Follow, Matrix, Options, SolveRequest, System, SystemUpload, Vector};

@@ -7,7 +7,7 @@ use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError, matrix_erro
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
 use crate::protocol::options::{RequestOptions, locate_option_error};
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 
@@ -142,16 +142,6 @@ impl SolveRequest {
             .map_err(|errors| invalid_system(&pointers, errors))?;
         Ok(PreparedSolve { system, initial_guess, options, stream, warnings })
     }
-}
-
-/// Decodes a body as UTF-8, removing the byte order mark that some Windows programs add.
-pub(super) fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
-    let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
-    std::str::from_utf8(body).map_err(|error| {
-        let detail =
-            format!("invalid UTF-8 at byte {}; encode the body as UTF-8", error.valid_up_to());
-        Problem::new(ProblemKind::MalformedBody, detail)
-    })
 }
 
 /// Reads one of the strings `choices`. For any other value, records a field error and returns

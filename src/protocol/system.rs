@@ -12,8 +12,8 @@ use crate::protocol::costs::{report_missing, skip_unknown_field};
 use crate::protocol::json::{JsonReader, write_f64, write_u64};
 use crate::protocol::matrix::{MatrixRequest, read_matrix};
 use crate::protocol::options::RequestOptions;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::{PreparedSolve, VECTOR_EXPECTED, decode_utf8, invalid_system};
+use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
+use crate::protocol::solve::{PreparedSolve, VECTOR_EXPECTED, invalid_system};
 use crate::protocol::warning::Warning;
 
 pub(super) const FIELDS: [&str; 3] = ["matrix", "vector", "system_version"];

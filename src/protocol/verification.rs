@@ -16,8 +16,8 @@ use crate::protocol::certification::{
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, finite};
 use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::options::read_session;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::{decode_utf8, missing_field};
+use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
+use crate::protocol::solve::missing_field;
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 

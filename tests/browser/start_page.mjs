@@ -70,7 +70,7 @@ await withPage(async page => {
   for (const [language, run] of [
     ['curl', code => execFileSync('sh', ['-c', code])],
     ['python', code => execFileSync('.tools/python/bin/python', ['-c', code])],
-    ['javascript', code => execFileSync('node', ['--input-type=module', '--eval', code])],
+    ['javascript', code => execFileSync('node', ['--input-type=module', '--eval', code], { cwd: 'clients/javascript' })],
   ]) {
     await page.click(`#tab-${language}`);
     const output = String(run(await page.textContent('#snippet')));

@@ -55,11 +55,11 @@ await withPage(async page => {
   await waitForStatus(page, 'proven');
   await waitForPicture(page);
 
-  // Send far more updates than the key's request rate limit would allow over HTTP.
+  // Updates do not count against the key's request rate limit.
   await page.focus('#value-slider');
   const updates = await page.evaluate(async () => {
     const node = picture.selected, before = session.x[node];
-    for (let i = 0; i < 300; i++) await session.update({ delta_costs: { indices: [node], values: [0.001] } });
+    for (let i = 0; i < 300; i++) await session.update('add', node, 0.001);
     return { moved: session.x[node] - before, requests: performance.getEntriesByType('resource').length };
   });
   const id = await page.evaluate(() => session.id);
@@ -82,12 +82,7 @@ await withPage(async page => {
   const shared = { controls: await visibleControls(guestPage), editable: await guestPage.evaluate(() => Boolean(editor.session)) };
   await checkAccessibility(guestPage, 'guest');
 
-  // Revoke the key. With another key, the page resumes at the next frame.
-  await page.evaluate(() => {
-    window.sequences = [];
-    const { onFrame } = session.handlers;
-    session.handlers.onFrame = frame => { window.sequences.push(frame.sequence); onFrame(frame); };
-  });
+  // Revoke the key. With another key, the page catches up with the updates that it has missed.
   const lines = readFileSync(accessFile, 'utf8').split('\n');
   writeFileSync(accessFile, lines.filter(line => !line.includes('"first"')).join('\n'));
   await waitForStatus(page, 'Invalid API key');
@@ -102,7 +97,8 @@ await withPage(async page => {
   await waitForPicture(page);
   await raiseSelectedNode(page);
   await waitForPicture(page);
-  const revoked = { picture_visible, sequences: await page.evaluate(() => window.sequences), x: await readSolution(page) };
+  const { x } = await (await fetch(`${url}api/v1/sessions/${id}/solution?settled=1`, { headers })).json();
+  const revoked = { picture_visible, x: await readSolution(page), server_x: x };
 
   // A key with only `read` displays the existing session but cannot update it.
   const readerPage = await openInNewContext(url, readerKey);

@@ -6,6 +6,9 @@ const url = process.argv[2];
 await withPage(async page => {
   const errors = [];
   page.on('pageerror', error => errors.push(String(error)));
+  // An evicted session has not ended: the page reconnects and can still send updates.
+  const eviction = { type: 'end', reason: 'evicted', sequence: 0, system_version: 0, timestamp: new Date().toISOString() };
+  await page.route(/\/stream(\?|$)/, route => route.fulfill({ body: `${JSON.stringify(eviction)}\n` }), { times: 1 });
   await page.goto(url);
   const waitForStatus = text => page.waitForFunction(text => $('status').textContent.includes(text), text);
   const waitForPicture = () => page.waitForFunction(() => picture.values && !editor.isMoving);
@@ -19,14 +22,6 @@ await withPage(async page => {
   };
 
   await page.waitForFunction(() => editor.session);
-  // An evicted session has not ended: the page reconnects and can still send updates.
-  await waitForPicture();
-  await page.evaluate(() => {
-    window.oldSocket = session.socket;
-    session.handleMessage({ type: 'end', reason: 'evicted', sequence: session.nextSequence - 1, timestamp: new Date().toISOString() });
-  });
-  await page.waitForFunction(() =>
-    session.socket !== oldSocket && session.socket.readyState === WebSocket.OPEN && !session.pendingRequests.size);
   const edited = await raiseSelectedNode();
   await page.reload();
   await page.waitForFunction(() => editor.session);

@@ -1,5 +1,5 @@
-//! Human-readable pages: the start page, the status page, the API reference and the explanations of
-//! problem types.
+//! Human-readable pages and their scripts: the start page, the status page, the API reference and
+//! the explanations of problem types.
 
 use std::sync::LazyLock;
 
@@ -42,12 +42,13 @@ macro_rules! asset {
     };
 }
 
-const ASSETS: [(&str, &str); 16] = [
+const ASSETS: [(&str, &str); 17] = [
     asset!("start/style.css"),
     asset!("start/dom.js"),
     asset!("start/format.js"),
     asset!("start/access.js"),
     asset!("start/examples.js"),
+    asset!("start/backend.js"),
     asset!("start/picture.js"),
     asset!("start/chart.js"),
     asset!("start/session.js"),
@@ -59,6 +60,34 @@ const ASSETS: [(&str, &str); 16] = [
     asset!("status/style.css"),
     asset!("status/views.js"),
     asset!("status/main.js"),
+];
+
+/// Expands to the path and contents of a source file of the JavaScript package.
+macro_rules! module {
+    ($file:literal) => {
+        ($file, include_str!(concat!("../../../clients/javascript/src/", $file)))
+    };
+}
+
+/// The JavaScript package without `weir.wasm`, so that the server builds with Rust alone.
+const CLIENT_MODULES: &[(&str, &str)] = &[
+    module!("errors.js"),
+    module!("index.js"),
+    module!("input.js"),
+    module!("latest.js"),
+    module!("local.js"),
+    module!("remote.js"),
+    module!("remote/encoding.js"),
+    module!("remote/http.js"),
+    module!("remote/live.js"),
+    module!("remote/problems.js"),
+    module!("remote/replica.js"),
+    module!("remote/session.js"),
+    module!("signals.js"),
+    module!("remote/solution.js"),
+    module!("remote/subscription.js"),
+    module!("remote/updates.js"),
+    module!("wasm.js"),
 ];
 
 const DOCS_PAGE: &str = include_str!("../../../dashboards/docs.html");
@@ -161,6 +190,35 @@ async fn docs_script() -> HttpResponse {
         .content_type("text/javascript; charset=utf-8")
         .insert_header((CACHE_CONTROL, "max-age=3600"))
         .body(static_text_body(&SCRIPT))
+}
+
+pub const GET_CLIENT_MODULE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/client/{path}",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(client_module),
+    operation: |operation| {
+        operation
+            .named("getClientModule", Tag::Server, "Get a module of the JavaScript client")
+            .description(
+                "The ES modules of the `weir-solver` package, whose entry point is `index.js`. The \
+                 WebAssembly solver is not included, so only `connect` works.",
+            )
+            .text(200, "text/javascript", "The module")
+            .problems(&[ProblemKind::NotFound])
+    },
+};
+
+async fn client_module(path: Path<String>) -> Result<HttpResponse, HttpProblem> {
+    let found = CLIENT_MODULES.iter().find(|(file, _)| *file == path.as_str());
+    let (_, text) = found.ok_or_else(|| {
+        Problem::new(ProblemKind::NotFound, "unknown module")
+            .with_hint("import `/client/index.js`; the server does not have `weir.wasm`")
+    })?;
+    Ok(HttpResponse::Ok()
+        .content_type("text/javascript; charset=utf-8")
+        .insert_header((CACHE_CONTROL, "no-cache"))
+        .body(*text))
 }
 
 fn html_response(text: &'static str) -> HttpResponse {

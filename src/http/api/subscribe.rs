@@ -1,9 +1,9 @@
-//! `GET /api/v1/sessions/{id}/stream`: the frame stream of an existing session.
+//! `/api/v1/sessions/{id}/stream`: the frame stream of an existing session.
 
 use std::time::Duration;
 
 use actix_web::http::Method;
-use actix_web::web::Path;
+use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
 
@@ -12,8 +12,10 @@ use crate::http::api::stream_body::{FrameSubscription, stream_response};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
+use crate::http::request::body::{BodyKind, content_format};
 use crate::http::request::negotiation::stream_format;
 use crate::http::request::params::{at_least_param, parse_session_name, query_pairs};
+use crate::http::request::raw::estimate_json_bytes;
 use crate::ids::{FrameSequence, SessionId, SessionName};
 use crate::node::NodeError;
 use crate::policy::access::Permission;
@@ -22,7 +24,7 @@ use crate::protocol::frame::{EndReason, Frame};
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request::Options;
+use crate::protocol::request::{self, Options};
 use crate::protocol::sse::{self, FrameEvent};
 use crate::protocol::status::SessionState;
 use crate::protocol::stream_format::StreamFormat;
@@ -39,28 +41,48 @@ pub const SUBSCRIBE: Endpoint = Endpoint {
     access: AccessRule::requires(Permission::Read),
     handler: |route| route.to(subscribe),
     operation: |operation| {
-        use ProblemKind::*;
-        let sequence = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
         let last_event_id = json!({
             "in": "header", "name": "Last-Event-ID", "schema": { "type": "string" },
             "description": "The ID of the last event received. Browsers send it automatically.",
         });
-        describe_frames(operation)
+        describe_subscription(operation)
             .named("subscribe", Tag::Sessions, "Subscribe to a session")
             .description(
                 "Streams the events so far and the current `x`, then all new frames. With `Last-Event-ID` or \
                  `from_sequence`, the stream resumes with the missed frames, or with a `snapshot` \
                  and a `gap` if they are no longer available.",
             )
-            .reads_your_writes()
-            .query("from_sequence", "The sequence number of the first frame to send.", sequence)
-            .query_fields::<Options>(|name| SUBSCRIBER_OPTIONS.contains(&name))
             .parameter(last_event_id)
-            .response(204, "The session has ended, and no frame was missed")
-            .problems(&[InvalidQuery, InvalidRequest, UnknownSession, NotAcceptable, TooManyStreams])
-            .problems(&[TooManySessions, InsufficientMemory, SolutionNotReady])
     },
 };
+
+pub const SUBSCRIBE_TO_ENTRIES: Endpoint = Endpoint {
+    method: Method::POST,
+    handler: |route| route.to(subscribe_to_entries),
+    operation: |operation| {
+        describe_subscription(operation)
+            .named("subscribeToEntries", Tag::Sessions, "Subscribe to many entries")
+            .description(
+                "Like `GET`, for a list of indices that is too long for a URL. The body replaces \
+                 the parameter `follow`.",
+            )
+            .typed_body::<request::Follow>("application/json")
+            .body_example("application/json", json!([0, 1]))
+    },
+    ..SUBSCRIBE
+};
+
+fn describe_subscription(operation: Operation<'_>) -> Operation<'_> {
+    use ProblemKind::*;
+    let sequence = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
+    describe_frames(operation)
+        .reads_your_writes()
+        .query("from_sequence", "The sequence number of the first frame to send.", sequence)
+        .query_fields::<Options>(|name| SUBSCRIBER_OPTIONS.contains(&name))
+        .response(204, "The session has ended, and no frame was missed")
+        .problems(&[InvalidQuery, InvalidRequest, UnknownSession, NotAcceptable, TooManyStreams])
+        .problems(&[TooManySessions, InsufficientMemory, SolutionNotReady])
+}
 
 /// Documents an OpenAPI operation's 200 response as a stream of session frames, in NDJSON or
 /// server-sent events.
@@ -83,7 +105,8 @@ async fn subscribe(
         (stream_format(&request, access.defaults.stream_format)?, parse_session_name(&path)?);
     let is_sse_reconnect =
         format == StreamFormat::Sse && request.headers().contains_key("last-event-id");
-    match open_stream(request, name, format, access).await {
+    let options = parse_options(&request)?;
+    match open_stream(request, name, format, options, access).await {
         Err(problem)
             if is_sse_reconnect
                 && problem.0.retry_after.is_some()
@@ -103,6 +126,25 @@ async fn subscribe(
     }
 }
 
+async fn subscribe_to_entries(
+    request: HttpRequest,
+    path: Path<String>,
+    payload: Payload,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    let (format, name) =
+        (stream_format(&request, access.defaults.stream_format)?, parse_session_name(&path)?);
+    let options = parse_options(&request)?;
+    access.authorize()?;
+    let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
+    let decoder = &access.decoder;
+    let follow = decoder
+        .read_and_decode(&request, payload, encoding, estimate_json_bytes, Follow::from_json)
+        .await?;
+    access.revalidate().await?;
+    open_stream(request, name, format, SubscribeOptions { follow, ..options }, access).await
+}
+
 /// Returns an empty event stream, which makes a browser's `EventSource` reconnect. Any status other
 /// than 200 would make it give up.
 fn empty_event_stream() -> HttpResponse {
@@ -116,9 +158,9 @@ async fn open_stream(
     request: HttpRequest,
     name: SessionName,
     format: StreamFormat,
+    options: SubscribeOptions,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let options = parse_options(&request)?;
     let access = access.at_least(at_least_param(&request)?);
     let session = access.authorize_session(name).await?;
     // A browser reconnects with its original URL, so the header takes precedence.

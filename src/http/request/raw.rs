@@ -77,7 +77,7 @@ impl RawRequest {
 }
 
 /// Returns an upper bound on the memory for the decoded arrays of a JSON text, in bytes.
-pub(super) fn estimate_json_bytes(text: &[u8]) -> u64 {
+pub(crate) fn estimate_json_bytes(text: &[u8]) -> u64 {
     BYTES_PER_ITEM * max_json_items(text)
 }
 

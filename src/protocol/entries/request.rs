@@ -12,10 +12,8 @@ use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, Va
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::options::read_session;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::{
-    SolveRequest, VECTOR_EXPECTED, decode_utf8, invalid_system, missing_field,
-};
+use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
+use crate::protocol::solve::{SolveRequest, VECTOR_EXPECTED, invalid_system, missing_field};
 use crate::protocol::warning::Warning;
 
 /// Maximum number of individual entries of `x` that one request may ask for. For more, a full solve

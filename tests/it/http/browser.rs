@@ -4,11 +4,12 @@ mod heavy;
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::http::client::post_json;
+use crate::http::client::{get, post_json};
 use crate::http::file_formats::{README_POTENTIALS, readme_edges};
 use crate::http::process::Process;
 use crate::http::server::TestServer;
@@ -156,6 +157,24 @@ fn number(value: &Value) -> f64 {
 }
 
 #[test]
+fn start_page_gets_every_module_of_the_package_but_no_webassembly() {
+    let server = TestServer::start();
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/javascript/src");
+    let mut paths = vec![root.clone()];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|it| it == "js") {
+            let file = path.strip_prefix(&root).unwrap().display();
+            let served = get(server.address, &format!("/client/{file}")).text();
+            let source = std::fs::read_to_string(&path).unwrap();
+            assert!(served == source, "add {file} to `CLIENT_MODULES` in src/http/api/pages.rs");
+        }
+    }
+    assert_eq!(get(server.address, "/client/weir.wasm").status, 404);
+}
+
+#[test]
 fn start_page_interactions_update_the_system_and_its_picture() {
     let observed = run_in_browser(&TestServer::start(), "start_page.mjs");
     assert_eq!(observed["errors"], json!([]));
@@ -239,6 +258,33 @@ fn start_page_solves_a_dropped_edge_table() {
     for (index, expected) in README_POTENTIALS.into_iter().enumerate() {
         assert!((number(&observed["x"][index]) - expected).abs() < 1e-7, "{observed}");
     }
+}
+
+/// The script also fails unless the page reports a singular system and recovers from it.
+#[test]
+fn start_page_static_build_solves_in_webassembly_without_requests() {
+    let dir = tempfile::tempdir().unwrap();
+    let site = dir.path().to_str().unwrap();
+    let built = Command::new("node")
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .args(["dashboards/build-static.mjs", site, env!("CARGO_BIN_EXE_weir")])
+        .output()
+        .expect("cannot run node; install it with `.ci/run setup`");
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    let observed = run_script("start_page_static.mjs", &[site]);
+    for problems in ["errors", "violations", "requests_while_editing"] {
+        assert_eq!(observed[problems], json!([]), "{problems}");
+    }
+    assert_eq!(observed["unknowns"], json!([117, 1936, 9240]), "a grid omits its slack bus");
+    assert_eq!(observed["links"], json!(["Power grid", "Europe", "Plate"]));
+    assert_eq!(observed["visible"], json!(["wasm-notice"]), "nothing needs a server");
+    let drag = &observed["drag"];
+    assert!(number(&drag["pointer_offset"]).abs() < 4.0, "the node follows the pointer: {drag}");
+    assert_eq!((&drag["is_repainted"], &drag["changed_loads"]), (&json!(true), &json!(1)));
+    for step in ["drag", "reconnected", "undone"] {
+        assert!(number(&observed[step]["relative_residual"]) < 2e-8, "{step}: {observed}");
+    }
+    assert!(number(&observed["undone"]["moved"]) < 1e-6, "undo restores x: {observed}");
 }
 
 #[test]

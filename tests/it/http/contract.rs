@@ -150,7 +150,8 @@ fn find_operation(request: &str) -> Option<&'static Value> {
             .by_ref()
             .zip(found.by_ref())
             .all(|(part, found)| part == found || part.starts_with('{') && !found.is_empty());
-        segments_match && path.split('/').count() == template.split('/').count()
+        let (found, expected) = (path.split('/').count(), template.split('/').count());
+        segments_match && (found == expected || found > expected && template.ends_with("{path}"))
     };
     let paths = OPENAPI_DOCUMENT["paths"].as_object().unwrap();
     let (_, methods) = paths.iter().find(|(template, _)| matches_template(template))?;

@@ -43,13 +43,15 @@ fn openapi_examples_are_accepted() {
             let (media_type, body) = encode_example(media_type, &example, session);
             let headers = [("content-type", media_type)];
             let response = request(server.address, &format!("POST {path}"), &headers, &body);
-            let (status, text) = (response.status, response.text());
+            // The stream of a live session does not end.
+            let (status, is_endless) = (response.status, path.ends_with("/stream"));
+            let text = if is_endless { response.lines().next().unwrap() } else { response.text() };
             assert!([200, 201].contains(&status), "{path}, {media_type}: {status} {text}");
             assert!(!text.contains(r#""rejected""#) || text.contains(r#""rejected":0"#), "{text}");
             tried += 1;
         }
     }
-    assert_eq!(tried, 15, "every media type of every request body has an example");
+    assert_eq!(tried, 16, "every media type of every request body has an example");
 }
 
 /// Returns the media type's example, or else the first example of its schema.

@@ -61,6 +61,7 @@ impl Operation {
             ("POST", "/api/v1/swarm/join") => {
                 OPENAPI_DOCUMENT["components"]["schemas"]["JoinRequest"]["examples"][0].to_string()
             }
+            ("POST", "/api/v1/sessions/{id}/stream") => "[0]".to_owned(),
             ("POST", "/api/v1/verify") => session_body.to_string(),
             ("POST", "/api/v1/swarm/costs" | "/api/v1/sessions/{id}/costs") => update.to_string(),
             _ => String::new(),
@@ -69,7 +70,8 @@ impl Operation {
             .path
             .replace("{id}", session)
             .replace("{node_id}", "meter-7")
-            .replace("{name}", "prices");
+            .replace("{name}", "prices")
+            .replace("{path}", "index.js");
         let path = path.replace("{file}", "ieee118.mtx").replace("{code}", "not-found");
         (format!("{} {path}", self.method), body)
     }

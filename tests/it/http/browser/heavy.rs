@@ -81,12 +81,7 @@ fn start_page_respects_key_and_link_permissions_and_survives_key_revocation() {
     assert_eq!(observed["shared"], shared, "a signed link shows only its session, read-only");
     let ended = &observed["revoked"];
     assert_eq!(ended["picture_visible"], true);
-    let sequences: Vec<u64> = serde_json::from_value(ended["sequences"].clone()).unwrap();
-    assert!(sequences.len() > 6, "the page receives three external updates: {sequences:?}");
-    assert!(
-        sequences.windows(2).all(|pair| pair[1] == pair[0] + 1),
-        "no frame is missing: {sequences:?}"
-    );
+    assert_eq!(ended["x"], ended["server_x"], "no update is missing");
     let read = &observed["reader"];
     assert_eq!(read["same_session"], true, "a read-only key can view existing sessions");
     let is_offered = |phase: &str, control: &str| {

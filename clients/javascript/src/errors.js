@@ -1,0 +1,42 @@
+// The error classes, and which error code has which.
+
+// The names are spelled out, because a minifier renames the classes.
+export class WeirError extends Error {
+  name = 'WeirError';
+
+  constructor(code, message, details = {}) {
+    super(message);
+    Object.assign(this, { code }, details);
+  }
+}
+
+export class InvalidSystem extends WeirError { name = 'InvalidSystem'; }
+export class InvalidOption extends WeirError { name = 'InvalidOption'; }
+export class SolveError extends WeirError { name = 'SolveError'; }
+export class Closed extends WeirError { name = 'Closed'; }
+export class ServerError extends WeirError { name = 'ServerError'; }
+export class AuthenticationError extends ServerError { name = 'AuthenticationError'; }
+export class PermissionDenied extends ServerError { name = 'PermissionDenied'; }
+export class ServerBusy extends ServerError { name = 'ServerBusy'; }
+export class UpdateLost extends ServerError { name = 'UpdateLost'; }
+export class SessionExists extends ServerError { name = 'SessionExists'; }
+export class SessionNotFound extends ServerError { name = 'SessionNotFound'; }
+export class SessionEnded extends ServerError { name = 'SessionEnded'; }
+
+/** The codes that both the local solver and a server report. */
+const SOLVER_CODES = [
+  [InvalidSystem, ['invalid-system', 'invalid-costs', 'unknown-index']],
+  [InvalidOption, ['invalid-request']],
+  [SolveError, [
+    'singular', 'max-iterations', 'breakdown', 'indefinite', 'diverged', 'stagnated', 'precision-limit',
+    'memory-budget', 'unsuitable-method', 'unsuitable-preconditioner',
+  ]],
+];
+
+/** Returns the error for a code of the HTTP API. A code that is not the solver's gets the class `Other`. */
+export function errorFor(code, message, details, Other = WeirError) {
+  const [Class] = SOLVER_CODES.find(([, codes]) => codes.includes(code)) ?? [Other];
+  return new Class(code, message, details);
+}
+
+export const closedError = () => new Closed('closed', 'the live system has been closed');

@@ -1,0 +1,267 @@
+/** An incremental sparse linear solver, in WebAssembly or on a server. Indices start at 0. */
+
+import type { Frame, Problem, SessionPage } from './wire.js';
+
+export type Numbers = ArrayLike<number>;
+
+/** A square matrix: dense rows, coordinates (whose duplicates are summed), CSR or CSC. */
+export type Matrix =
+  | ArrayLike<Numbers>
+  | { size: number; values: Numbers; rowIndices: Numbers; colIndices: Numbers }
+  | { size: number; values: Numbers; rowPointers: Numbers; colIndices: Numbers }
+  | { size: number; values: Numbers; colPointers: Numbers; rowIndices: Numbers };
+
+export interface CsrMatrix {
+  size: number;
+  values: Float64Array;
+  rowPointers: Uint32Array;
+  colIndices: Uint32Array;
+}
+
+/** Entries of `b` by their indices, or entries of `A` by their rows and columns. */
+export type Index = number | Numbers | { row: number; col: number } | { row: Numbers; col: Numbers };
+
+export type Method = 'hybrid' | 'direct' | 'cg' | 'bicgstab' | 'gmres' | 'gauss_seidel' | 'jacobi';
+export type BoundKind = 'proven' | 'estimated' | 'none';
+
+export interface Abortable {
+  /** Makes the call reject with the signal's reason. */
+  signal?: AbortSignal;
+}
+
+export interface SolveOptions extends Abortable {
+  /** The initial guess, of length n. */
+  x0?: Numbers;
+  /** Default: `hybrid`, which chooses from an analysis of `A`. */
+  method?: Method;
+  preconditioner?: 'none' | 'jacobi' | 'ilu' | 'amg';
+  /** The solve has converged when ‖b − A x‖₂ ≤ tolerance · ‖b‖₂. Default: 1e-8. */
+  tolerance?: number;
+  /** Default: 10,000. */
+  maxIterations?: number;
+  /** The restart length of `gmres`. Default: 50. */
+  restart?: number;
+  /** The damping factor of `jacobi` and `gauss_seidel`. Default: 1. */
+  damping?: number;
+  /** Memory limit for factors and work vectors, in bytes. */
+  maxMemoryBytes?: number;
+}
+
+export interface LiveOptions extends SolveOptions {
+  /** How precisely an update is resolved relative to its own size; 0 for not at all. Default: 1e-6. */
+  updateTolerance?: number;
+}
+
+/** A group of unknowns that a singular matrix leaves undetermined. */
+export interface Undetermined {
+  freedom: 'constant' | 'arbitrary' | 'vector';
+  /** The first 100 of `count` unknowns. */
+  unknowns: number[];
+  count: number;
+}
+
+export interface Solution {
+  /** A copy, which the caller owns. */
+  x: Float64Array;
+  /** The version of the system that `x` solves. It grows with every update. */
+  version: number;
+  /** Upper bound on the absolute error of each entry of `x`, or `Infinity`. */
+  errorBound: number;
+  errorBoundKind: BoundKind;
+  /** ‖b − A x‖₂. */
+  residualNorm: number;
+  /** Whether rounding errors keep the residual above the tolerance. */
+  roundingLimited: boolean;
+  /** Set if `x` has few correct digits. */
+  accuracyWarning?: string;
+  /** If this is not empty, `x` is one of many solutions. */
+  undetermined: Undetermined[];
+}
+
+export interface SolveResult extends Solution {
+  /** The method that was used in the end. */
+  method: Method;
+  iterations: number;
+}
+
+/** A live system at one point in time. */
+export interface State {
+  /** A copy of all of `x`, or of the followed entries in their order. It is exact if `converged`. */
+  x: Float64Array;
+  /** The number of unknowns. */
+  size: number;
+  version: number;
+  /** Whether `x` solves this version of the system. */
+  converged: boolean;
+  iteration: number;
+  /** ‖b − A x‖₂, or an upper bound on it. */
+  residualNorm: number;
+  relativeResidual: number;
+  errorBound: number;
+  errorBoundKind: BoundKind;
+  /** How the latest updates were worked in, and the time that took. */
+  strategy?: { name: string; elapsedMs: number };
+  /** Why this version has no solution. A later update can make the system solvable again. */
+  error?: SolveError;
+}
+
+export interface FollowOptions extends Abortable {
+  /** The entries of `x` to follow; by default, all. An empty list follows only the progress. */
+  indices?: Numbers;
+}
+
+/**
+ * A system whose solution is updated incrementally.
+ *
+ * Calls take effect in the order in which they are made, whether or not their promises are awaited.
+ * Each update is atomic, and its arguments are copied. Its promise resolves when it has been
+ * accepted, which is before it is solved.
+ */
+export interface Live {
+  /** The number of unknowns when it was last known. */
+  readonly size: number;
+  /** Adds to entries of `b` or `A`. A single value applies to every entry. */
+  add(index: Index, value: number | Numbers): Promise<void>;
+  /** Sets entries of `b` or `A`. A single value applies to every entry. */
+  set(index: Index, value: number | Numbers): Promise<void>;
+  /** Replaces the system with one of any size and sparsity pattern. */
+  replace(A: Matrix, b: Numbers): Promise<void>;
+  /**
+      * Returns the solution, including all earlier updates of this object. O(n) besides solving. Later
+   * calls wait for it, but on a server for at most 250 ms, after which it can include them.
+   * @throws {SolveError} if the current system has none.
+   */
+  read(options?: Abortable): Promise<Solution>;
+  /** Returns copies of the current `A` and `b`. */
+  readSystem(options?: Abortable): Promise<{ A: CsrMatrix; b: Float64Array }>;
+  /** Yields the current state and then each new one, until `close`. A slow consumer gets the newest. */
+  states(options?: FollowOptions): AsyncGenerator<State, void, undefined>;
+  /** Frees the system after its earlier updates have been applied, and ends its `states`. */
+  close(): Promise<void>;
+}
+
+/**
+ * Solves `A x = b` in WebAssembly, which is loaded at the first call.
+ * @throws {InvalidSystem | InvalidOption | SolveError}
+ */
+export function solve(A: Matrix, b: Numbers, options?: SolveOptions): Promise<SolveResult>;
+
+/**
+ * Creates a live system in WebAssembly. It is solved when it is read or followed. Call `close` to
+ * free its memory.
+ * @throws {InvalidSystem | InvalidOption}
+ */
+export function live(A: Matrix, b: Numbers, options?: LiveOptions): Promise<Live>;
+
+/** The `data` of a matrix in the HTTP API. The names of its arrays decide the layout. */
+export interface MatrixData {
+  values: Numbers;
+  row_indices?: Numbers;
+  col_indices?: Numbers;
+  row_pointers?: Numbers;
+  col_pointers?: Numbers;
+}
+
+/** A live system in WebAssembly that is constructed from the fields of an HTTP request. */
+export interface SublinearSolver extends Live {}
+export class SublinearSolver {
+  /**
+   * Options may also have their names in the HTTP API, such as `max_iterations`. An error that
+   * only the solver can find is thrown by the first call of a method.
+   */
+  constructor(data: MatrixData, rows: number, cols: number, vector: Numbers, options?: LiveOptions | Record<string, unknown>);
+}
+
+// ---- Servers ----
+
+export interface ConnectOptions {
+  /** An API key or access token. */
+  key?: string;
+  /** A signed link, which grants read access to one session. */
+  link?: string;
+  /** How long a request is retried while the server is unreachable or busy. Default: 30,000. */
+  retryTimeoutMs?: number;
+  /** A connection that is silent for this long is replaced. It must exceed `--heartbeat`. Default: 45,000. */
+  idleTimeoutMs?: number;
+  /** Replaces the global `fetch`. */
+  fetch?: typeof fetch;
+}
+
+/** Returns a client for the server, or the load balancer, at `url`. It sends no request yet. */
+export function connect(url: string | URL, options?: ConnectOptions): Server;
+
+export interface Server {
+  /** Like {@link solve}, on this server. */
+  solve(A: Matrix, b: Numbers, options?: SolveOptions): Promise<SolveResult>;
+  /**
+   * Like {@link live}, on this server. A session with a `name` is persistent, and `close` leaves it
+      * running. One without is deleted by `close`. Repeating the call that created a named session
+   * opens it, with all its updates.
+   */
+  live(A: Matrix, b: Numbers, options?: LiveOptions & { name?: string }): Promise<RemoteLive>;
+  /**
+   * Opens an existing session by its name or internal ID. `close` leaves it running.
+   * @throws {SessionNotFound}
+   */
+  open(name: string, options?: Abortable): Promise<RemoteLive>;
+  /** Lists the sessions of the caller's tenant, ordered by name. */
+  sessions(options?: Abortable): Promise<SessionPage['sessions']>;
+  /** Deletes a session, if it exists. */
+  delete(name: string, options?: Abortable): Promise<void>;
+}
+
+export interface RemoteFollowOptions extends FollowOptions {
+  /** Receives every frame of the stream, after it has been applied. */
+  onFrame?: (frame: Frame) => void;
+  /** Called with no error when the stream is connected, and with one when it is to be retried. */
+  onConnection?: (error?: WeirError) => void;
+}
+
+export interface RemoteLive extends Live {
+  readonly name: string;
+  /** The internal ID, which no later session of the same name has. */
+  readonly id: string;
+  /**
+   * Keeps an exact copy of `x` through reconnects, gaps, drains and failover.
+   * @throws {SessionEnded} when the session is deleted or expires.
+   */
+  states(options?: RemoteFollowOptions): AsyncGenerator<State, void, undefined>;
+}
+
+// ---- Errors ----
+
+export class WeirError extends Error {
+  constructor(code: string, message: string, details?: Partial<WeirError>);
+  /** The error code of the HTTP API, such as `invalid-system`, which WebAssembly uses too. */
+  code: string;
+  /** What to do about it. */
+  hint?: string;
+  /** The server's problem document, if it sent one. */
+  problem?: Problem;
+  /** Set if the call may succeed later: the time to wait first. */
+  retryAfterMs?: number;
+}
+/** `A`, `b` or an update is invalid. Nothing was changed. */
+export class InvalidSystem extends WeirError {}
+export class InvalidOption extends WeirError {}
+/** The system has no solution, or the solver found none. */
+export class SolveError extends WeirError {
+  /** For a singular system, the unknowns at fault. */
+  undetermined?: Undetermined[];
+}
+/** The live system has been closed. */
+export class Closed extends WeirError {}
+/** The server is unreachable, or has rejected the request. */
+export class ServerError extends WeirError {}
+export class AuthenticationError extends ServerError {}
+export class PermissionDenied extends ServerError {}
+/** The server is overloaded, or a rate limit or quota is exhausted. */
+export class ServerBusy extends ServerError {}
+/** Acknowledged updates were lost in a restart or failover. */
+export class UpdateLost extends ServerError {}
+export class SessionExists extends ServerError {}
+export class SessionNotFound extends ServerError {}
+export class SessionEnded extends ServerError {
+  /** The `reason` of the stream's `end` frame, if it is known. */
+  reason?: string;
+}

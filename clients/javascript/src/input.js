@@ -1,0 +1,130 @@
+// Checks the caller's systems, edits and options, and copies them into one form for both backends.
+// What a conversion to typed arrays or JSON would hide is checked here, and the rest by the solver.
+
+import { errorFor } from './errors.js';
+
+/** The index arrays of each sparse layout, in the order in which the solver takes them. */
+export const LAYOUTS = {
+  coo: ['rowIndices', 'colIndices'],
+  csr: ['rowPointers', 'colIndices'],
+  csc: ['colPointers', 'rowIndices'],
+};
+
+/** The options of `solve`, by their names in the HTTP API. */
+const SOLVE_OPTIONS = ['method', 'preconditioner', 'tolerance', 'max_iterations', 'restart', 'damping', 'max_memory_bytes'];
+
+export const toSnakeCase = name => name.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`);
+
+const isList = value => typeof value === 'object' && isIndex(value?.length);
+const isIndex = value => Number.isInteger(value) && value >= 0 && value < 2 ** 32;
+const MAX_EDITS = 2 ** 20;
+
+function describe(value) {
+  if (typeof value === 'string') return JSON.stringify(value);
+  if (typeof value === 'bigint') return `the BigInt ${value}n`;
+  if (typeof value === 'object' && value) return `an object with ${Object.keys(value).slice(0, 6).join(', ') || 'no fields'}`;
+  return typeof value === 'function' ? 'a function' : String(value);
+}
+
+function invalid(code, name, expected, found) {
+  return errorFor(code, `${name}: expected ${expected}, found ${found}`);
+}
+
+function copy(Type, isValid, expected, list, name, code) {
+  if (!isList(list)) throw invalid(code, name, 'an array', describe(list));
+  const copied = new Type(list.length);
+  for (let i = 0; i < copied.length; i++) {
+    if (!isValid(list[i])) throw invalid(code, `${name}[${i}]`, expected, describe(list[i]));
+    copied[i] = list[i];
+  }
+  return copied;
+}
+
+const floats = (...rest) => copy(Float64Array, Number.isFinite, 'a finite number', ...rest);
+const indices = (...rest) => copy(Uint32Array, isIndex, 'a non-negative integer', ...rest);
+
+/** Returns `{ size, layout, first, second, values, b }`, where `first` and `second` are the arrays of `LAYOUTS[layout]`. */
+export function toSystem(A, b) {
+  const code = 'invalid-system';
+  if (isList(A)) A = fromDense(A);
+  const given = ['rowIndices', 'colIndices', 'rowPointers', 'colPointers'].filter(name => A?.[name] !== undefined);
+  const layout = Object.keys(LAYOUTS).find(it => given.length === 2 && LAYOUTS[it].every(name => given.includes(name)));
+  if (!layout) {
+    const expected = 'an array of rows, or an object with `size`, `values` and the two index arrays of COO, CSR or CSC';
+    throw invalid(code, 'A', expected, describe(A));
+  }
+  if (!isIndex(A.size)) throw invalid(code, 'A.size', 'the number of rows', describe(A.size));
+  if (isList(b) && b.length !== A.size) throw invalid(code, 'b', `length ${A.size}`, `length ${b.length}`);
+  const [first, second] = LAYOUTS[layout].map(name => indices(A[name], `A.${name}`, code));
+  return { size: A.size, layout, first, second, values: floats(A.values, 'A.values', code), b: floats(b, 'b', code) };
+}
+
+function fromDense(rows) {
+  const A = { size: rows.length, rowPointers: [0], colIndices: [], values: [] };
+  for (let i = 0; i < A.size; i++) {
+    const row = floats(rows[i], `A[${i}]`, 'invalid-system');
+    if (row.length !== A.size) throw invalid('invalid-system', `A[${i}]`, `${A.size} entries, as A is square`, row.length);
+    row.forEach((value, col) => value && A.colIndices.push(col) && A.values.push(value));
+    A.rowPointers.push(A.values.length);
+  }
+  return A;
+}
+
+/** Returns `{ change, rows, cols, values }` for `change` of `add` or `set`. Edits of `b` have no `cols`. */
+export function toEdits(change, index, value, ...excess) {
+  const code = 'invalid-costs', listed = it => isList(it) ? it : [it];
+  if (excess.length) throw invalid(code, change, 'an index and a value, such as ({ row, col }, 1)', 'more arguments');
+  const count = listed(index?.row ?? index).length;
+  if (count > MAX_EDITS) throw invalid(code, 'index', `at most ${MAX_EDITS} entries; use \`replace\` for more`, count);
+  const isEntry = typeof index === 'object' && index !== null && !isList(index);
+  const rows = indices(listed(isEntry ? index.row : index), isEntry ? 'index.row' : 'index', code);
+  const cols = isEntry ? indices(listed(index.col), 'index.col', code) : undefined;
+  const values = floats(isList(value) ? value : Array(rows.length).fill(value), 'value', code);
+  for (const [name, { length }] of [['index.col', cols ?? rows], ['value', values]]) {
+    if (length !== rows.length) throw invalid(code, name, `length ${rows.length}`, `length ${length}`);
+  }
+  return { change, rows, cols, values };
+}
+
+/** Returns the entries of `x` to follow, or `undefined` for all. */
+export const toFollowed = list => list === undefined ? undefined : indices(list, 'indices', 'unknown-index');
+
+/** Returns `{ options, x0, signal }`. `options` has the names of the HTTP API, which may include `moreNames`. */
+export function toOptions(given, moreNames = []) {
+  const code = 'invalid-request', known = [...SOLVE_OPTIONS, ...moreNames];
+  if (typeof (given ?? {}) !== 'object') throw invalid(code, 'options', 'an object', describe(given));
+  const { x0, signal, ...rest } = given ?? {}, options = {};
+  for (const [name, value] of Object.entries(rest)) {
+    if (!known.includes(toSnakeCase(name))) {
+      const names = known.map(it => it.replace(/_(.)/g, (_, letter) => letter.toUpperCase()));
+      throw invalid(code, 'options', `one of x0, signal, ${names.join(', ')}`, `the unknown option ${name}`);
+    }
+    if (value === undefined) continue;
+    const isName = ['method', 'preconditioner', 'name'].includes(name);
+    const isValid = isName ? typeof value === 'string' && /^[ -~]*$/.test(value) : Number.isFinite(value);
+    if (!isValid) throw invalid(code, name, isName ? 'a name' : 'a finite number', describe(value));
+    options[toSnakeCase(name)] = value;
+  }
+    if (signal !== undefined && !signal?.throwIfAborted) throw invalid(code, 'signal', 'an AbortSignal', describe(signal));
+  return { options, x0: x0 === undefined ? undefined : floats(x0, 'x0', code), signal };
+}
+
+const isToken = value => typeof value === 'string' && /^[!-~]*$/.test(value);
+const CONNECT_OPTIONS = {
+  key: [isToken, 'a string without spaces'],
+  link: [isToken, 'a string without spaces'],
+  fetch: [value => typeof value === 'function', 'a function'],
+  retryTimeoutMs: [value => typeof value === 'number' && value >= 0, 'a non-negative number'],
+  idleTimeoutMs: [value => Number.isFinite(value) && value > 0, 'a positive number'],
+};
+
+/** Checks the options of `connect`. Errors omit the values, which may be secret. */
+export function checkConnectOptions(options) {
+  const code = 'invalid-request', names = Object.keys(CONNECT_OPTIONS).join(', ');
+  if (typeof options !== 'object' || !options) throw invalid(code, 'options', 'an object such as { key }', `a ${typeof options}`);
+  for (const [name, value] of Object.entries(options)) {
+    if (!Object.hasOwn(CONNECT_OPTIONS, name)) throw invalid(code, 'options', `one of ${names}`, `the unknown option ${name}`);
+    const [isValid, expected] = CONNECT_OPTIONS[name];
+    if (value != null && !isValid(value)) throw invalid(code, name, expected, `another ${typeof value}`);
+  }
+}

@@ -1,0 +1,219 @@
+// The solver in WebAssembly.
+
+import { InvalidSystem, SolveError, closedError, errorFor } from './errors.js';
+import { toEdits, toFollowed, toOptions, toSystem } from './input.js';
+import { latest } from './latest.js';
+import { abortable } from './signals.js';
+import { instance, toError } from './wasm.js';
+
+/** Time for which the solver runs before it yields to the event loop. It cannot interrupt a factorization. */
+const SLICE_MS = 8;
+
+/** The memory of a 32-bit module, less a margin for fragmentation. */
+const MEMORY_BYTES = 3 * 2 ** 30;
+/** Memory that a system needs per entry and per row before it is solved, including temporary copies. */
+const [ENTRY_BYTES, ROW_BYTES] = [64, 128];
+
+let lastYield = 0;
+
+const isYieldDue = () => performance.now() - lastYield > SLICE_MS;
+
+/** Resolves after other tasks have run. Unlike a timer, it is not throttled. */
+const nextTask = () => new Promise(resolve => {
+  if (globalThis.setImmediate) return setImmediate(resolve);
+  const { port1, port2 } = new MessageChannel();
+  port1.onmessage = () => { port1.close(); resolve(); };
+  port2.postMessage(null);
+}).then(() => { lastYield = performance.now(); });
+
+const neededBytes = (entries, rows) => ENTRY_BYTES * entries + ROW_BYTES * rows;
+
+function checkMemory(bytes, freeBytes) {
+  if (!(bytes > freeBytes)) return;
+  const [needed, free] = [bytes, freeBytes].map(it => Math.round(it / 2 ** 20));
+  const message = `the system needs about ${needed} MiB, but WebAssembly has ${free} MiB free`;
+  throw new SolveError('memory-budget', message, { hint: 'close other systems, or solve it on a server with `connect`' });
+}
+
+/** Like `toSystem`, but first rejects a system that can never fit. */
+function toLocalSystem(A, b) {
+  checkMemory(neededBytes(A?.values?.length || 0, b?.length || 0), MEMORY_BYTES);
+  return toSystem(A, b);
+}
+
+/** Sends a request that has a system, after checking that there is room for it. */
+function sendSystem(module, request, { size, layout, first, second, values, b }, ...more) {
+  const bytes = neededBytes(values.length, size), freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
+  checkMemory(bytes, freeBytes);
+  // A live system can hold two factors for a moment.
+  const free_bytes = Math.max(1, Math.floor((freeBytes - bytes) / 2));
+  return module.call({ ...request, size, layout, free_bytes }, [first, second, values, b, ...more]);
+}
+
+/** Frees the systems that were never closed. */
+const abandoned = new FinalizationRegistry(({ module, id }) => module.hasFailed || module.call({ type: 'close', id }));
+
+class LocalLive {
+  /** Resolves to the `module` and the system's `id` in it. */
+  #opened;
+  /** Resolves when all calls so far have finished. */
+  #tail = Promise.resolve();
+  #size;
+  #isClosed = false;
+  /** Callbacks for the next update, or for `close`. */
+  #waiting = new Set();
+
+  constructor(system, { options, x0 }, isLive) {
+    this.#size = system.size;
+    this.#opened = instance().then(module => {
+      const { id } = sendSystem(module, { type: 'open', options, is_live: isLive }, system, ...x0 ? [x0] : []);
+      abandoned.register(this, { module, id }, this);
+      return { module, id };
+    });
+    // The first call reports the error.
+    this.#opened.catch(() => {});
+  }
+
+  static async open(A, b, given, isLive) {
+    const options = toOptions(given, isLive ? ['update_tolerance'] : []);
+    options.signal?.throwIfAborted();
+    const system = new LocalLive(toLocalSystem(A, b), options, isLive);
+    await system.#opened;
+    return system;
+  }
+
+  static async solve(A, b, options) {
+    const system = await LocalLive.open(A, b, options, false);
+    try {
+      return await system.#inOrder(opened => system.#settle(opened, options?.signal));
+    } finally {
+      await system.close();
+    }
+  }
+
+  get size() { return this.#size; }
+
+  add(...edit) { return this.#edit('add', ...edit); }
+
+  set(...edit) { return this.#edit('set', ...edit); }
+
+  async replace(A, b) {
+    const system = toLocalSystem(A, b);
+    await this.#inOrder(({ module, id }) => {
+      sendSystem(module, { type: 'replace', id }, system);
+      this.#size = system.size;
+      this.#notify();
+    });
+  }
+
+  async read({ signal } = {}) {
+    const { method, iterations, ...solution } = await abortable(this.#inOrder(opened => this.#settle(opened, signal)), signal);
+    return solution;
+  }
+
+  async readSystem({ signal } = {}) {
+    const { arrays } = await abortable(this.#inOrder(opened => this.#call(opened, { type: 'system' })), signal);
+    const [rowPointers, colIndices, values, b] = arrays;
+    return { A: { size: b.length, values, rowPointers, colIndices }, b };
+  }
+
+  async *states({ indices, signal } = {}) {
+    const followed = toFollowed(indices), opened = await abortable(this.#inOrder(it => it), signal);
+    const getState = () => this.#isClosed ? undefined : this.#state(opened, followed);
+    let previous;
+    for await (const state of latest((publish, stop) => this.#follow(opened, () => publish(getState), stop), signal)) {
+      // Work in the background changes at most the error bound.
+      const key = state && [state.version, state.iteration, state.converged, state.errorBound, state.error?.code].join();
+      if (state && key !== previous) yield state;
+      previous = key;
+    }
+  }
+
+  async close() {
+    // A system that failed to open, was lost in a panic or is closed already needs nothing freed.
+    await this.#inOrder(opened => {
+      this.#isClosed = true;
+      abandoned.unregister(this);
+      this.#notify();
+      this.#call(opened, { type: 'close' });
+    }).catch(() => {});
+  }
+
+  /** Runs `task` after all earlier calls. */
+  #inOrder(task) {
+    const result = this.#tail.then(() => this.#opened).then(opened => this.#isClosed ? Promise.reject(closedError()) : task(opened));
+    // A loop of short calls must not keep the event loop from running either.
+    this.#tail = result.catch(() => {}).then(() => isYieldDue() ? nextTask() : undefined);
+    return result;
+  }
+
+  #call({ module, id }, request, arrays) {
+    return module.call({ ...request, id }, arrays);
+  }
+
+  #notify() {
+    this.#waiting.forEach(wake => wake());
+  }
+
+  async #edit(...edit) {
+    const { change, rows, cols, values } = toEdits(...edit);
+    await this.#inOrder(opened => {
+      this.#call(opened, { type: 'update', change }, [values, rows, ...cols ? [cols] : []]);
+      this.#notify();
+    });
+  }
+
+  async #settle(opened, signal) {
+    for (;;) {
+      signal?.throwIfAborted();
+      const { is_settled, error } = this.#call(opened, { type: 'run', milliseconds: SLICE_MS, until: 'settled' });
+      if (error) throw toError(error);
+      if (is_settled) break;
+      await nextTask();
+    }
+    const { arrays: [x], accuracyWarning, errorBound, ...rest } = this.#call(opened, { type: 'solution' });
+    return { x, errorBound: errorBound ?? Infinity, ...rest, ...accuracyWarning && { accuracyWarning } };
+  }
+
+  /** Solves, and then prepares for later updates and searches for a proof of the bound, until `stop` or `close`. */
+  async #follow(opened, onProgress, stop) {
+    let wake = () => {}, isIdle, until = 'settled';
+    const onUpdate = () => { [isIdle, until] = [false, 'settled']; wake(); };
+    this.#waiting.add(onUpdate);
+    stop.addEventListener('abort', onUpdate);
+    try {
+      while (!stop.aborted && !this.#isClosed) {
+        const { is_settled, is_idle, error } = this.#call(opened, { type: 'run', milliseconds: SLICE_MS, until });
+        [isIdle, until] = [is_idle || Boolean(error), is_settled ? 'idle' : 'settled'];
+        onProgress();
+        await nextTask();
+        if (isIdle) await new Promise(resolve => { wake = resolve; });
+      }
+    } finally {
+      this.#waiting.delete(onUpdate);
+    }
+  }
+
+  #state(opened, followed) {
+    const unknown = followed?.find(index => index >= this.#size);
+    if (unknown !== undefined) throw errorFor('unknown-index', `indices: expected less than ${this.#size}, found ${unknown}`);
+    const { arrays: [x], errorBound, strategy, error, ...rest } = this.#call(opened, { type: 'state' }, followed && [followed]);
+    return { x, ...rest, errorBound: errorBound ?? Infinity, ...strategy && { strategy }, ...error && { error: toError(error) } };
+  }
+}
+
+export const solve = (A, b, options) => LocalLive.solve(A, b, options);
+
+export const live = (A, b, options) => LocalLive.open(A, b, options, true);
+
+export class SublinearSolver extends LocalLive {
+  constructor(data, rows, cols, vector, options) {
+    if (rows !== cols) throw new InvalidSystem('invalid-system', `expected a square matrix, found ${rows} × ${cols}`);
+    const { values, row_indices, col_indices, row_pointers, col_pointers } = data ?? {};
+    const isDense = Object.keys(data ?? {}).length === 1 && values?.length === rows * cols;
+    const A = isDense
+      ? Array.from({ length: rows }, (_, row) => Array.prototype.slice.call(values, row * cols, (row + 1) * cols))
+      : { size: rows, values, rowIndices: row_indices, colIndices: col_indices, rowPointers: row_pointers, colPointers: col_pointers };
+    super(toLocalSystem(A, vector), toOptions(options, ['update_tolerance']), true);
+  }
+}

@@ -1,0 +1,92 @@
+// The client of a server.
+
+import { PermissionDenied, SessionNotFound } from './errors.js';
+import { toOptions, toSystem } from './input.js';
+import { encodeSystem, randomId } from './remote/encoding.js';
+import { Http } from './remote/http.js';
+import { RemoteLive } from './remote/live.js';
+import { Session } from './remote/session.js';
+import { solveOnce } from './remote/solution.js';
+
+export const connect = (url, options) => new Server(new Http(url, options));
+
+function sessionPath(name) {
+  // A URL cannot have an empty segment, `.` or `..`.
+  if (typeof name === 'string' && /^\w/.test(name)) return `sessions/${encodeURIComponent(name)}`;
+  throw new SessionNotFound('unknown-session', `${JSON.stringify(name)} is not the name of a session`);
+}
+
+class Server {
+  #http;
+
+  constructor(http) { this.#http = http; }
+
+  async solve(A, b, given) {
+    const { options, x0, signal } = toOptions(given), system = encodeSystem(toSystem(A, b), x0);
+    return this.#http.retry(() => {
+      const name = randomId();
+      return this.#solveAs(name, { ...system, options: { ...options, session_id: name } }, signal);
+    }, signal);
+  }
+
+  async live(A, b, given) {
+    const { options: { name, ...options }, x0, signal } = toOptions(given, ['update_tolerance', 'name']);
+    const persistent = name !== undefined;
+    // A name makes the request idempotent, so every session gets one.
+    Object.assign(options, { live: true, persistent, session_id: name ?? randomId() });
+    const body = { ...encodeSystem(toSystem(A, b), x0), options };
+    try {
+      const session = await this.#create(body, signal);
+      return new RemoteLive(session, persistent ? undefined : () => this.delete(session.id));
+    } catch (error) {
+      if (signal?.aborted && !persistent) this.#discard(options.session_id);
+      throw error;
+    }
+  }
+
+  async open(name, { signal } = {}) {
+    const path = sessionPath(name);
+    const status = await this.#http.request('GET', path, { signal }).catch(async error => {
+      if (!(error instanceof PermissionDenied)) throw error;
+      // A key with only the permission `change` cannot read the status. An empty batch shows that the session exists.
+      await this.#http.request('POST', `${path}/costs`, { body: [], signal });
+      return { session_id: name, internal_id: name, unknowns: NaN };
+    });
+    return new RemoteLive(new Session(this.#http, status));
+  }
+
+  async sessions({ signal } = {}) {
+    let sessions = [], after;
+    do {
+      const page = await this.#http.request('GET', 'sessions', { query: { limit: 1000, after }, signal });
+      [sessions, after] = [sessions.concat(page.sessions), page.next];
+    } while (after);
+    return sessions;
+  }
+
+  async delete(name, { signal } = {}) {
+    try {
+      await this.#http.request('DELETE', sessionPath(name), { signal });
+    } catch (error) {
+      if (!(error instanceof SessionNotFound)) throw error;
+    }
+  }
+
+  async #create(body, signal) {
+    return new Session(this.#http, await this.#http.request('POST', 'sessions', { body, signal }));
+  }
+
+  async #solveAs(name, body, signal) {
+    try {
+      return await solveOnce(await this.#create(body, signal), signal);
+    } finally {
+      const discarded = this.#discard(name);
+      if (!signal?.aborted) await discarded;
+    }
+  }
+
+  /** Tries once to delete a session that would otherwise expire. */
+  #discard(name) {
+    return this.#http.attempt('DELETE', sessionPath(name)).catch(() => {});
+  }
+}

@@ -1,0 +1,69 @@
+// Converts a server's failures to errors. An error with `retryAfterMs` is transient.
+
+import {
+  AuthenticationError, PermissionDenied, ServerBusy, ServerError, SessionEnded, SessionExists, SessionNotFound,
+  UpdateLost, errorFor,
+} from '../errors.js';
+
+const CLASS_BY_CODE = {
+  'session-ended': SessionEnded,
+  'session-exists': SessionExists,
+  'unknown-session': SessionNotFound,
+  'update-lost': UpdateLost,
+  // If this outlasts the retries, the store has lost the version.
+  'version-not-reached': UpdateLost,
+};
+const CLASS_BY_STATUS = { 401: AuthenticationError, 403: PermissionDenied, 429: ServerBusy, 503: ServerBusy };
+
+const TRANSIENT_STATUSES = [408, 429, 502, 503, 504];
+/** Without a time to wait, these mean that the request can never fit. */
+const CAPACITY_CODES = ['insufficient-memory', 'tenant-over-quota'];
+
+/** The end reasons after which a live session continues, on the same server or another one. */
+export const isInterruption = reason => ['draining', 'evicted', 'moved'].includes(reason);
+
+export const isTransient = error => error?.retryAfterMs !== undefined;
+
+export const connectionError = (message, details) => new ServerError('unreachable', message, {
+  hint: 'check the URL and, in a browser, --cors-origin; or pass a larger retryTimeoutMs to connect',
+  retryAfterMs: 0,
+  ...details,
+});
+
+export function problemError(problem) {
+  const { type, status, detail, hint, retry_after_s: seconds } = problem, code = type.split('/').pop();
+  const mayPass = seconds !== undefined || TRANSIENT_STATUSES.includes(status) && !CAPACITY_CODES.includes(code);
+  const details = { hint, problem, ...mayPass && { retryAfterMs: 1000 * (seconds ?? 0) } };
+  return errorFor(code, detail, details, CLASS_BY_CODE[code] ?? CLASS_BY_STATUS[status] ?? ServerError);
+}
+
+/** Returns the error for a response, which may be a proxy's and have no problem document. */
+export function responseError({ status, headers }, text) {
+  const problem = parseProblem(text);
+  if (problem) return problemError(problem);
+  const retryAfterMs = 1000 * (Number(headers.get('retry-after')) || 0);
+  const Class = CLASS_BY_STATUS[status] ?? ServerError, message = `HTTP status ${status}: ${text.slice(0, 200).trim()}`;
+  return new Class(`http-${status}`, message, TRANSIENT_STATUSES.includes(status) ? { retryAfterMs } : {});
+}
+
+function parseProblem(text) {
+  try {
+    const problem = JSON.parse(text);
+    return problem.type.startsWith('/problems/') ? problem : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the error for a session that has ended. For a reason of the solver, that is a `SolveError`. */
+export function endError(name, reason, detail = reason) {
+  const message = `session ${name} has ended: ${detail}`;
+  if (isInterruption(reason)) return connectionError(message, { reason });
+  const error = errorFor(reason.replaceAll('_', '-'), message, { reason }, SessionEnded);
+  return error instanceof SessionEnded ? Object.assign(error, { code: 'session-ended' }) : error;
+}
+
+/** Returns the error of a frame that reports an unsolvable system. Errors of feeds do not stop the solver. */
+export function solverError({ type, problem }) {
+  return type === 'error' && !problem.type.startsWith('/problems/feed-') ? problemError(problem) : undefined;
+}

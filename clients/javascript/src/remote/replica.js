@@ -1,0 +1,93 @@
+// A subscriber's copy of a session's state, which is built from its frames.
+
+import { errorFor } from '../errors.js';
+import { decodeAccuracy } from './encoding.js';
+import { solverError } from './problems.js';
+
+export function checkIndices(indices, size) {
+  const unknown = indices?.find(index => index >= size);
+  if (unknown !== undefined) throw errorFor('unknown-index', `indices: expected less than ${size}, found ${unknown}`);
+}
+
+export class Replica {
+  /** Only frames that produce a new state change this in place, because a state copies it lazily. */
+  #x = new Float64Array(0);
+  #indices;
+  /** The last frame with a residual. */
+  #progress = {};
+  #strategy;
+  /** The solver's last `error` and its `version`. The server does not repeat it for later versions that fail alike. */
+  #failure;
+  #settledVersion;
+
+  constructor(indices, settledVersion = -1) { [this.#indices, this.#settledVersion] = [indices, settledVersion]; }
+
+  /** The solver's last error, unless the system has been solved since. */
+  get error() { return this.#failure?.version > this.#settledVersion ? this.#failure.error : undefined; }
+
+  get size() { return this.#x.length; }
+
+  /** Applies a frame. If it produces a new state, returns a getter for it, valid until the next such frame. */
+  apply(frame) {
+    const settledVersion = frame.settled_version ?? (frame.converged ? frame.system_version : -1);
+    this.#settledVersion = Math.max(this.#settledVersion, settledVersion);
+    switch (frame.type) {
+      case 'session_opened': return this.#resize(frame.analysis.order);
+      case 'system_replaced':
+        this.#progress = {};
+        this.#strategy = this.#failure = undefined;
+        return this.#resize(frame.unknowns);
+      case 'snapshot': return this.#overwrite(frame);
+      case 'solution':
+        this.#overwrite(frame);
+        return this.#state(frame);
+      case 'iteration_update':
+        this.#write(frame.x_partial.indices, frame.x_partial.values);
+        [this.#progress, this.#strategy] = [frame, frame.strategy ?? this.#strategy];
+        return this.#state(frame);
+      case 'error': return this.#fail(frame);
+    }
+  }
+
+  #resize(size) {
+    const old = this.#x.subarray(0, size);
+    this.#x = new Float64Array(size);
+    this.#x.set(old);
+  }
+
+  #write(indices, values) {
+    for (let i = 0; i < values.length; i++) this.#x[indices ? indices[i] : i] = values[i];
+  }
+
+  #overwrite(frame) {
+    this.#resize(frame.unknowns);
+    this.#write(frame.indices, frame.x);
+    this.#progress = frame;
+  }
+
+  #fail(frame) {
+    const error = solverError(frame), { system_version } = frame;
+    if (!error) return undefined;
+    this.#failure = { error, version: system_version };
+    return this.#state({ ...this.#progress, system_version, converged: false, error_bound: undefined });
+  }
+
+  #state(frame) {
+    const x = this.#x, indices = this.#indices, strategy = this.#strategy, { error } = this;
+    const { system_version: version, converged = false } = frame;
+    return () => {
+      checkIndices(indices, x.length);
+      return {
+        x: indices ? Float64Array.from(indices, index => x[index]) : x.slice(),
+        size: x.length,
+        version,
+        converged,
+        iteration: frame.iteration ?? 0,
+        relativeResidual: frame.relative_residual ?? Infinity,
+        ...decodeAccuracy(frame),
+        ...strategy && { strategy: { name: strategy.name, elapsedMs: strategy.elapsed_ms } },
+        ...error && { error },
+      };
+    };
+  }
+}

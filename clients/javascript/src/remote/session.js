@@ -1,0 +1,52 @@
+// Requests to one session, which fail if it has lost an update of this client.
+
+import { SessionEnded, SessionNotFound } from '../errors.js';
+import { connectionError, endError, isTransient } from './problems.js';
+
+export class Session {
+  /**
+   * The version of this client's last acknowledged update. Every request passes it as `at_least`, so no read misses an
+   * update and no update overtakes a lost one.
+   */
+  version = 0;
+
+  constructor(http, status) {
+    Object.assign(this, { http, name: status.session_id, id: status.internal_id, size: status.unknowns });
+  }
+
+  /** Like `attempt`, with retries. */
+  request(method, resource, options) {
+    return this.http.retry(() => this.attempt(method, resource, options), options.signal);
+  }
+
+  /** Sends one request. `check` can convert its result, or throw. */
+  attempt(method, resource, { check, ...options }) {
+    const result = this.http.attempt(method, this.#path(resource), this.#pinned(options)).then(check);
+    return result.catch(error => this.#explain(error, options.signal));
+  }
+
+  /** Opens the stream. It makes one attempt. */
+  frames(options) {
+    const opened = this.http.frames(this.#path('/stream'), this.#pinned(options));
+    return opened.catch(error => this.#explain(error, options.signal));
+  }
+
+  #path(resource) {
+    return `sessions/${this.id}${resource}`;
+  }
+
+  #pinned(options) {
+    return { ...options, query: { at_least: this.version || undefined, ...options.query } };
+  }
+
+  /** Throws `error`, or a more precise one if the session is gone. A draining server reports a session as ended. */
+  async #explain(error, signal) {
+    const { code, message, hint, problem } = error ?? {};
+    if (error instanceof SessionNotFound) throw new SessionEnded(code, message, { hint, problem });
+    if (!(error instanceof SessionEnded) || error.reason) throw error;
+    const status = await this.http.attempt('GET', this.#path(''), { signal }).catch(failure => {
+      throw isTransient(failure) ? failure : error;
+    });
+    throw status.end_reason ? endError(this.name, status.end_reason) : connectionError(message);
+  }
+}

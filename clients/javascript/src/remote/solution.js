@@ -1,0 +1,52 @@
+// Waits for the solution of a session, or finds out why there is none.
+
+import { SessionEnded, SolveError } from '../errors.js';
+import { decodeSolution } from './encoding.js';
+import { connectionError, endError, isInterruption, solverError } from './problems.js';
+
+const MAX_WAIT_MS = 10_000;
+
+/** Returns the `Solution`, or `undefined` if the session is still solving after `waitMs`. */
+export function pollSolution(session, signal, waitMs = MAX_WAIT_MS) {
+  const query = { settled: 1, wait_ms: Math.ceil(Math.min(waitMs, session.http.idleTimeoutMs / 2)) };
+  const check = async solution => {
+    const { settled, end_reason: reason, unsolvable_reason, unknowns } = solution;
+    session.size = unknowns ?? session.size;
+    if (isInterruption(reason)) throw endError(session.name, reason);
+    if (settled) return decodeSolution(solution);
+    if (reason || unsolvable_reason) throw await failure(session, solution, signal);
+  };
+  return session.request('GET', '/solution', { query, signal, check });
+}
+
+export async function awaitSolution(session, signal) {
+  for (;;) {
+    const solution = await pollSolution(session, signal);
+    if (solution) return solution;
+  }
+}
+
+/** Returns the `SolveResult` of a session that is not live. Such a session ends with its node, which is transient. */
+export async function solveOnce(session, signal) {
+  try {
+    const solution = await awaitSolution(session, signal);
+    const { method, iteration } = await session.request('GET', '', { signal });
+    return { ...solution, method, iterations: iteration };
+  } catch (error) {
+    const isLost = error instanceof SessionEnded && (error.code === 'unknown-session' || error.reason === 'lost');
+    throw isLost ? connectionError('the server has lost the solve', { cause: error }) : error;
+  }
+}
+
+/** Returns the error for a solution that has failed. Only the stream has its code and hint. */
+async function failure(session, { system_version: version, end_reason, unsolvable_reason, undetermined }, signal) {
+  let error = end_reason ? endError(session.name, end_reason) : new SolveError('unsolved', unsolvable_reason);
+  if (!(error instanceof SolveError)) return error;
+  for await (const frame of await session.frames({ query: { follow: 'progress' }, signal })) {
+    error = solverError(frame) ?? error;
+    if (frame.type === 'end' && !error.problem) error.message = frame.detail;
+    const isCurrent = error.problem && error.message === unsolvable_reason;
+    if (isCurrent || frame.type === 'heartbeat' || frame.system_version > version) break;
+  }
+  return Object.assign(error, { undetermined: undetermined ?? [] });
+}

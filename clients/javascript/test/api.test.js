@@ -1,0 +1,220 @@
+// The behavior that WebAssembly and a server share. browser.test.js runs this file in Chromium too.
+
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+
+import * as weir from '../src/index.js';
+import { startServer } from './server.js';
+import { assertSolves, laplacian } from './systems.js';
+
+const KEY = 'a-key-for-the-javascript-tests';
+const server = await startServer([], { WEIR_KEY: KEY });
+after(() => server.stop());
+
+const A = [[4, -1], [-1, 3]], b = [3, 2];
+
+function assertClose(found, expected) {
+  assert.equal(found.length, expected.length);
+  expected.forEach((value, i) => assert.ok(Math.abs(found[i] - value) < 1e-7, `${found} is not ${expected}`));
+}
+
+/** Returns the first state that satisfies `isWanted`, and leaves `states` open. */
+async function next(states, isWanted) {
+  for (;;) {
+    const { value, done } = await states.next();
+    assert.ok(!done, 'the states have ended');
+    if (isWanted(value)) return value;
+  }
+}
+
+const rejects = (promise, Class, code) => assert.rejects(promise, error => {
+  assert.deepEqual([error.name, error.code, error instanceof weir.WeirError], [Class.name, code, true]);
+  return true;
+});
+
+for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(server.url, { key: KEY })]]) {
+  /** Defines a test that gets a live system, and closes it afterward. */
+  const testLive = (title, system, run) => test(`${name}: ${title}`, async () => {
+    const live = await backend.live(...system);
+    await run(live).finally(() => live.close());
+  });
+
+  test(`${name}: every matrix layout gives the solution with a true bound`, async () => {
+    const values = new Float64Array([4, 1, 2, 3]);
+    for (const matrix of [
+      [[4, 1], [2, 3]],
+      [new Float32Array([4, 1]), new Int32Array([2, 3])],
+      { size: 2, values: [3, 1, 2, 3, 1], rowIndices: [0, 0, 1, 1, 0], colIndices: [0, 1, 0, 1, 0] },
+      { size: 2, values, rowPointers: new Int32Array([0, 2, 4]), colIndices: new Uint16Array([0, 1, 0, 1]) },
+      { size: 2, values: [4, 2, 1, 3], colPointers: [0, 2, 4], rowIndices: [0, 1, 0, 1] },
+    ]) {
+      const { x, errorBound, errorBoundKind, method } = await backend.solve(matrix, [6, 8]);
+      assert.ok(x instanceof Float64Array && errorBound < 1e-7);
+      assert.ok(Math.abs(x[0] - 1) <= errorBound && Math.abs(x[1] - 2) <= errorBound);
+      assert.deepEqual([errorBoundKind, method], ['proven', 'direct']);
+    }
+  });
+
+  test(`${name}: options take effect`, async () => {
+    const system = laplacian(20), exact = await backend.solve(...system, { method: 'cg', preconditioner: 'none' });
+    assertSolves(...system, exact.x);
+    const loose = await backend.solve(...system, { method: 'cg', preconditioner: 'none', tolerance: 0.1 });
+    const warm = await backend.solve(...system, { method: 'cg', x0: exact.x, tolerance: 1e-6 });
+    assert.ok(warm.iterations < loose.iterations && loose.iterations < exact.iterations);
+    await rejects(backend.solve(...system, { method: 'jacobi', maxIterations: 3 }), weir.SolveError, 'max-iterations');
+  });
+
+  test(`${name}: invalid input has the codes of the HTTP API`, async () => {
+    const coo = { size: 2, values: [1, 1], rowIndices: [0, 1], colIndices: [0, 1] };
+    for (const system of [
+      [[[1, 2]], [1]], [A, [1]], [A, [1, NaN]], [A, ['1', 2]], [A], [null, b], [[], []], [[[1, Infinity], [0, 1]], b],
+      [{ ...coo, colIndices: [0, 2] }, b], [{ ...coo, colIndices: [0, -1] }, b], [{ ...coo, colIndices: [0, 0.5] }, b],
+      [{ ...coo, values: [1] }, b], [{ ...coo, size: undefined }, b],
+      [{ size: 2, values: [1, 1], rowPointers: [0, 2, 1], colIndices: [0, 1] }, b],
+    ]) {
+      await rejects(backend.solve(...system), weir.InvalidSystem, 'invalid-system');
+    }
+    for (const options of [{ tolerance: -1 }, { method: 'magic' }, { rtol: 1 }, { maxIterations: 0.5 }, { x0: [1] }, { method: '\ud800' }]) {
+      await rejects(backend.solve(A, b, options), weir.InvalidOption, 'invalid-request');
+    }
+    await rejects(backend.solve([[1, 2], [0, 1]], b, { method: 'cg' }), weir.SolveError, 'unsuitable-method');
+    await rejects(backend.solve([[1, -1], [-1, 1]], [1, 0]), weir.SolveError, 'singular');
+  });
+
+  test(`${name}: a consistent singular system names its undetermined unknowns`, async () => {
+    const { x, undetermined } = await backend.solve([[1, -1, 0], [-1, 1, 0], [0, 0, 2]], [1, -1, 4]);
+    assertClose([x[0] - x[1], x[2]], [1, 2]);
+    assert.deepEqual(undetermined.map(({ freedom, unknowns }) => [freedom, unknowns]), [['constant', [0, 1]]]);
+  });
+
+  test(`${name}: a signal cancels a solve`, async () => {
+    const slow = { method: 'jacobi', damping: 0.001, maxIterations: 1e9 };
+    await assert.rejects(backend.solve(...laplacian(60), { ...slow, signal: AbortSignal.timeout(100) }), { name: 'TimeoutError' });
+    await assert.rejects(backend.solve(A, b, { signal: AbortSignal.abort() }), { name: 'AbortError' });
+  });
+
+  testLive('updates apply in order without being awaited', [A, b], async live => {
+    const values = [2];
+    live.set(0, 5);
+    live.add([0], values);
+    values[0] = 100;
+    live.set({ row: 1, col: 1 }, 2);
+    live.add({ row: [1], col: [1] }, 2);
+    const { x, version } = await live.read();
+    assertClose(x, [2, 1]);
+    assert.equal(version, 4);
+    const system = await live.readSystem();
+    assert.deepEqual([[...system.A.values], [...system.A.rowPointers], [...system.b]], [[4, -1, -1, 4], [0, 2, 4], [7, 2]]);
+  });
+
+    testLive('later calls do not overtake a read or `close`', laplacian(30), async live => {
+    const calls = [live.read().catch(error => error), live.replace(A, b), live.close(), rejects(live.add(0, 1), weir.Closed, 'closed')];
+    const [solution] = await Promise.all(calls);
+    // A slow server may let the later calls pass.
+    if (backend === weir) assertSolves(...laplacian(30), solution.x);
+  });
+
+  testLive('a loop of short calls lets timers run', [A, b], async live => {
+    let hasFired = false;
+    setTimeout(() => { hasFired = true; });
+    for (let step = 0; step < 20_000 && !hasFired; step++) await live.add(0, 1).then(() => live.read());
+    assert.ok(hasFired);
+  });
+
+  testLive('a rejected update changes nothing and affects no other', [A, b], async live => {
+    const outcomes = [live.add([0, 2], 1), live.add(0, 11), live.set({ row: 0, col: 7 }, 1), live.add(0, NaN), live.add([0], [1, 2]), live.set(0, 1, 5)];
+    await Promise.all(outcomes.map((it, i) => i === 1 ? it : rejects(it, weir.InvalidSystem, 'invalid-costs')));
+    await rejects(live.replace([[1]], [1, 2]), weir.InvalidSystem, 'invalid-system');
+    assertClose((await live.read()).x, [4, 2]);
+  });
+
+  testLive('a long loop of updates stays solved', laplacian(15), async live => {
+    const [matrix, rhs] = laplacian(15);
+    for (let step = 0; step < 200; step++) {
+      const row = step * 37 % rhs.length, entry = matrix.rowIndices.indexOf(row);
+      live.add(row, Math.sin(step));
+      rhs[row] += Math.sin(step);
+      if (step % 5 === 0) live.set({ row, col: row }, matrix.values[entry] += 0.25);
+      assertSolves(matrix, rhs, (await live.read()).x);
+    }
+  });
+
+  testLive('states follow updates, a singular version and a replacement', [A, b], async live => {
+    const states = live.states(), second = live.states({ indices: [1] });
+    assertClose((await next(states, it => it.converged)).x, [1, 1]);
+    await live.add(0, 11);
+    const state = await next(states, it => it.converged && it.version === 1);
+    assertClose(state.x, [4, 2]);
+    assert.ok(state.errorBound < 1e-6);
+    assertClose((await next(second, it => it.converged && it.version === 1)).x, [2]);
+    await second.return();
+
+    await live.set({ row: [0, 1], col: [0, 1] }, 1);
+    assert.equal((await next(states, it => it.error)).error.code, 'singular');
+    await rejects(live.read(), weir.SolveError, 'singular');
+    await live.replace([[2, 0, 0], [0, 2, 0], [0, 0, 2]], [2, 4, 6]);
+    const replaced = await next(states, it => it.converged && it.size === 3);
+    assertClose(replaced.x, [1, 2, 3]);
+    assert.deepEqual([replaced.error, live.size], [undefined, 3]);
+    assertClose(state.x, [4, 2]);
+    await states.return();
+  });
+
+  testLive('a slow consumer skips states', [A, b], async live => {
+    const states = live.states();
+    await next(states, it => it.converged);
+    for (let step = 0; step < 50; step++) {
+      live.add(0, 1);
+      await live.read();
+    }
+    let count = 0;
+    await next(states, it => ++count && it.converged && it.version === 50);
+    assert.ok(count < 10, `${count} states`);
+    await states.return();
+  });
+
+  testLive('states end with a signal, an unknown index or close', [A, b], async live => {
+    const controller = new AbortController(), aborted = live.states({ signal: controller.signal });
+    await aborted.next();
+    controller.abort();
+    await assert.rejects(aborted.next(), { name: 'AbortError' });
+    await rejects(live.states({ indices: [2] }).next(), weir.InvalidSystem, 'unknown-index');
+    for await (const _ of live.states()) await live.close();
+    await rejects(live.add(0, 1), weir.Closed, 'closed');
+    await rejects(live.read(), weir.Closed, 'closed');
+  });
+}
+
+test('connect rejects invalid arguments', () => {
+  for (const options of [KEY, { apiKey: KEY }, { key: 'a b' }, { retryTimeoutMs: NaN }]) {
+    assert.throws(() => weir.connect(server.url, options), { name: 'InvalidOption' });
+  }
+  assert.throws(() => weir.connect('ftp://localhost'), { name: 'InvalidOption' });
+});
+
+test('SublinearSolver takes the fields of an HTTP request', async () => {
+  for (const data of [{ values: [4, 2, 1, 3], row_indices: [0, 1, 0, 1], col_pointers: [0, 2, 4] }, { values: [4, 1, 2, 3] }]) {
+    const solver = new weir.SublinearSolver(data, 2, 2, [6, 0], { tolerance: 1e-10, max_iterations: 100 });
+    solver.add(1, 8);
+    assertClose((await solver.read()).x, [1, 2]);
+    await solver.close();
+  }
+    const misnamed = { values: [4, 1, 2, 3], rowIndices: [0, 1, 0, 1], colIndices: [0, 0, 1, 1] };
+  assert.throws(() => new weir.SublinearSolver(misnamed, 2, 2, b), { code: 'invalid-system' });
+  const invalid = new weir.SublinearSolver({ values: [1], row_indices: [5], col_indices: [0] }, 1, 1, [1]);
+  await rejects(invalid.read(), weir.InvalidSystem, 'invalid-system');
+});
+
+test('a system too large for 32-bit memory is refused before it is copied', async () => {
+  const huge = { length: 2e8, get 0() { throw new Error('an entry was read'); } };
+  await rejects(weir.solve({ size: 2, values: huge, rowIndices: huge, colIndices: huge }, b), weir.SolveError, 'memory-budget');
+});
+
+test('a panic fails its call and its instance, and the next call gets a new one', async () => {
+  const { instance } = await import('../src/wasm.js');
+  const lost = await weir.live(A, b), module = await instance();
+  assert.throws(() => module.call({ type: 'solution', id: 0 }), { code: 'internal-error', message: /only open systems/ });
+  await rejects(lost.read(), weir.WeirError, 'internal-error');
+  await lost.close();
+  assertClose((await weir.solve(A, b)).x, [1, 1]);
+});

@@ -1,0 +1,38 @@
+// What api.test.js uses of `node:test` and `node:assert/strict`, for browsers.
+
+const tests = [];
+
+export const test = (title, run) => tests.push({ title, run });
+export const after = () => {};
+
+export async function runTests() {
+  const results = [];
+  for (const { title, run } of tests) results.push({ title, failure: await Promise.resolve().then(run).catch(error => error.stack ?? `${error}`) });
+  return results;
+}
+
+function ok(value, message = 'expected a true value') {
+  if (!value) throw new Error(message);
+}
+
+const equal = (found, expected) => ok(Object.is(found, expected), `expected ${expected}, found ${found}`);
+
+function checkError(error, expected) {
+  if (typeof expected === 'function') return ok(expected(error));
+  Object.entries(expected).forEach(([name, value]) => value instanceof RegExp ? ok(value.test(error[name])) : equal(error[name], value));
+}
+
+export default {
+  ok,
+  equal,
+  deepEqual: (found, expected) => equal(JSON.stringify(found), JSON.stringify(expected)),
+  rejects: (promise, expected) => promise.then(() => ok(false, 'expected a rejection'), error => checkError(error, expected)),
+  throws(run, expected) {
+    try {
+      run();
+    } catch (error) {
+      return checkError(error, expected);
+    }
+    ok(false, 'expected an exception');
+  },
+};

@@ -1,0 +1,38 @@
+// Test systems, and an independent check of their solutions.
+
+/** Returns `[A, b]` for the five-point Laplacian on a square grid. The diagonal entry comes first in each row. */
+export function laplacian(side) {
+  const size = side * side, A = { size, values: [], rowIndices: [], colIndices: [] };
+  for (let row = 0; row < size; row++) {
+    const neighbors = [row - side, row + side, row % side ? row - 1 : -1, (row + 1) % side ? row + 1 : -1];
+    for (const col of [row, ...neighbors.filter(col => col >= 0 && col < size)]) {
+      A.rowIndices.push(row);
+      A.colIndices.push(col);
+      A.values.push(col === row ? 4 : -1);
+    }
+  }
+  return [A, Array(size).fill(1)];
+}
+
+/** Parses a real Matrix Market file: coordinates as a matrix, and a dense column as an array. */
+export function parseMatrixMarket(text) {
+  const lines = text.split('\n').filter(line => line.trim() && !line.startsWith('%'));
+  const [[size], ...entries] = lines.map(line => line.trim().split(/\s+/).map(Number));
+  const [banner] = text.split('\n', 1);
+  if (banner.includes('array')) return entries.flat();
+  const mirrored = banner.includes('symmetric') ? entries.filter(([i, j]) => i !== j).map(([i, j, v]) => [j, i, v]) : [];
+  const all = entries.concat(mirrored);
+  return { size, rowIndices: all.map(it => it[0] - 1), colIndices: all.map(it => it[1] - 1), values: all.map(it => it[2]) };
+}
+
+/** Throws unless ‖b − A x‖₂ ≤ 1e-8 ‖b‖₂, apart from rounding errors. `A` has coordinates. */
+export function assertSolves({ values, rowIndices, colIndices }, b, x) {
+  const residual = [...b], magnitude = b.map(() => 0);
+  values.forEach((value, k) => {
+    residual[rowIndices[k]] -= value * x[colIndices[k]];
+    magnitude[rowIndices[k]] += Math.abs(value * x[colIndices[k]]);
+  });
+  const norm = vector => vector.reduce((sum, value) => Math.hypot(sum, value), 0);
+  const limit = 1e-8 * norm(b) + 16 * Number.EPSILON * norm(magnitude);
+  if (!(norm(residual) <= limit)) throw new Error(`the residual is ${norm(residual)}, expected at most ${limit}`);
+}

@@ -1,0 +1,129 @@
+//! The requests of `src/local.js`.
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use weir_solver::{Change, Matrix, Options, Update};
+
+use crate::arrays::Arrays;
+use crate::rejection::Rejection;
+
+#[derive(Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Request {
+    /// Returns the memory that all systems use.
+    Usage,
+    /// Takes a system, and optionally an initial guess.
+    Open {
+        size: usize,
+        layout: Layout,
+        free_bytes: u64,
+        options: Value,
+        is_live: bool,
+    },
+    Replace {
+        id: u64,
+        size: usize,
+        layout: Layout,
+        free_bytes: u64,
+    },
+    /// Takes values, rows and, for entries of `A`, columns.
+    Update {
+        id: u64,
+        change: ChangeKind,
+    },
+    Run {
+        id: u64,
+        milliseconds: u64,
+        until: Goal,
+    },
+    Solution {
+        id: u64,
+    },
+    /// Optionally takes the indices of the entries to return.
+    State {
+        id: u64,
+    },
+    System {
+        id: u64,
+    },
+    Close {
+        id: u64,
+    },
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Layout {
+    Coo,
+    Csr,
+    Csc,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeKind {
+    Add,
+    Set,
+}
+
+#[derive(Deserialize, PartialEq)]
+#[serde(rename_all = "snake_case")]
+pub enum Goal {
+    Settled,
+    Idle,
+}
+
+impl Layout {
+    pub fn take_matrix(self, size: usize, input: &mut Arrays) -> Matrix {
+        let (first, second, values) =
+            (input.take_indices(), input.take_indices(), input.take_floats());
+        match self {
+            Self::Coo => Matrix::from_coo(size, first, second, values),
+            Self::Csr => Matrix::from_csr(size, first, second, values),
+            Self::Csc => Matrix::from_csc(size, first, second, values),
+        }
+    }
+}
+
+impl ChangeKind {
+    pub fn take_update(self, input: &mut Arrays) -> Update {
+        let (values, rows, cols) =
+            (input.take_floats(), input.take_indices(), input.indices.pop_front());
+        let mut update = Update::new();
+        for (k, (row, value)) in rows.into_iter().zip(values).enumerate() {
+            let change = match self {
+                Self::Add => Change::Add(value),
+                Self::Set => Change::Set(value),
+            };
+            match &cols {
+                Some(cols) => update.edit_entry(row as usize, cols[k] as usize, change, None),
+                None => update.edit_rhs(row as usize, change, None),
+            }
+        }
+        update
+    }
+}
+
+/// Reads options by their names in the HTTP API. The solver checks their ranges.
+pub fn parse_options(given: &Value) -> Result<Options, Rejection> {
+    fn read<T: DeserializeOwned>(given: &Value, name: &str, slot: &mut T) -> Result<(), Rejection> {
+        if let Some(value) = given.get(name) {
+            let parsed = serde_json::from_value(value.clone());
+            *slot =
+                parsed.map_err(|error| Rejection::invalid_option(format!("{name}: {error}")))?;
+        }
+        Ok(())
+    }
+    // Like a server, the solver may switch to another method if the requested one fails.
+    let mut options = Options { auto_correction: true, ..Options::default() };
+    read(given, "method", &mut options.method)?;
+    read(given, "preconditioner", &mut options.preconditioner)?;
+    read(given, "tolerance", &mut options.tolerance)?;
+    read(given, "update_tolerance", &mut options.update_tolerance)?;
+    read(given, "max_iterations", &mut options.max_iterations)?;
+    read(given, "restart", &mut options.restart)?;
+    read(given, "damping", &mut options.damping)?;
+    read(given, "max_memory_bytes", &mut options.max_memory_bytes)?;
+    Ok(options)
+}

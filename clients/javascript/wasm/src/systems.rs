@@ -1,0 +1,151 @@
+//! The open systems of an instance.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
+use weir_solver::{Error, Solver, Status};
+
+use crate::arrays::Arrays;
+use crate::clock;
+use crate::rejection::Rejection;
+use crate::request::{Goal, Request, parse_options};
+
+#[derive(Default)]
+pub struct Systems {
+    open: BTreeMap<u64, System>,
+    last_id: u64,
+}
+
+struct System {
+    solver: Solver,
+    /// The strategy that has last worked on updates, and its time since the latest of them.
+    strategy: Option<(&'static str, Duration)>,
+}
+
+impl Systems {
+    pub fn execute(
+        &mut self,
+        request: Request,
+        mut input: Arrays,
+        output: &mut Arrays,
+    ) -> Result<Value, Rejection> {
+        match request {
+            Request::Usage => {
+                let bytes: u64 = self.open.values().map(|it| it.solver.memory_bytes()).sum();
+                return Ok(json!({"bytes": bytes}));
+            }
+            Request::Open { size, layout, free_bytes, options, is_live } => {
+                let (matrix, options) =
+                    (layout.take_matrix(size, &mut input), parse_options(&options)?);
+                let system = matrix.into_system(input.take_floats());
+                let system = system.map_err(|errors| Error::from(Diagnosis::System(errors)))?;
+                let (analysis, guess) = (Analysis::new(&system), input.floats.pop_front());
+                let mode = if is_live { Mode::Live } else { Mode::Once };
+                let mut solver = Solver::with_analysis(system, analysis, guess, options, mode)?;
+                solver.limit_memory(free_bytes);
+                solver.set_clock(clock);
+                self.last_id += 1;
+                self.open.insert(self.last_id, System { solver, strategy: None });
+                return Ok(json!({"id": self.last_id}));
+            }
+            Request::Replace { id, size, layout, free_bytes } => {
+                let (matrix, system) = (layout.take_matrix(size, &mut input), self.get(id));
+                system.solver.replace(Some(matrix), Some(&input.take_floats()))?;
+                system.solver.limit_memory(free_bytes);
+                system.strategy = None;
+            }
+            Request::Update { id, change } => {
+                let system = self.get(id);
+                system.solver.apply(&change.take_update(&mut input))?;
+                system.strategy = None;
+            }
+            Request::Run { id, milliseconds, until } => {
+                return Ok(self.get(id).run(Duration::from_millis(milliseconds), &until));
+            }
+            Request::Solution { id } => return Ok(self.get(id).solution(output)),
+            Request::State { id } => {
+                return Ok(self.get(id).state(input.indices.pop_front(), output));
+            }
+            Request::System { id } => {
+                let solver = &self.get(id).solver;
+                let (pointers, cols, values) = solver.matrix().into_raw_storage();
+                output.indices.extend([pointers, cols]);
+                output.floats.extend([values, solver.rhs().to_vec()]);
+            }
+            Request::Close { id } => drop(self.open.remove(&id)),
+        }
+        Ok(Value::Null)
+    }
+
+    fn get(&mut self, id: u64) -> &mut System {
+        self.open.get_mut(&id).expect("only open systems are used")
+    }
+}
+
+impl System {
+    /// Runs the solver for about `slice` at most.
+    fn run(&mut self, slice: Duration, goal: &Goal) -> Value {
+        /// Matrix entries between two looks at the clock, while there is no point to stop at.
+        const IDLE_BUDGET: u64 = 100_000;
+        let (solver, deadline, mut result) =
+            (&mut self.solver, clock() + slice, Ok(Status::Solving));
+        while matches!(result, Ok(Status::Solving | Status::Settled)) && clock() < deadline {
+            result = match (solver.is_settled(), goal) {
+                (true, Goal::Settled) => break,
+                (true, Goal::Idle) => solver.step(IDLE_BUDGET),
+                (false, _) => solver.step(1),
+            };
+        }
+        let work = solver.take_work_stats();
+        let earlier = self.strategy.map_or(Duration::ZERO, |(_, elapsed)| elapsed);
+        self.strategy =
+            work.strategy.map(|it| (it.as_str(), earlier + work.elapsed)).or(self.strategy);
+        json!({
+            "is_settled": solver.is_settled(),
+            "is_idle": result == Ok(Status::Idle),
+            "error": result.err().map(Rejection::from),
+        })
+    }
+
+    fn solution(&mut self, output: &mut Arrays) -> Value {
+        let solution = self.solver.solution();
+        output.floats.push_back(solution.x);
+        json!({
+            "version": self.solver.version(),
+            "errorBound": solution.accuracy.error_bound.absolute,
+            "errorBoundKind": solution.accuracy.error_bound.kind.as_str(),
+            "residualNorm": solution.residual_norm,
+            "roundingLimited": solution.accuracy.rounding_limited,
+            "accuracyWarning": solution.accuracy.accuracy_warning,
+            "undetermined": solution.accuracy.undetermined,
+            "method": solution.method.as_str(),
+            "iterations": solution.iterations,
+        })
+    }
+
+    fn state(&mut self, indices: Option<Vec<u32>>, output: &mut Arrays) -> Value {
+        let solver = &mut self.solver;
+        let (residual, bound, rhs_norm) =
+            (solver.residual_norm(), solver.error_bound(), solver.rhs_norm());
+        output.floats.push_back(match indices {
+            Some(indices) => solver.select_x(&indices),
+            None => solver.x(),
+        });
+        let has_failed = !solver.is_settled() && solver.next().is_none();
+        json!({
+            "size": solver.order(),
+            "version": solver.version(),
+            "converged": solver.is_settled(),
+            "iteration": solver.iteration(),
+            "residualNorm": residual,
+            "relativeResidual": if rhs_norm > 0.0 { residual / rhs_norm } else { residual },
+            "errorBound": bound.absolute,
+            "errorBoundKind": bound.kind.as_str(),
+            "strategy": self.strategy.map(|(name, elapsed)| json!({"name": name, "elapsedMs": elapsed.as_secs_f64() * 1e3})),
+            "error": solver.error().filter(|_| has_failed).map(Rejection::from),
+        })
+    }
+}

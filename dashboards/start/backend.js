@@ -1,0 +1,79 @@
+'use strict';
+// Where systems are solved: on the server that serves this page, or in WebAssembly. `data-backend` of the body selects
+// the backend, and `data-only` marks the elements that belong to one of them.
+
+/** The `weir-solver` package. The URL is relative to the page, whether or not this script is inlined in it. */
+const client = import(new URL('client/index.js', location));
+
+/** How long the server retains a session without subscribers, so that it survives a reload or a hidden tab. */
+const LINGER_MS = 120_000;
+
+const serverBackend = {
+  /** The URL of the server, if there is one. */
+  url: location.origin,
+
+  /** Remembers this page's session across a reload. */
+  storage: sessionStorage,
+
+  /** Creates a live session from the named example, or from files or a JSON request. Returns its ID. */
+  async create(example, files, options) {
+    const { json, ...parts } = files ?? await examples[example].loadFiles();
+    const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, follow: 'progress' });
+    const form = new FormData();
+    for (const [name, values] of Object.entries(parts)) [values ?? []].flat().forEach(value => form.append(name, value));
+    const request = json ? { body: json, headers: { 'content-type': 'application/json' } } : { body: form };
+    const controller = new AbortController();
+    const response = await apiFetch(`/api/v1/solve-stream?${query}`, { ...request, method: 'POST', signal: controller.signal });
+    controller.abort();
+    return response.headers.get('weir-session-id');
+  },
+
+  /** Returns the status of the session with this name or internal ID, if it exists. */
+  status: name => apiFetch(`/api/v1/sessions/${name}`).then(response => response.json(), error => {
+    if (error.status !== 404) throw error;
+  }),
+
+  /** Returns the session as a `Live` of the package. Its requests use the credentials that are current at the time. */
+  open: async id => (await client).connect(location.origin, { fetch: fetchWithCredentials }).open(id),
+
+  /** Returns the layout, if it is ready. A session that has converged and ended has none, so its x is drawn as a profile. */
+  async layout(id) {
+    try {
+      return await (await apiFetch(`/api/v1/sessions/${id}/picture`)).json();
+    } catch (error) {
+      if (!['session-ended', 'solution-not-ready', 'busy'].includes(error.code)) throw error;
+      const { end_reason, unknowns, system_version } = await (await apiFetch(`/api/v1/sessions/${id}`)).json();
+      if (end_reason === 'converged') return { kind: 'profile', edges: [], unknowns, system_version };
+      if (isFinal(end_reason)) throw error;
+    }
+  },
+};
+
+/** Solves the examples that build-static.mjs has written. The ID of a session is the name of its example. */
+const wasmBackend = {
+  /** A reload discards the systems, so there is nothing to remember. */
+  storage: { getItem: () => null, setItem() {} },
+
+  sessions: new Map(),
+
+  async create(example) {
+    const response = await fetch(`examples/${example}.json`);
+    if (!response.ok) throw new Error(`cannot load ${response.url}: HTTP status ${response.status}`);
+    const { A, b, layout } = await response.json(), system = await (await client).live(A, b);
+    this.sessions.get(example)?.system.close();
+    this.sessions.set(example, { system, layout });
+    return example;
+  },
+
+  async status(id) {
+    const { system } = this.sessions.get(id) ?? {};
+    return system && { session_id: id, internal_id: id, live: true, unknowns: system.size };
+  },
+
+  async open(id) { return this.sessions.get(id).system; },
+
+  /** The editor updates the layout's couplings in place, so they stay those of the system. */
+  async layout(id) { return this.sessions.get(id).layout; },
+};
+
+const backend = { server: serverBackend, wasm: wasmBackend }[document.body.dataset.backend];

@@ -1,0 +1,97 @@
+// Serves the static build of the start page from a subdirectory. On the 9,241-bus grid, drags a load, disconnects a bus
+// and undoes both. With a second argument, it saves screenshots under that prefix.
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { createServer } from 'node:http';
+import { extname, join } from 'node:path';
+import { require, withPage } from './chromium.mjs';
+
+const [site, screenshots] = process.argv.slice(2);
+const PREFIX = '/demos/weir/';
+const TYPES = { '.html': 'text/html', '.css': 'text/css', '.js': 'text/javascript' };
+
+const host = createServer(async ({ url }, response) => {
+  const file = url.slice(PREFIX.length) || 'index.html';
+  const body = url.startsWith(PREFIX) && await readFile(join(site, file)).catch(() => {});
+  response.writeHead(body ? 200 : 404, { 'content-type': TYPES[extname(file)] ?? 'application/octet-stream' }).end(body || '');
+}).listen(0, '127.0.0.1').unref();
+await once(host, 'listening');
+
+await withPage(async page => {
+  const errors = [], requests_while_editing = [], unknowns = [];
+  page.on('pageerror', error => errors.push(String(error)));
+  page.on('console', message => message.type() === 'error' && errors.push(message.text()));
+  const waitForStatus = pattern => page.waitForFunction(pattern => pattern.test($('status').textContent), pattern);
+  const waitForPicture = () => page.waitForFunction(() => picture.values && !editor.isMoving && !picture.pendingPaint);
+  /** Checks the drawn heights against the current A and b, and compares them and b with those of the first call. */
+  const measure = async () => {
+    await waitForPicture();
+    return page.evaluate(async () => {
+      const { A, b } = await session.system.readSystem(), x = picture.heights;
+      window.initial ??= { x: x.slice(), b };
+      const residual = b.map((value, row) => {
+        for (let k = A.rowPointers[row]; k < A.rowPointers[row + 1]; k++) value -= A.values[k] * x[A.colIndices[k]];
+        return value;
+      });
+      return {
+        relative_residual: Math.hypot(...residual) / Math.hypot(...b),
+        moved: Math.max(...x.map((value, i) => Math.abs(value - initial.x[i]))),
+        changed_loads: b.filter((value, i) => value !== initial.b[i]).length,
+      };
+    });
+  };
+
+  await page.goto(`http://127.0.0.1:${host.address().port}${PREFIX}`);
+  for (const example of ['ieee118', 'plate', 'europe']) {
+    if (unknowns.length) await page.click(`[href="#${example}"]`);
+    await page.waitForFunction(example => session?.id === example && picture.values && editor.session, example);
+    await waitForStatus(/^Solved/);
+    unknowns.push(await page.evaluate(() => picture.values.length));
+  }
+  const links = await page.locator('nav a:visible').allTextContents();
+  const visible = await page.evaluate(() =>
+    ['sign-in', 'sign-out', 'sessions', 'upload', 'share', 'tab-curl', 'wasm-notice'].filter(id => $(id).checkVisibility()));
+  await measure();
+  page.on('request', request => requests_while_editing.push(request.url()));
+
+  const bounds = await page.locator('#picture').boundingBox();
+  const [left, top] = await page.evaluate(() => picture.project(picture.selected));
+  const readPixels = () => page.evaluate(() => picture.canvas.toDataURL());
+  await page.mouse.move(bounds.x + left, bounds.y + top);
+  await page.mouse.down();
+  await waitForPicture();
+  const pixels = await readPixels(), startTop = await page.evaluate(() => picture.project(picture.selected)[1]);
+  await page.mouse.move(bounds.x + left, bounds.y + top - 60, { steps: 5 });
+  const drag = await measure();
+  drag.pointer_offset = await page.evaluate(() => picture.project(picture.selected)[1]) - (startTop - 60);
+  drag.is_repainted = await readPixels() !== pixels;
+  await page.mouse.up();
+
+  const violations = [];
+  await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));
+  for (const [width, colorScheme] of [[390, 'dark'], [1280, 'light']]) {
+    await page.setViewportSize({ width, height: 844 });
+    await page.emulateMedia({ colorScheme });
+    const results = await page.evaluate(() => axe.run());
+    violations.push(...results.violations.map(({ id, nodes }) => `${width} ${colorScheme} ${id}: ${nodes[0].html}`));
+    if (screenshots) await page.screenshot({ path: `${screenshots}-${width}.png`, fullPage: true });
+  }
+
+  // Without its only line, a bus with a load makes the system singular.
+  const leaf = await page.evaluate(() => picture.incidentEdges.findIndex((edges, node) =>
+    edges.length === 1 && initial.b[node] && picture.diagonal[node] === -picture.couplings[edges[0]][0]));
+  await page.fill('#node', String(leaf));
+  await page.click('.edge');
+  await waitForStatus(/^Solve failed\. Singular/);
+  if (screenshots) await page.screenshot({ path: `${screenshots}-singular.png` });
+  await page.click('.edge.disconnected');
+  await waitForStatus(/^(Solved|Re-solved)/);
+  const reconnected = await measure();
+  await page.click('.edge:not(.disconnected)');
+  await waitForStatus(/^Solve failed/);
+  await page.click('#undo');
+  await page.waitForFunction(() => !editor.rhsDeltas.size && !editor.disconnected.size);
+  const undone = await measure();
+  return { unknowns, links, visible, drag, reconnected, undone, requests_while_editing, violations, errors };
+}, { viewport: { width: 1280, height: 844 }, reducedMotion: 'reduce' });
