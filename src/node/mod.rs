@@ -618,7 +618,6 @@ impl Node {
     /// Restores the stored sessions one at a time. A session that cannot be restored is reported in
     /// the summary, and its records are left untouched. The node [is restoring](Self::is_restoring)
     /// from this call until it has succeeded.
-
     ///
     /// # Errors
     /// [`NodeError::Store`] if the stored sessions cannot be listed.

@@ -1,8 +1,8 @@
 // Cancellation with `AbortSignal`.
 
-/** Calls `listener` with the reason if `signal` is or becomes aborted. Returns a function that unregisters it. */
-export function onAbort(signal, listener) {
-  const handle = () => listener(signal.reason);
+/** Calls `callback` with the reason if `signal` is or becomes aborted. Returns a function that unregisters it. */
+export function onAbort(signal, callback) {
+  const handle = () => callback(signal.reason);
   if (signal?.aborted) handle();
   else signal?.addEventListener('abort', handle, { once: true });
   return () => signal?.removeEventListener('abort', handle);

@@ -11,15 +11,15 @@ import { connect, createServer } from 'node:net';
 export async function startProxy(targets) {
   const proxy = { targets, intercept: () => {}, connections: new Set() };
   let count = 0;
-  const listener = createServer({ noDelay: true }, client => {
+  const server = createServer({ noDelay: true }, client => {
     const { hostname: host, port } = new URL(proxy.targets[count++ % proxy.targets.length]);
     relay(proxy, client, connect({ host, port, noDelay: true }));
   }).listen(0, '127.0.0.1');
-  await once(listener, 'listening');
-  proxy.url = `http://127.0.0.1:${listener.address().port}`;
+  await once(server, 'listening');
+  proxy.url = `http://127.0.0.1:${server.address().port}`;
   proxy.stop = () => {
     proxy.connections.forEach(({ client }) => client.destroy());
-    listener.close();
+    server.close();
   };
   return proxy;
 }

@@ -167,7 +167,7 @@ test('requests keep the path prefix, and wait as long as a proxy asks', async ()
   assert.ok(times[1] - times[0] >= 1000);
 });
 
-test('a rate limit that outlasts the retry timeout is reported at once', async t => {
+test('a rate limit that exceeds the retry timeout is reported at once', async t => {
   const access = join(directory, 'limited.yaml'), key = addKey(access, 'read');
   const { url } = await during(t, startServer(['--access', access, '--user-requests', '1/1h']));
   await weir.connect(url, { key }).sessions();

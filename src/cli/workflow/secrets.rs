@@ -45,8 +45,8 @@ pub fn manifests(workflow: &Workflow, directory: &Path) -> Result<Vec<Value>, St
     Ok(secrets)
 }
 
-/// Returns the API key that has the permission `name`, and makes sure that the access file lists it.
-/// Only a new key, or a file that `is_new`, gets an entry: any other may have been revoked.
+/// Returns the API key that has the permission `name`, and makes sure that the access file lists
+/// it. Only a new key, or a file that `is_new`, gets an entry: any other may have been revoked.
 fn api_key(access: &Path, name: &str, is_new: bool) -> Result<String, String> {
     let path = access.with_file_name(format!("{name}.key"));
     let text = if access.exists() { fs::read_to_string(access) } else { Ok(String::new()) };

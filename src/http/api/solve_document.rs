@@ -66,7 +66,8 @@ pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
 /// disconnects.
 ///
 /// # Errors
-/// 503 if the solve runs out of memory, unless the request `has_own_limit`. 500 if the stream closes without an `end` frame.
+/// 503 if the solve runs out of memory, unless the request `has_own_limit`. 500 if the stream
+/// closes without an `end` frame.
 pub async fn respond(
     session: SessionName,
     mut frames: FrameReceiver,

@@ -34,8 +34,8 @@ impl Solve {
         self.reserve(checkpoint_bytes(order, self.solver.nonzeros() + added.len()))
     }
 
-    /// Checks that there is space for the idempotency keys and reports to grow. The last one that is
-    /// accepted may exceed the quota.
+    /// Checks that there is space for the idempotency keys and reports to grow. The last one that
+    /// is accepted may exceed the quota.
     pub(super) fn reserve_for_history(&self) -> Result<(), UpdateVerdict> {
         match self.stored.upgrade().and_then(|it| it.limit()) {
             Some(_) => self.reserve(self.history_bytes() + 1),

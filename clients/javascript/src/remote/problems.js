@@ -10,7 +10,7 @@ const CLASS_BY_CODE = {
   'session-exists': SessionExists,
   'unknown-session': SessionNotFound,
   'update-lost': UpdateLost,
-  // If this outlasts the retries, the store has lost the version.
+  // If this persists through the retries, the store has lost the version.
   'version-not-reached': UpdateLost,
 };
 const CLASS_BY_STATUS = { 401: AuthenticationError, 403: PermissionDenied, 429: ServerBusy, 503: ServerBusy };

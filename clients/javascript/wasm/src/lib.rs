@@ -1,8 +1,8 @@
 //! The WebAssembly module behind `src/wasm.js`.
 //!
 //! For each call, JavaScript writes its typed arrays and then a JSON [`Request`] into memory from
-//! [`allocate`], invokes [`call`], and reads the JSON at [`reply`]. The reply gives the element size,
-//! address and length of each array that it returns; they stay valid until the next call.
+//! [`allocate`], invokes [`call`], and reads the JSON at [`reply`]. The reply gives the element
+//! size, address and length of each array that it returns; they stay valid until the next call.
 //!
 //! `wasm-bindgen` is not used, because its glue code cannot replace an instance that has panicked.
 

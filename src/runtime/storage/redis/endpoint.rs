@@ -32,8 +32,9 @@ const CLUSTER_RETRIES: u32 = 3;
 pub struct Endpoint {
     pub url: RedisUrl,
     is_cluster: bool,
-    /// The servers that the latest connection learned of: the nodes of a cluster, or the primary that
-    /// a replica named. They are tried in addition to the URL's hosts, which may be gone by then.
+    /// The servers that the latest connection learned of: the nodes of a cluster, or the primary
+    /// that a replica named. They are tried in addition to the URL's hosts, which may be gone by
+    /// then.
     learned: Mutex<Vec<ConnectionInfo>>,
 
     /// The address and run ID of the primary that the latest connection reached.
