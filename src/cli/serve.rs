@@ -445,30 +445,28 @@ pub fn run(arguments: ServeArguments) -> ExitCode {
             Ok(server) => server,
             Err(error) => return cannot_listen(error),
         };
-        let served = pin!(async {
-            let restored =
-                match select(restoring, pin!(next_signal(&mut terminate, &mut interrupt))).await {
-                    Either::Left((restored, _)) => Some(restored),
-                    Either::Right(_) => None,
-                };
-            if let Some(restored) = restored {
-                if let Err(code) = report_restore(restored) {
-                    return code;
-                }
-                print_banner(&server, &http);
-                for warning in node.store_warnings() {
-                    tracing::warn!(event = "configuration", "{warning}");
-                }
-                next_signal(&mut terminate, &mut interrupt).await;
+        let restored =
+            match select(restoring, pin!(next_signal(&mut terminate, &mut interrupt))).await {
+                Either::Left((restored, _)) => Some(restored),
+                Either::Right(_) => None,
+            };
+        if let Some(restored) = restored {
+            if let Err(code) = report_restore(restored) {
+                return code;
             }
-            shut_down(server, terminate, interrupt).await
-        });
-        let parent_exited = pin!(wait_for_parent_exit(arguments.parent));
-        match select(served, parent_exited).await {
-            Either::Left((code, _)) => code,
-            // The parent was the only client, so there are no streams to drain.
-            Either::Right(_) => ExitCode::SUCCESS,
+            print_banner(&server, &http);
+            for warning in node.store_warnings() {
+                tracing::warn!(event = "configuration", "{warning}");
+            }
+            let signal = pin!(next_signal(&mut terminate, &mut interrupt));
+            if let Either::Right(_) =
+                select(signal, pin!(wait_for_parent_exit(arguments.parent))).await
+            {
+                // The parent was the only client, so there are no streams to drain.
+                return ExitCode::SUCCESS;
+            }
         }
+        shut_down(server, terminate, interrupt).await
     });
     // Dropping the system would start actors that have not run yet, at a point where there is no
     // clock.

@@ -452,7 +452,7 @@ fn corrupt_records_are_reported_and_never_served() {
     let mut server = Process::start(&args);
     let lines = server.stderr().lines().map(Result::unwrap);
     let stderr: Vec<String> = lines
-        .filter(|line| !line.contains(" session=") || line.contains("ERROR"))
+        .filter(|line| line.contains("store_loaded") || line.contains("ERROR"))
         .take(4)
         .collect();
     assert!(
