@@ -38,7 +38,7 @@ impl MemoryLimit {
 
     /// Returns the limit for sessions and a validator's replicas together. The rest is for request
     /// bodies, streams and checkpoints, and for sessions that are being stopped: under overload,
-    /// the process was measured at up to 2.3 times this limit.
+    /// the process was measured at up to 3 times this limit.
     pub fn systems(self) -> u64 {
         (self.0.saturating_sub(RESERVED_BYTES) / 8 * 3).max(self.0 / 8)
     }
