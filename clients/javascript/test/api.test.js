@@ -107,11 +107,11 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     assert.deepEqual([[...system.A.values], [...system.A.rowPointers], [...system.b]], [[4, -1, -1, 4], [0, 2, 4], [7, 2]]);
   });
 
-    testLive('later calls do not overtake a read or `close`', laplacian(30), async live => {
+    testLive('later calls do not overtake a read or `close`', laplacian(100), async live => {
     const calls = [live.read().catch(error => error), live.replace(A, b), live.close(), rejects(live.add(0, 1), weir.Closed, 'closed')];
     const [solution] = await Promise.all(calls);
     // A slow server may let the later calls pass.
-    if (backend === weir) assertSolves(...laplacian(30), solution.x);
+    if (backend === weir) assertSolves(...laplacian(100), solution.x);
   });
 
   testLive('a loop of short calls lets timers run', [A, b], async live => {
