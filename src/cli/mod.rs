@@ -30,6 +30,7 @@ mod keygen;
 mod man;
 mod mcp;
 mod memory;
+mod output;
 mod replay;
 mod report;
 mod serve;

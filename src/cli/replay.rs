@@ -1,24 +1,31 @@
-//! `weir replay`: prints the trace of one simulation run, filtered and colored. The exit codes are
-//! those of `weir simulate`.
+//! `weir replay`: prints the messages of one simulation run, as text or as a sequence diagram. The
+//! exit codes are those of `weir simulate`.
 
-use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use clap::Args;
-use owo_colors::{OwoColorize, Stream, Style};
+use clap::{Args, ValueEnum};
 
-use crate::cli::simulate::{describe_violation, read_scenario, write_output};
+use crate::cli::output::write_output;
+use crate::cli::simulate::{LoadedScenario, describe_violation, parse_bug};
+use crate::cli::text::format_count;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::simulation::details::{Detail, MAX_STEPS};
 use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::runner;
+use crate::simulation::protocol_trace::{self, Granularity, Line};
 
 const EXAMPLES: &str = "\
 Examples:
-  weir replay scenarios/crash.yaml --seed 1
-  weir replay scenarios/crash.yaml --source grid --kind update --kind restored
-  weir replay scenarios/crash.yaml --source fault --from '5 ms' --to '50 ms'";
+  weir replay scenarios/protocols/takeover.yaml
+  weir replay scenarios/protocols/takeover.yaml --show actors --format timed
+  weir replay scenarios/protocols/certificate.yaml --format mermaid
+  weir replay scenarios/crash.yaml --source store --kind persist --from '5 ms' --to '25 ms'";
 
-/// Run a scenario in the simulator and show selected events from its trace
+/// Run a scenario in the simulator and show the messages between its clients, nodes and actors
+///
+/// A line with `!` instead of an arrow is a note, such as an injected fault. The scenario's `replay`
+/// section sets the defaults of --show, --from and --to.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ReplayArguments {
@@ -28,49 +35,50 @@ pub struct ReplayArguments {
     /// Seed for the simulation's random choices; the same scenario and seed give the same trace
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Show only events that come from or mention this source: a session, a client, a node, `fault`
-    /// or `memory`. May be repeated
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+    /// Parties whose messages are shown [default: nodes]
+    #[arg(long, value_enum, value_name = "PARTIES")]
+    show: Option<Parties>,
+    /// Show only the messages of this session, client, node or actor, or of `store`. May be repeated
     #[arg(long, value_name = "NAME")]
     source: Vec<String>,
-    /// Show only events and frames whose kind contains this text. May be repeated
+    /// Show only messages and notes whose kind contains this text, in any case. May be repeated
     #[arg(long, value_name = "KIND")]
     kind: Vec<String>,
     /// Start of the range to show, in simulated time
-    #[arg(long, value_name = "TIME", default_value = "0 s")]
-    from: ScenarioDuration,
+    #[arg(long, value_name = "TIME")]
+    from: Option<ScenarioDuration>,
     /// End of the range to show, in simulated time
-    #[arg(long, value_name = "TIME", default_value = "12 h")]
-    to: ScenarioDuration,
+    #[arg(long, value_name = "TIME")]
+    to: Option<ScenarioDuration>,
+    /// Deliberate bug to enable, as for `weir simulate`
+    #[arg(long, value_name = "NAME", value_parser = parse_bug)]
+    bug: Option<SeededBug>,
 }
 
-/// Runs the simulation and prints the trace lines that match the filters.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Format {
+    /// The order of the messages, with repetitions shown as loops
+    Text,
+    /// Every message, with its time and the values that depend on timing or rounding
+    Timed,
+    /// The same as `text`, as a Mermaid sequence diagram
+    Mermaid,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Parties {
+    /// Clients, nodes and the store
+    Nodes,
+    /// Also the actors inside each node
+    Actors,
+}
+
 pub fn run(arguments: &ReplayArguments) -> ExitCode {
-    let path = &arguments.scenario;
-    let outcome = read_scenario(path).and_then(|scenario| {
-        runner::run(&scenario, arguments.seed)
-            .map_err(|error| format!("{}: {error}", path.display()))
-    });
-    let result = outcome.and_then(|outcome| {
-        let mut text = String::new();
-        for line in outcome
-            .trace
-            .lines()
-            .filter_map(TraceLine::parse)
-            .filter(|line| arguments.matches(line))
-        {
-            line.write(&mut text);
-        }
-        write_output(&text, None).map(|()| outcome)
-    });
-    match result {
-        Ok(outcome) => {
-            outcome
-                .findings
-                .violations
-                .iter()
-                .for_each(|violation| errln!("{}", describe_violation(violation)));
-            ExitCode::from(u8::from(!outcome.findings.violations.is_empty()))
-        }
+    match replay(arguments) {
+        Ok(has_passed) => ExitCode::from(u8::from(!has_passed)),
         Err(message) => {
             errln!("error: {message}");
             ExitCode::from(2)
@@ -78,48 +86,43 @@ pub fn run(arguments: &ReplayArguments) -> ExitCode {
     }
 }
 
-/// One line of a simulation's event trace, split into the simulated time, the source (such as a
-/// node or a client) and the event text.
-struct TraceLine<'t> {
-    microseconds: f64,
-    source: &'t str,
-    event: &'t str,
-}
-
-impl<'t> TraceLine<'t> {
-    fn parse(line: &'t str) -> Option<Self> {
-        let (time, rest) = line.split_once(" µs  ")?;
-        let (source, event) = rest.split_once(' ')?;
-        Some(Self { microseconds: time.trim().parse().ok()?, source, event: event.trim_start() })
+/// Prints the trace, and returns whether all invariants held.
+fn replay(arguments: &ReplayArguments) -> Result<bool, String> {
+    let loaded = LoadedScenario::read(&arguments.scenario, arguments.bug)?;
+    let (outcome, defaults) = (loaded.run(arguments.seed, Detail::Full)?, loaded.scenario.replay);
+    let granularity = match arguments.show.map_or(defaults.actors, |it| it == Parties::Actors) {
+        true => Granularity::Actors,
+        false => Granularity::Nodes,
+    };
+    let to = arguments.to.or(defaults.to).map_or(Duration::MAX, |to| to.0);
+    let range = arguments.from.unwrap_or(defaults.from).0..=to;
+    let mut lines = protocol_trace::lines(&outcome.trace, granularity);
+    lines.retain(|line| range.contains(&line.at) && arguments.matches(line));
+    let format = match arguments.format {
+        Format::Text => protocol_trace::to_text,
+        Format::Timed => protocol_trace::to_timed_text,
+        Format::Mermaid => protocol_trace::to_mermaid,
+    };
+    write_output(&format(&lines), None)?;
+    if outcome.trace.details().omitted_steps > 0 {
+        let limit = format_count(MAX_STEPS);
+        errln!("warning: only the first {limit} messages were traced; shorten the scenario");
+    } else if lines.is_empty() {
+        errln!("warning: no message matches; check --source, --kind, --show, --from and --to");
     }
-
-    fn write(&self, text: &mut String) {
-        let style = match self.source {
-            "fault" | "memory" => Style::new().red(),
-            source if source.starts_with("client") => Style::new().cyan(),
-            _ => Style::new().dimmed(),
-        };
-        let Self { microseconds, source, event } = self;
-        let rest = format!("{source:<18} {event}");
-        let rest = rest.if_supports_color(Stream::Stdout, |rest| rest.style(style));
-        writeln!(text, "{:>12.3} ms  {rest}", microseconds / 1e3)
-            .expect("writing to a string cannot fail");
-    }
+    let violations = &outcome.findings.violations;
+    violations.iter().for_each(|violation| errln!("{}", describe_violation(violation)));
+    Ok(violations.is_empty())
 }
 
 impl ReplayArguments {
-    fn matches(&self, line: &TraceLine) -> bool {
-        let matches_source = |name: &String| {
-            let parts = line.source.split('/').chain(line.event.split(' '));
-            parts.into_iter().any(|part| part == name)
+    fn matches(&self, line: &Line) -> bool {
+        let names = || [&line.from].into_iter().chain(&line.to).chain(&line.session);
+        let is_source = |source: &String| {
+            names().any(|name| name == source || name.split('/').any(|part| part == source))
         };
-        // Skip the `#N` sequence number that precedes a frame's kind.
-        let mut words = line.event.split([' ', ':']).filter(|word| !word.starts_with('#'));
-        let kind = words.next().unwrap_or_default();
-        let matches_kind = |pattern: &String| kind.contains(pattern.as_str());
-        let seconds = line.microseconds / 1e6;
-        (self.source.is_empty() || self.source.iter().any(matches_source))
-            && (self.kind.is_empty() || self.kind.iter().any(matches_kind))
-            && (self.from.0.as_secs_f64()..=self.to.0.as_secs_f64()).contains(&seconds)
+        let is_kind = |kind: &String| line.label.kind.to_lowercase().contains(&kind.to_lowercase());
+        (self.source.is_empty() || self.source.iter().any(is_source))
+            && (self.kind.is_empty() || self.kind.iter().any(is_kind))
     }
 }

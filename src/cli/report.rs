@@ -1,52 +1,58 @@
-//! `weir report`: turns a server recording into an HTML report and a latency summary.
+//! `weir report`: turns server recordings and histogram logs into an HTML report and a latency
+//! table.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+mod input;
+pub(super) mod page;
+pub(super) mod timeline;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
 
-use crate::cli::simulate::{report, write_output};
-use crate::cli::text::{format_count, format_duration, table};
-use crate::ids::SessionId;
-use crate::runtime::moment::Moment;
-use crate::runtime::recording::{RecordedEvent, RecordedLine};
+use crate::cli::output::{check_distinct, write_file, write_output};
+use crate::cli::text::{format_duration, plural};
 use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::report::{ReportBuilder, ReportData};
+use input::{Contents, Input};
+use page::{Page, latency_table};
+use timeline::microseconds;
 
 const EXAMPLES: &str = "\
 Examples:
   weir serve --record today.ndjson
   weir report today.ndjson
-  weir report today.ndjson --from '10 min' --to '11 min' -o storm.html";
+  weir report today.ndjson --from '10 min' --to '11 min' -o storm.html
+  weir report node-1.ndjson node-2.ndjson -o cluster.html --histograms cluster.hlog";
 
-/// Create an HTML report from a server recording
+/// Create an HTML report from server recordings or histogram logs
 ///
-/// Prints update latencies and writes a self-contained HTML page with a timeline of activity,
-/// messages, residuals and pending versions.
+/// Merges the latencies of all files, prints them beside their targets, and writes a self-contained
+/// HTML page. Its timeline has one lane per recording, named after the file.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ReportArguments {
-    /// Recording from `weir serve --record`; the server may still be running
-    #[arg(value_name = "FILE.ndjson")]
-    recording: PathBuf,
-    /// Output file [default: the recording's path with the extension .html]
+    /// Recordings from `weir serve --record`, whose servers may still be running, or logs from
+    /// `--histograms`
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+    /// Output file [default: the first file's path with the extension .html]
     #[arg(short, long, value_name = "OUT.html")]
     output: Option<PathBuf>,
-    /// Start of the time range, measured from the start of the recording
-    #[arg(long, value_name = "TIME", default_value = "0 s")]
-    from: ScenarioDuration,
-    /// End of the time range, measured from the start of the recording
+    /// Output file for the merged latencies, in the HdrHistogram log format
+    #[arg(long, value_name = "OUT.hlog")]
+    histograms: Option<PathBuf>,
+    /// Start of the time range, measured from the start of the first recording. Latencies are selected
+    /// in whole intervals of one second
+    #[arg(long, value_name = "TIME")]
+    from: Option<ScenarioDuration>,
+    /// End of the time range, measured from the start of the first recording
     #[arg(long, value_name = "TIME")]
     to: Option<ScenarioDuration>,
 }
 
-/// Reads the recording, writes the HTML report and prints the latencies. Exits with code 2 if the
-/// recording cannot be read or the report cannot be written.
+/// Writes the report and prints the latencies. Exits with code 2 if a file is not a recording or a
+/// histogram log, or if an output cannot be written.
 pub fn run(arguments: &ReportArguments) -> ExitCode {
     match write_report(arguments) {
         Ok(()) => ExitCode::SUCCESS,
@@ -57,135 +63,70 @@ pub fn run(arguments: &ReportArguments) -> ExitCode {
     }
 }
 
-/// Metadata of a recording of server activity: when it started, whether it reached its size limit,
-/// its sessions, and the time of its last event.
-#[derive(Default)]
-struct Summary {
-    started_at: String,
-    is_full: bool,
-    sessions: BTreeMap<SessionId, String>,
-    last: Moment,
-}
-
 fn write_report(arguments: &ReportArguments) -> Result<(), String> {
-    let path = &arguments.recording;
-    let output = arguments.output.clone().unwrap_or_else(|| path.with_extension("html"));
-    if output == *path {
-        return Err(format!(
-            "the report would overwrite the recording {}; choose another path with --output",
-            output.display()
-        ));
+    let ReportArguments { files, histograms, .. } = arguments;
+    let output = arguments.output.clone().unwrap_or_else(|| files[0].with_extension("html"));
+    check_distinct(files.iter().chain([&output]).chain(histograms))?;
+    let (Contents { range, timeline, latencies, warnings, end }, opening) = read(arguments)?;
+    if let Some(path) = histograms {
+        write_file(path, latencies.to_log(end - *range.start()))?;
     }
-    let (summary, data) = read_recording(arguments)?;
-    let elapsed = summary.last.since(Moment::default());
-    let page = report::fill_template(&json!({
-        "name": path.file_name().map(|name| name.to_string_lossy()),
-        "recorded": summary.started_at,
-        "is_full": summary.is_full,
-        "sessions": summary.sessions.len(),
-        "from": arguments.from.0.min(elapsed).as_secs_f64() * 1e6,
-        "elapsed": elapsed.as_secs_f64() * 1e6,
-        "violations": [],
-        "invariants": [],
-        "data": data,
-    }));
-    fs::write(&output, page).map_err(|error| {
-        format!("cannot write {}: {error}; choose another path with --output", output.display())
-    })?;
-    let sessions = match summary.sessions.len() {
-        1 => "1 session".to_owned(),
-        count => format!("{} sessions", format_count(count)),
+    warnings.iter().for_each(|warning| errln!("warning: {warning}"));
+    let names = Vec::from_iter(files.iter().map(|path| file_name(path)));
+    let page = Page {
+        title: names.join(", "),
+        summary: [opening].into_iter().chain(timeline.summary()).collect(),
+        warnings,
+        from: microseconds(*range.start()),
+        to: microseconds(end),
+        timeline,
+        latencies: latencies.summarize().into(),
+        simulation: None,
     };
-    let text = format!(
-        "{sessions} in {}, starting at {}{}\n{}report: {}\n",
-        format_duration(elapsed),
-        summary.started_at,
-        if summary.is_full { " (truncated at the recording's size limit)" } else { "" },
-        latency_table(&data),
-        output.display(),
-    );
-    write_output(&text, None)
+    page.write(&output)?;
+    let (summary, table) = (page.summary.join("\n"), latency_table(&latencies));
+    write_output(&format!("{summary}\n{table}report: {}\n", output.display()), None)
 }
 
-fn read_recording(arguments: &ReportArguments) -> Result<(Summary, ReportData), String> {
-    let path = &arguments.recording;
-    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let unreadable = |error: std::io::Error| {
-        with_path(&format!("{error}; pass a readable file written by `weir serve --record`"))
+/// Reads all files. Also returns a sentence that says what they cover.
+fn read(arguments: &ReportArguments) -> Result<(Contents, String), String> {
+    let ReportArguments { files, from, to, .. } = arguments;
+    let inputs = files.iter().map(|path| Input::open(path)).collect::<Result<Vec<_>, _>>()?;
+    let first = inputs.iter().filter_map(|input| input.started).min();
+    let logs = inputs.iter().filter(|input| input.started.is_none()).count();
+    if logs > 0 && from.or(*to).is_some() {
+        return Err("--from and --to apply only to recordings, not to histogram logs".to_owned());
+    }
+    let (from, to) = (from.unwrap_or_default().0, to.map_or(Duration::MAX, |to| to.0));
+    let mut contents = Contents::new(from..=to);
+    for input in inputs {
+        let Some(offset) = input.started.zip(first).map(|(it, first)| it.duration_since(first))
+        else {
+            contents.read_log(input)?;
+            continue;
+        };
+        let stem = input.path.file_stem();
+        let name = match files.iter().filter(|other| other.file_stem() == stem).count() {
+            1 => stem.unwrap_or_default().display().to_string(),
+            _ => input.path.display().to_string(),
+        };
+        contents.read_recording(input, name, offset);
+    }
+    let Some(duration) = contents.end.checked_sub(from) else {
+        let end = format_duration(contents.end);
+        return Err(format!("the range is empty, because it ends at {end}; choose a lower --from"));
     };
-    let mut lines = BufReader::new(File::open(path).map_err(unreadable)?);
-    let (mut builder, mut summary) = (ReportBuilder::default(), Summary::default());
-    let mut text = String::new();
-    for number in 1.. {
-        text.clear();
-        let bytes_read = lines.read_line(&mut text).map_err(unreadable)?;
-        // Skip an incomplete last line: the server may still be writing it.
-        if bytes_read == 0 || !text.ends_with('\n') {
-            break;
-        }
-        let line: RecordedLine = serde_json::from_str(&text).map_err(|error| {
-            line_error(
-                path,
-                number,
-                &format!("invalid line: {error}; expected a file written by `weir serve --record`"),
-            )
-        })?;
-        let offset = line.at().since(Moment::default());
-        match &line.event {
-            RecordedEvent::RecordingStarted { wall, .. } => summary.started_at.clone_from(wall),
-            _ if number == 1 => {
-                return Err(line_error(
-                    path,
-                    1,
-                    "the header is missing; expected a file written by `weir serve --record`",
-                ));
-            }
-            _ if arguments.to.as_ref().is_some_and(|to| offset > to.0) => break,
-            RecordedEvent::RecordingFull => summary.is_full = true,
-            RecordedEvent::SessionOpened { session, .. } => {
-                let name = session.to_string()[..8].to_owned();
-                summary.sessions.insert(*session, name);
-            }
-            // Session starts and ends are processed even before `--from`, so that their spans are
-            // correct.
-            RecordedEvent::SessionEnded { .. } => {}
-            _ if offset < arguments.from.0 => continue,
-            _ => {}
-        }
-        summary.last = summary.last.max(line.at());
-        builder.record_line(&line);
-    }
-    if summary.started_at.is_empty() {
-        return Err(with_path(&"the recording is empty; create one with `weir serve --record`"));
-    }
-    let from = Moment::default().after(arguments.from.0).min(summary.last);
-    let data = builder.build(from, summary.last, &summary.sessions);
-    Ok((summary, data))
+    let recorded = first.map(|first| {
+        let (nodes, sessions) = (files.len() - logs, contents.timeline.sessions());
+        let [nodes, sessions] = [plural(nodes, "node"), plural(sessions, "session")];
+        let duration = format_duration(duration);
+        format!("{nodes} ran {sessions} in {duration}. Recording began at {first}.")
+    });
+    let logs =
+        (logs > 0).then(|| format!("The latencies include {}.", plural(logs, "histogram log")));
+    Ok((contents, Vec::from_iter(recorded.into_iter().chain(logs)).join(" ")))
 }
 
-fn line_error(path: &Path, line: usize, message: &str) -> String {
-    format!("{}:{line}: {message}", path.display())
-}
-
-/// Formats a table with one row per kind of server operation: its count, its median, p99 and
-/// maximum latency, its latency limit, and the percentage within that limit.
-fn latency_table(data: &ReportData) -> String {
-    if data.latencies.is_empty() {
-        return String::new();
-    }
-    let mut table = table(["", "count", "median", "p99", "max", "limit", "within limit"]);
-    let time = |microseconds: f64| format_duration(Duration::from_secs_f64(microseconds / 1e6));
-    for latency in &data.latencies {
-        let quantile = |percentile| latency.percentile(percentile).map_or_else(String::new, time);
-        table.add_row([
-            latency.operation.to_owned(),
-            format_count(latency.count as usize),
-            quantile(50.0),
-            quantile(99.0),
-            quantile(100.0),
-            time(latency.maximum),
-            format!("{:.1} %", latency.achieved_percent),
-        ]);
-    }
-    format!("{table}\n")
+fn file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().display().to_string()
 }

@@ -2,20 +2,25 @@
 //! sweep over many seeds.
 
 mod coverage;
-pub(super) mod report;
+mod loaded_scenario;
+mod report;
 mod sweep;
 
-use std::fs;
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
 
+use crate::cli::output::{check_distinct, write_file, write_output};
+use crate::cli::report::page::latency_table;
 use crate::cli::text::format_duration;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::simulation::details::Detail;
 use crate::simulation::findings::Violation;
-use crate::simulation::runner::{self, RunOutcome};
+use crate::simulation::runner::RunOutcome;
 use crate::simulation::scenario::Scenario;
+use crate::telemetry::LatencyHistograms;
+pub(super) use loaded_scenario::{LoadedScenario, parse_bug};
 use sweep::SeedRange;
 
 const EXAMPLES: &str = "\
@@ -30,6 +35,7 @@ Examples:
   weir simulate scenarios/client_disconnect.yaml --seed 1 | cmp - once.txt && echo identical
   weir simulate scenarios/crash.yaml --report crash.html
   weir simulate scenarios/mixed_faults.yaml --seeds 1..1000
+  weir simulate scenarios/load.yaml --seeds 1..10 --histograms load.hlog
   weir simulate --schema > scenario.schema.json";
 
 /// Run a scenario in the deterministic simulator
@@ -52,9 +58,17 @@ pub struct SimulateArguments {
     /// Output file for the trace of simulated events [default: standard output]
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
-    /// Output file for an HTML report with a timeline, messages, residuals and latencies
-    #[arg(long, value_name = "OUT.html", conflicts_with = "seeds")]
+    /// Output file for an HTML report. A failing run is minimized first. With --seeds, it shows the
+    /// first failing seed, or else the first seed
+    #[arg(long, value_name = "OUT.html")]
     report: Option<PathBuf>,
+    /// Output file for the latencies of all runs, in the HdrHistogram log format
+    #[arg(long, value_name = "OUT.hlog")]
+    histograms: Option<PathBuf>,
+    /// Deliberate bug to enable, such as acknowledges_too_early. Requires a build with the feature
+    /// `seeded-bugs`
+    #[arg(long, value_name = "NAME", value_parser = parse_bug)]
+    bug: Option<SeededBug>,
     /// Print the JSON Schema of scenario files, for editors
     #[arg(long, exclusive = true)]
     schema: bool,
@@ -63,12 +77,9 @@ pub struct SimulateArguments {
 /// Runs `weir simulate`: simulates a scenario with one seed or a range of seeds, or prints the
 /// scenario schema. Exits with code 0 if all checks pass, 1 if one fails, and 2 for invalid input.
 pub fn run(arguments: &SimulateArguments) -> ExitCode {
-    let result = match (&arguments.scenario, arguments.seeds) {
-        (None, _) => write_output(&Scenario::schema(), None).map(|()| true),
-        (Some(path), Some(seeds)) => {
-            read_scenario(path).and_then(|scenario| sweep::run(&scenario, path, seeds))
-        }
-        (Some(path), None) => simulate(arguments, path).map(|outcome| has_passed(&outcome)),
+    let result = match &arguments.scenario {
+        None => write_output(&Scenario::schema(), None).map(|()| true),
+        Some(path) => simulate(arguments, path),
     };
     match result {
         Ok(true) => ExitCode::SUCCESS,
@@ -84,40 +95,38 @@ fn has_passed(outcome: &RunOutcome) -> bool {
     outcome.findings.violations.is_empty()
 }
 
-pub(super) fn read_scenario(path: &Path) -> Result<Scenario, String> {
-    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let text = fs::read_to_string(path)
-        .map_err(|error| with_path(&format!("{error}; pass a readable scenario file (YAML)")))?;
-    let scenario = Scenario::from_yaml(&text).map_err(|error| with_path(&error))?;
-    Ok(scenario.with_base_dir(path.parent().unwrap_or(Path::new(""))))
-}
-
-fn simulate(arguments: &SimulateArguments, path: &Path) -> Result<RunOutcome, String> {
-    let scenario = read_scenario(path)?;
-    let with_path = |error| format!("{}: {error}", path.display());
-    let outcome = match &arguments.report {
-        None => runner::run(&scenario, arguments.seed).map_err(with_path)?,
-        Some(page) => {
-            let (outcome, data) =
-                runner::run_with_report(&scenario, arguments.seed).map_err(with_path)?;
-            let text = report::render(&scenario, path, arguments.seed, &outcome, &data);
-            fs::write(page, text).map_err(|error| {
-                format!(
-                    "cannot write {}: {error}; choose another path with --report",
-                    page.display()
-                )
-            })?;
-            outcome
-        }
-    };
+/// Returns whether all checks passed.
+fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, String> {
+    let SimulateArguments { trace, report, histograms, seed, .. } = arguments;
+    check_distinct([path].into_iter().chain(trace).chain(report).chain(histograms))?;
+    let loaded = LoadedScenario::read(path, arguments.bug)?;
+    if let Some(seeds) = arguments.seeds {
+        return sweep::run(&loaded, seeds, arguments);
+    }
+    let outcome = loaded.run(*seed, arguments.detail())?;
+    if let Some(path) = report {
+        let minimal = if has_passed(&outcome) { None } else { loaded.minimize(*seed)? };
+        report::page(&loaded, *seed, &outcome.findings, minimal.as_ref())?.write(path)?;
+    }
+    if let Some(path) = histograms {
+        let latencies = LatencyHistograms::from_iter(outcome.trace.details().latencies.clone());
+        write_file(path, latencies.to_log(outcome.elapsed))?;
+        errln!("{}", latency_table(&latencies));
+    }
     write_output(&outcome.trace, arguments.trace.as_deref())?;
     let violations = &outcome.findings.violations;
     violations.iter().for_each(|violation| errln!("{}", describe_violation(violation)));
     for cause in &outcome.findings.losses {
         errln!("A client missed durable data: {}.", cause.description());
     }
-    errln!("{}", summary(&scenario.name, arguments.seed, &outcome));
-    Ok(outcome)
+    errln!("{}", summary(&loaded.scenario.name, *seed, &outcome));
+    Ok(has_passed(&outcome))
+}
+
+impl SimulateArguments {
+    fn detail(&self) -> Detail {
+        if self.histograms.is_some() { Detail::Latencies } else { Detail::None }
+    }
 }
 
 /// Summarizes a simulation run in one line: how many clients finished, the simulated time, the
@@ -142,21 +151,6 @@ fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
 }
 
 pub(super) fn describe_violation(violation: &Violation) -> String {
-    let Violation { invariant, source, detail } = violation;
+    let Violation { invariant, source, detail, .. } = violation;
     format!("{invariant} violated for {source}: {detail}\n  {}", invariant.description())
-}
-
-pub(super) fn write_output(text: &str, path: Option<&Path>) -> Result<(), String> {
-    match path {
-        Some(path) => fs::write(path, text).map_err(|error| {
-            format!("cannot write {}: {error}; choose another path with --trace", path.display())
-        }),
-        None => match std::io::stdout().write_all(text.as_bytes()) {
-            // Ignore a broken pipe, as with `| head`.
-            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(format!(
-                "cannot write to standard output: {error}; redirect it to a writable file"
-            )),
-            _ => Ok(()),
-        },
-    }
 }

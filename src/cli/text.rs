@@ -17,6 +17,11 @@ pub fn format_count(number: usize) -> String {
     text
 }
 
+/// Formats a count with its noun: `1 node`, `1,200 votes`.
+pub fn plural(count: usize, noun: &str) -> String {
+    format!("{} {noun}{}", format_count(count), if count == 1 { "" } else { "s" })
+}
+
 /// Formats a duration in µs, ms or s, with up to two decimals to give three significant digits:
 /// `412 µs`, `1.25 ms`, `31.0 s`.
 pub fn format_duration(duration: Duration) -> String {

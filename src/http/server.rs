@@ -38,6 +38,8 @@ use crate::http::transport::connection::{Connection, CountedBody};
 use crate::http::transport::connection_limits::ConnectionLimits;
 use crate::http::transport::request_timer::Timeouts;
 use crate::http::transport::tls::{TlsAcceptor, Transport};
+use crate::http::websocket::in_memory;
+pub use crate::http::websocket::in_memory::{MessageReceiver, MessageSender};
 use crate::http::{mcp, router};
 use crate::node::Node;
 use crate::runtime::clock::Clock;
@@ -193,7 +195,7 @@ pub fn serve_on_socket(
     let control =
         AccessControl::new(node.clone(), config.authenticator.clone(), config.proxies.clone());
     let control = Data::new(control);
-    let state = Data::new(app_state(config, draining_receiver));
+    let state = Data::new(app_state(config, Clock::system(), draining_receiver));
     listen(&socket)?;
     let listener = TcpListener::from(socket);
     let address = listener.local_addr()?;
@@ -277,11 +279,21 @@ pub async fn serve_mcp_on_stdio(
     directory: &Path,
 ) -> io::Result<()> {
     let (_draining, draining) = watch::channel(false);
-    mcp::serve_stdio(node, app_state(config, draining), directory).await
+    mcp::serve_stdio(node, app_state(config, Clock::system(), draining), directory).await
 }
 
-fn app_state(config: &HttpConfig, draining: watch::Receiver<bool>) -> AppState {
-    let clock = Clock::system();
+/// Opens a WebSocket to `node` in memory, with the default limits and all permissions. A
+/// `solve_request` or a message above 64 KiB would use another thread, outside virtual time.
+pub async fn connect_websocket(
+    node: Node,
+    clock: Clock,
+) -> Option<(MessageSender, MessageReceiver)> {
+    let (draining, receiver) = watch::channel(false);
+    let config = HttpConfig::new(([127, 0, 0, 1], 0).into(), 1);
+    in_memory::connect(node, app_state(&config, clock, receiver), draining).await
+}
+
+fn app_state(config: &HttpConfig, clock: Clock, draining: watch::Receiver<bool>) -> AppState {
     // Without authentication there is only one tenant.
     let per_tenant = |total: usize| match config.authenticator {
         Some(_) => total.div_ceil(2),

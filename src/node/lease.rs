@@ -14,6 +14,7 @@ use crate::runtime::environment::Environment;
 use crate::runtime::measurement::{Measurement, StoreOperation};
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{Contact, LeaseStore};
+use crate::runtime::traced_message::{Label, Role};
 use crate::session::timer::run_later;
 
 /// Number of revoked leases to remember, more than the number of nodes in any cluster.
@@ -74,6 +75,8 @@ impl Lease {
         let own = self.health.membership().and_then(|membership| membership.own.contact());
         if let Some((mut store, Contact { address, key })) = self.connection().store.take().zip(own)
         {
+            let release = || Some((Role::Node, Role::Store, Label::new("ReleaseLease")));
+            self.environment.recorder.trace(None, release);
             // If this fails, the lease expires.
             let _ = store.end(address.socket, key);
         }
@@ -144,6 +147,8 @@ impl Handler<RevokeLease> for LeaseRenewer {
         if !self.revoked.contains(&key) {
             self.revoked.push_front(key);
             self.revoked.truncate(MAX_REVOKED);
+            let revoke = || Some((Role::Node, Role::Store, Label::new("RevokeLease")));
+            self.lease.environment.recorder.trace(None, revoke);
             if let Some(store) = &mut self.lease.connection().store {
                 // If revocation fails, the lease still expires on its own.
                 let _ = store.end(address.socket, key);

@@ -31,6 +31,7 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::{
     AcquireOutcome, Orphans, Storage, StorageError, StorageWrite, WriteFailures,
 };
+use crate::runtime::traced_message::{Label, Role};
 use crate::session::messages::{DeleteStored, Persist, PersistDone, StoreWrite};
 use crate::session::timer::run_later;
 
@@ -229,6 +230,19 @@ impl SessionStore {
     ) -> Result<AcquireOutcome, StorageError> {
         let started = self.now();
         let acquired = self.storage.acquire(session, allow_takeover);
+        let request =
+            || Label::new("Acquire").detail(if allow_takeover { "take over" } else { "" });
+        self.environment.recorder.trace(session, || Some((Role::Node, Role::Store, request())));
+        self.environment.recorder.trace(session, || {
+            let reply = match &acquired {
+                Ok(AcquireOutcome::Acquired(stored)) => {
+                    Label::new("Acquired").detail(format!("epoch {}", stored.epoch))
+                }
+                Ok(outcome) => Label::variant(outcome),
+                Err(error) => Label::error(error),
+            };
+            Some((Role::Store, Role::Node, reply))
+        });
         self.measure(StoreOperation::Acquire, started, acquired.is_err());
         acquired
     }

@@ -140,6 +140,49 @@ impl TimedOperation {
         Self::Consensus,
     ];
 
+    /// Returns the operation's name in JSON and in histogram logs.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::StreamOpen => "stream_open",
+            Self::Iteration => "iteration",
+            Self::UpdateSettle => "update_settle",
+            Self::Verification => "verification",
+            Self::Consensus => "consensus",
+        }
+    }
+
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::StreamOpen => "Initial connection",
+            Self::Iteration => "Iteration update",
+            Self::UpdateSettle => "Cost propagation",
+            Self::Verification => "Verification probe",
+            Self::Consensus => "Swarm consensus",
+        }
+    }
+
+    /// Returns the latency that no operation should exceed.
+    pub fn maximum(self) -> Duration {
+        Duration::from_millis(match self {
+            Self::StreamOpen => 500,
+            Self::Iteration => 5,
+            Self::UpdateSettle => 10,
+            Self::Verification => 20,
+            Self::Consensus => 50,
+        })
+    }
+
+    /// Returns the percentage of operations that must be within the [`maximum`](Self::maximum).
+    pub fn sla_percent(self) -> f64 {
+        match self {
+            Self::StreamOpen => 99.9,
+            Self::Iteration => 99.5,
+            Self::UpdateSettle => 99.0,
+            Self::Verification => 98.0,
+            Self::Consensus => 95.0,
+        }
+    }
+
     pub fn target(self) -> Duration {
         Duration::from_millis(match self {
             Self::StreamOpen => 100,

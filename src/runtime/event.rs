@@ -331,8 +331,6 @@ pub struct ServedRequest {
     pub status: u16,
     pub problem: Option<ProblemKind>,
     pub elapsed: Duration,
-    /// Whether the response is a stream of frames or acknowledgements, or a WebSocket.
-    pub opens_stream: bool,
     pub requester: Requester,
 }
 

@@ -5,12 +5,18 @@ use std::time::Duration;
 use weir_solver::MethodName;
 use weir_solver::advanced::Strategy;
 
+use crate::ids::{SessionId, SystemVersion};
 use crate::policy::tenant_quota::QuotaKind;
+use crate::protocol::cluster::TimedOperation;
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::origin::SpanIds;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measurement {
+    /// The response to a request for a stream or a WebSocket has started.
+    StreamOpened {
+        elapsed: Duration,
+    },
     /// A session's solve from scratch has converged, or has ended for the reason in `outcome`.
     Solve {
         method: MethodName,
@@ -56,6 +62,8 @@ pub enum Measurement {
     },
     /// A ballot has reached its quorum.
     Certificate {
+        session: SessionId,
+        version: SystemVersion,
         elapsed: Duration,
     },
     /// A ballot has closed without a quorum.
@@ -74,6 +82,31 @@ pub enum Measurement {
     SubscriberLag {
         is_slow: bool,
     },
+}
+
+/// `count` operations, each of which took `elapsed`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LatencySample {
+    pub operation: TimedOperation,
+    pub elapsed: Duration,
+    pub count: u64,
+}
+
+impl Measurement {
+    /// Returns the sample that the Prometheus histograms and the HDR histograms both record.
+    pub fn latency(self) -> Option<LatencySample> {
+        let (operation, elapsed, count) = match self {
+            Self::StreamOpened { elapsed } => (TimedOperation::StreamOpen, elapsed, 1),
+            Self::Iterations { each, .. } => (TimedOperation::Iteration, each?, 1),
+            Self::UpdatesSettled { count, elapsed } => {
+                (TimedOperation::UpdateSettle, elapsed, count)
+            }
+            Self::Verification { elapsed, .. } => (TimedOperation::Verification, elapsed, 1),
+            Self::Certificate { elapsed, .. } => (TimedOperation::Consensus, elapsed, 1),
+            _ => return None,
+        };
+        Some(LatencySample { operation, elapsed, count })
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

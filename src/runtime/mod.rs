@@ -24,4 +24,5 @@ pub mod storage;
 pub mod system_files;
 pub mod tasks;
 pub mod timeline;
+pub mod traced_message;
 pub mod watched;

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use crate::ids::NodeId;
+use crate::ids::{NodeId, SessionId};
 use crate::runtime::clock::Clock;
 use crate::runtime::event::Event;
 use crate::runtime::measurement::Measurement;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::Scope;
+use crate::runtime::traced_message::{Label, Party, Role, TracedMessage};
 
 /// An event emitted by an actor, stamped with the monotonic time and the ID of the node on which it
 /// happened.
@@ -22,6 +23,13 @@ pub struct Record {
 /// A consumer of event records. It is called from actors, so it must not block.
 pub trait EventSink: Send + Sync {
     fn accept(&self, record: Record, scope: &Scope);
+
+    /// Returns whether the sink wants messages. The answer must not change.
+    fn traces_messages(&self) -> bool {
+        false
+    }
+
+    fn accept_message(&self, _at: Moment, _message: TracedMessage) {}
 }
 
 /// The handle through which actors emit events. It stamps each with the time and node ID and passes
@@ -32,11 +40,12 @@ pub struct Recorder {
     clock: Clock,
     sink: Arc<dyn EventSink>,
     scope: Arc<Scope>,
+    traces_messages: bool,
 }
 
 impl Recorder {
     pub fn new(node: NodeId, clock: Clock, sink: Arc<dyn EventSink>) -> Self {
-        Self { node, clock, sink, scope: Arc::default() }
+        Self { node, clock, traces_messages: sink.traces_messages(), sink, scope: Arc::default() }
     }
 
     /// Returns a recorder whose events belong to `scope`.
@@ -60,6 +69,22 @@ impl Recorder {
 
     pub fn measure(&self, measurement: Measurement) {
         self.record(Event::Measured(measurement));
+    }
+
+    /// Adds a message about `session` to the protocol trace. `describe` returns its sender, its
+    /// receiver and its label, and is called only if there is such a trace.
+    pub fn trace(
+        &self,
+        session: impl Into<Option<SessionId>>,
+        describe: impl FnOnce() -> Option<(Role, Role, Label)>,
+    ) {
+        if self.traces_messages
+            && let Some((from, to, label)) = describe()
+        {
+            let [from, to] = [from, to].map(|role| Party::Node(self.node, role));
+            let message = TracedMessage { from, to, session: session.into(), label };
+            self.sink.accept_message(self.clock.now(), message);
+        }
     }
 }
 

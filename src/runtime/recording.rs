@@ -4,15 +4,15 @@
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{SessionId, SystemVersion};
+use crate::protocol::cluster::TimedOperation;
 use crate::protocol::timestamp::Timestamp;
-use crate::runtime::event::{Event, PublishedState};
-use crate::runtime::moment::Moment;
-use crate::runtime::recorder::Record;
+use crate::runtime::event::Event;
+use crate::runtime::measurement::Measurement;
+use crate::runtime::origin::Scope;
 
 /// Maximum size of the event file that `weir serve --record` writes: several hours of typical load,
 /// or half an hour of a cost storm (a flood of updates to `b`).
@@ -26,104 +26,116 @@ pub struct RecordedLine {
     pub event: RecordedEvent,
 }
 
-/// A session event as written to the JSON lines file of `weir serve --record`. Only the events that
-/// reports are generated from are included.
+/// What reports show of a node's activity. A simulation produces the same events in memory.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum RecordedEvent {
-    /// The first line of every `--record` event file, with the version of weir and the wall clock
-    /// time at which recording began.
+    /// The first line of a recording.
     RecordingStarted {
         weir: String,
-        wall: String,
+        wall: Timestamp,
     },
-    SessionOpened {
+    /// The node has opened or restored a session, which clients know by `name`.
+    Acquired {
         session: SessionId,
-        unknowns: usize,
-        nonzeros: usize,
-        method: String,
+        name: String,
+        epoch: u64,
+        is_takeover: bool,
     },
-    QuantumStarted {
-        session: SessionId,
-        worker: String,
-    },
-    QuantumDone {
-        session: SessionId,
-        worker: String,
-        iteration: u64,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        state: Option<PublishedState>,
-    },
-    QuantumFailed {
-        session: SessionId,
-        worker: String,
-        message: String,
-    },
-    SetupStarted {
-        session: SessionId,
-    },
-    SetupDone {
-        session: SessionId,
-    },
-    CostsAccepted {
-        session: SessionId,
-        system_version: SystemVersion,
-        waited_ns: u64,
-    },
-    SessionEnded {
+    /// The session has ended or left the node.
+    Released {
         session: SessionId,
         reason: String,
     },
+    /// The session has published a state.
+    State {
+        session: SessionId,
+        residual_norm: f64,
+    },
+    /// The node's validator has confirmed a solution.
+    Vote {
+        session: SessionId,
+        version: SystemVersion,
+    },
+    Certificate {
+        session: SessionId,
+        version: SystemVersion,
+    },
+    /// Something has gone wrong or has recovered. `text` is a clause whose subject is the node.
+    Notice {
+        session: Option<SessionId>,
+        text: String,
+    },
+    /// The latencies since the previous line for this operation, as a compressed HDR histogram of
+    /// nanoseconds in Base64.
+    Latencies {
+        operation: TimedOperation,
+        histogram: String,
+    },
+    /// `count` events were not recorded, because the file could not be written fast enough.
+    Dropped {
+        count: u64,
+    },
     /// The last line of a recording that has reached its size limit.
     RecordingFull,
+    /// The last line of a recording whose server has shut down.
+    RecordingStopped,
 }
 
 impl RecordedEvent {
-    /// Converts a node's event to the form written to the `--record` file, or returns `None` if the
-    /// reports generated from that file do not use it.
-    pub fn from_event(event: &Event) -> Option<Self> {
-        Some(match event {
-            Event::SessionOpened { session, unknowns, nonzeros, method } => Self::SessionOpened {
-                session: *session,
-                unknowns: *unknowns,
-                nonzeros: *nonzeros,
-                method: method.to_string(),
-            },
-            Event::QuantumStarted { session, worker, .. } => {
-                Self::QuantumStarted { session: *session, worker: worker.to_string() }
+    /// Converts an event, or returns `None` if reports do not show it.
+    pub fn from_event(event: &Event, scope: &Scope) -> Option<Self> {
+        let acquired = |session: SessionId, epoch, is_takeover| {
+            let name = scope.session.unwrap_or_else(|| session.into()).to_string();
+            Self::Acquired { session, name, epoch, is_takeover }
+        };
+        Some(match *event {
+            Event::SessionOpened { session, .. } => acquired(session, 0, false),
+            Event::SessionRestored { session, epoch, is_takeover, .. } => {
+                acquired(session, epoch, is_takeover)
             }
-            Event::QuantumDone { session, worker, iteration, state, .. } => Self::QuantumDone {
-                session: *session,
-                worker: worker.to_string(),
-                iteration: *iteration,
-                state: state.filter(|state| state.residual_norm.is_finite()),
-            },
-            Event::QuantumFailed { session, worker, message, .. } => Self::QuantumFailed {
-                session: *session,
-                worker: worker.to_string(),
-                message: message.clone(),
-            },
-            Event::SetupStarted { session, .. } => Self::SetupStarted { session: *session },
-            Event::SetupDone { session, .. } | Event::SetupFailed { session, .. } => {
-                Self::SetupDone { session: *session }
-            }
-            Event::CostsAccepted { session, system_version, waited, .. } => Self::CostsAccepted {
-                session: *session,
-                system_version: *system_version,
-                waited_ns: u64::try_from(waited.as_nanos()).unwrap_or(u64::MAX),
-            },
             Event::SessionEnded { session, reason, .. } => {
-                Self::SessionEnded { session: *session, reason: reason.as_str().to_owned() }
+                Self::Released { session, reason: reason.as_str().to_owned() }
             }
-            _ => return None,
+            Event::QuantumDone { session, state, .. } => {
+                let residual_norm = state.map(|it| it.residual_norm).filter(|it| it.is_finite())?;
+                Self::State { session, residual_norm }
+            }
+            Event::SolutionConfirmed { session, version } => Self::Vote { session, version },
+            Event::Measured(Measurement::Certificate { session, version, .. }) => {
+                Self::Certificate { session, version }
+            }
+            _ => Self::Notice { text: notice(event)?, session: event.session() },
         })
     }
 }
 
-impl RecordedLine {
-    pub fn at(&self) -> Moment {
-        Moment::default().after(Duration::from_nanos(self.at_ns))
-    }
+/// Describes an event that helps to explain a failure.
+pub fn notice(event: &Event) -> Option<String> {
+    Some(match event {
+        Event::LeaseExpired => "let its lease expire".to_owned(),
+        Event::LeaseRegained => "regained its lease".to_owned(),
+        Event::StoreErased => "found the store erased".to_owned(),
+        Event::StoreFailing { .. } => "failed to write to the store".to_owned(),
+        Event::StoreRecovered => "reached the store again".to_owned(),
+        Event::DrainStarted { .. } => "started to drain".to_owned(),
+        Event::SessionLost { .. } => "found a session lost".to_owned(),
+        Event::RestoreFailed { .. } => "failed to restore a session".to_owned(),
+        Event::QuantumFailed { .. } | Event::SetupFailed { .. } => "had a worker panic".to_owned(),
+        Event::Corrected { correction, .. } => {
+            format!("applied the correction {}", correction.as_str())
+        }
+        Event::ReplicaMismatch { version, .. } => {
+            format!("found a replica that differs at version {}", version.0)
+        }
+        Event::ValidatorContradicted { validator, .. } => {
+            format!("recorded evidence against validator {validator}")
+        }
+        Event::QuorumMissed { signed, quorum, .. } => {
+            format!("missed a quorum, with {signed} of {quorum} signatures")
+        }
+        _ => return None,
+    })
 }
 
 /// A writer that appends events to a recording until the file is full or a write fails.
@@ -147,22 +159,20 @@ impl Recording {
         let mut recording =
             Self { file: BufWriter::new(File::create(path)?), bytes_left: MAX_BYTES };
         let weir = env!("CARGO_PKG_VERSION").to_owned();
-        let wall = serde_json::to_value(wall)?.as_str().unwrap_or_default().to_owned();
         let event = RecordedEvent::RecordingStarted { weir, wall };
         recording.write_line(&RecordedLine { at_ns: 0, event })?;
         recording.flush()?;
         Ok(recording)
     }
 
-    /// Writes `record` if reports use its event. Returns `false` once the recording is full.
+    /// Writes a line. Returns `false` once the recording is full.
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn write(&mut self, record: &Record) -> io::Result<bool> {
-        let Some(event) = RecordedEvent::from_event(&record.event) else { return Ok(true) };
-        self.write_line(&RecordedLine { at_ns: record.at.nanoseconds(), event })?;
+    pub fn write(&mut self, line: &RecordedLine) -> io::Result<bool> {
+        self.write_line(line)?;
         if self.bytes_left == 0 {
-            let at_ns = record.at.nanoseconds();
+            let at_ns = line.at_ns;
             self.write_line(&RecordedLine { at_ns, event: RecordedEvent::RecordingFull })?;
             return Ok(false);
         }
@@ -188,7 +198,6 @@ impl Recording {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{NodeId, WorkerId};
 
     #[test]
     fn existing_recording_is_backed_up() {
@@ -206,13 +215,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.ndjson");
         let mut recording = Recording::create(&path, Timestamp::default()).unwrap();
-        recording.bytes_left = 200;
-        let event = Event::QuantumStarted {
-            session: SessionId::from_random_bits(1),
-            worker: WorkerId(2),
-            waited: Duration::ZERO,
-        };
-        let record = Record { at: Moment::default(), node: NodeId::default(), event };
+        recording.bytes_left = 60;
+        let record = RecordedLine { at_ns: 0, event: RecordedEvent::Dropped { count: 1 } };
         assert!(recording.write(&record).unwrap());
         assert!(!recording.write(&record).unwrap());
         recording.flush().unwrap();
@@ -220,7 +224,7 @@ mod tests {
         let lines: Vec<RecordedLine> =
             text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert!(matches!(lines[0].event, RecordedEvent::RecordingStarted { .. }));
-        assert!(matches!(lines[1].event, RecordedEvent::QuantumStarted { .. }));
+        assert!(matches!(lines[1].event, RecordedEvent::Dropped { .. }));
         assert_eq!((lines.len(), &lines[3].event), (4, &RecordedEvent::RecordingFull));
     }
 }

@@ -21,6 +21,7 @@ use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
 use crate::session::effect::{Effect, Input, QueryReply, ReadReply, ResidualSamples, Timer};
 use crate::session::inline_dispatcher::InlineDispatcher;
+use crate::session::labels;
 use crate::session::messages::{
     ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, EvictionRequested,
     FromCoordinator, GetSessionStatus, Observe, Outdated, OverQuota, Persist, PersistDone,
@@ -127,6 +128,7 @@ impl Session {
     /// Feeds an input to the state machine and performs its effects, then does the same for any
     /// follow-up inputs.
     fn dispatch(&mut self, input: Input, ctx: &mut Context<Self>) {
+        self.environment.recorder.trace(self.id, || labels::of_input(&input));
         let (mut first, mut inputs) = (Some(input), VecDeque::new());
         if cfg!(feature = "seeded-bugs") {
             inputs.extend(
@@ -151,6 +153,7 @@ impl Session {
     /// effects.
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) -> Option<Input> {
         let session = self.id;
+        self.environment.recorder.trace(session, || labels::of_effect(&effect));
         match effect {
             Effect::Publish { system_version, bodies } => {
                 self.publisher.publish(system_version, bodies);

@@ -7,6 +7,7 @@
 pub(crate) mod actor;
 mod effect;
 pub(crate) mod inline_dispatcher;
+pub mod labels;
 pub mod messages;
 pub mod prepared;
 pub mod query;

@@ -17,6 +17,7 @@ use crate::policy::reports::{CostReport, ReportError};
 use crate::protocol::costs::signed_bytes;
 use crate::protocol::keys::{Hex, SigningKey};
 use crate::runtime::clock::Clock;
+use crate::runtime::traced_message::Label;
 use crate::session::messages::{SessionError, SolutionState, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 use crate::simulation::agents_plan::AgentsPlan;
@@ -114,7 +115,9 @@ impl Agents {
             let request = process
                 .node
                 .apply_updates(self.session, vec![SourcedUpdate::from_report(report.clone())]);
-            let (verdict, persistence) = match self.machines.call(&process, request).await {
+            let label = || Label::new("Report").detail(report.agent.as_str());
+            let request = self.machines.request(&process, Some(self.session), label, request);
+            let (verdict, persistence) = match request.await {
                 Some(Ok(UpdateVerdicts { mut verdicts, persistence })) => {
                     (verdicts.pop(), persistence)
                 }
@@ -161,7 +164,7 @@ impl Agents {
                         Invariant::ClientsAreServed,
                         format!("a valid report was rejected: {rejection:?}"),
                     );
-                    self.findings.borrow_mut().record(&[], &report.agent, Some(failure));
+                    self.findings.record(&[], &report.agent, Some(failure));
                     return None;
                 }
             }
@@ -190,11 +193,7 @@ impl Agents {
         let honest: Vec<_> =
             honest.iter().map(|it| it.as_ref().filter(must_be_applied)).collect::<Option<_>>()?;
         let failure = self.masking_failure(&state, &honest);
-        self.findings.borrow_mut().record(
-            &[Invariant::FalseReportsAreMasked],
-            &self.label,
-            failure,
-        );
+        self.findings.record(&[Invariant::FalseReportsAreMasked], &self.label, failure);
         Some(())
     }
 

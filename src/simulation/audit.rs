@@ -111,8 +111,13 @@ impl Auditor {
         let signers = valid.map(|signed| &signed.validator).collect::<BTreeSet<_>>().len();
         let (signature_count, validator_count) = (signatures.len(), state.validators.all().len());
         (signers < signature_count || !state.is_quorum(signers)).then(|| {
-            (QuorumsAreValid, format!("a certificate has {signature_count} signatures, with valid ones from {signers} \
-                 of {validator_count} validators"))
+            let names = list(signatures.iter().map(|signed| &signed.validator));
+            let detail = format!(
+                "the certificate of version {} has {signature_count} signatures ({names}), with \
+                 valid ones from {signers} of {validator_count} validators",
+                statement.system_version.0
+            );
+            (QuorumsAreValid, detail)
         })
     }
 
@@ -166,21 +171,27 @@ impl Auditor {
     pub fn check(&self, trace: &TraceLog, findings: &mut Findings) {
         let mut state = self.state();
         agreement::check(trace, state.validators.all().len(), &state.byzantine, findings);
-        let mut record = |invariant: Invariant,
+        let mut record = |at: Moment,
+                          invariant: Invariant,
                           label: &str,
                           version: Option<SystemVersion>,
                           detail: Option<String>| {
             let suffix =
                 version.map_or(String::new(), |version| format!(" at version {}", version.0));
             findings.record(
+                at,
                 &[invariant],
                 label,
                 detail.map(|detail| (invariant, detail + &suffix)),
             );
         };
+        let mut last_votes = BTreeMap::new();
         for entry in trace.entries() {
-            let TraceEntry::Event(Record { node, event, .. }) = entry else { continue };
+            let TraceEntry::Event(Record { at, node, event }) = entry else { continue };
             match event {
+                Event::SolutionConfirmed { session, version } => {
+                    last_votes.insert((*session, *version), *at);
+                }
                 Event::SessionRestored { session, durable_version, epoch, .. } => {
                     state
                         .histories
@@ -193,14 +204,14 @@ impl Auditor {
                 Event::ReplicaMismatch { session, version } => {
                     let detail = (!state.has_forged((*session, *version)))
                         .then(|| "the replica differs from the owner's system".to_owned());
-                    record(ReplicasAreEqual, &node.to_string(), Some(*version), detail);
+                    record(*at, ReplicasAreEqual, &node.to_string(), Some(*version), detail);
                 }
                 Event::ValidatorContradicted { validator, .. }
                     if !state.byzantine.contains(&node.to_string()) =>
                 {
                     let detail = (!state.byzantine.contains(validator))
                         .then(|| format!("the honest validator {validator} was accused"));
-                    record(NoFalseCertificates, &node.to_string(), None, detail);
+                    record(*at, NoFalseCertificates, &node.to_string(), None, detail);
                 }
                 _ => {}
             }
@@ -209,7 +220,9 @@ impl Auditor {
             // A session has no history if its client never received the response to its open
             // request.
             let Some((label, history)) = state.histories.get(&version.0) else { continue };
+            let at = last_votes.get(version).copied().unwrap_or_default();
             record(
+                at,
                 NoFalseCertificates,
                 label,
                 Some(version.1),
@@ -224,19 +237,22 @@ impl Auditor {
                 .chain(state.forged.get(version))
                 .map(|it| (it.digests(), it))
                 .collect();
-            for Confirmation { statement, .. } in
+            for Confirmation { statement, signers } in
                 confirmed.iter().filter(|it| state.is_certified(it))
             {
                 let system = systems.get(&statement.system_digests());
+                let blame =
+                    |detail: String| format!("{detail}, with the votes of {}", list(signers));
                 let detail = system
                     .is_none()
-                    .then(|| "a system that no client submitted was certified".to_owned());
-                record(ReplicasAreEqual, label, Some(version.1), detail);
+                    .then(|| blame("a system that no client submitted was certified".to_owned()));
+                record(at, ReplicasAreEqual, label, Some(version.1), detail);
                 record(
+                    at,
                     NoFalseCertificates,
                     label,
                     Some(version.1),
-                    system.and_then(|it| state.check_claim(statement, it)),
+                    system.and_then(|it| state.check_claim(statement, it)).map(blame),
                 );
             }
         }
@@ -294,7 +310,8 @@ impl AuditState {
     /// one for a stale epoch, or for a second, different system with the same version.
     fn find_conflict(&self, version: VersionKey, confirmed: &[Confirmation]) -> Option<String> {
         if self.stale_epoch_versions.contains(&version) {
-            return Some("an honest validator signed for a stale epoch".to_owned());
+            let signers = BTreeSet::from_iter(confirmed.iter().flat_map(|it| &it.signers));
+            return Some(format!("{} signed for a stale epoch", list(signers)));
         }
         let pairs =
             confirmed.iter().flat_map(|one| confirmed.iter().map(move |other| (one, other)));
@@ -304,7 +321,10 @@ impl AuditState {
             })
             .find_map(|(one, other)| {
                 if self.is_certified(one) && self.is_certified(other) {
-                    return Some("two different systems were certified".to_owned());
+                    let [one, other] = [one, other].map(|it| list(&it.signers));
+                    return Some(format!(
+                        "two different systems were certified, one by {one} and one by {other}"
+                    ));
                 }
                 one.signers
                     .intersection(&other.signers)
@@ -327,6 +347,10 @@ impl AuditState {
             .find(|(found, claimed)| found > claimed)?;
         Some(format!("a residual of {found:.3e} was certified to be at most {claimed:.3e}"))
     }
+}
+
+fn list<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    Vec::from_iter(names.into_iter().map(String::as_str)).join(", ")
 }
 
 fn version_key(statement: &Statement) -> VersionKey {

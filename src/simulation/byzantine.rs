@@ -28,7 +28,9 @@ use crate::protocol::keys::SigningKey;
 use crate::runtime::clock::Clock;
 use crate::runtime::links::{ByteStream, Links};
 use crate::runtime::moment::Moment;
+use crate::runtime::traced_message::Label;
 use crate::simulation::audit::Auditor;
+use crate::simulation::details::Activity;
 use crate::simulation::faults::{FaultKind, NodeFault};
 use crate::simulation::store::node_at;
 use crate::simulation::trace::Trace;
@@ -359,5 +361,8 @@ impl Interceptor {
             target.system_version.0
         );
         trace.log(clock.now(), &format!("byzantine/{}", self.node), message);
+        let text = format!("{detail} at version {}", target.system_version.0);
+        let label = Label::new("lie").detail(format!("{} {text}", fault.as_str()));
+        trace.log_activity(clock.now(), self.node, Activity::Lie(fault, text), label);
     }
 }

@@ -10,6 +10,7 @@ use crate::policy::invariants::Invariant;
 use crate::protocol::certificate::Statement;
 use crate::protocol::certification::{CertificateRequest, Freshness};
 use crate::runtime::clock::Clock;
+use crate::runtime::traced_message::Label;
 use crate::simulation::audit::Auditor;
 use crate::simulation::findings::{CheckFailure, SharedFindings};
 use crate::simulation::pool::MachinePool;
@@ -89,7 +90,8 @@ impl CertificateClient {
     async fn current_version(&self) -> Option<SystemVersion> {
         loop {
             let process = self.machines.process().await;
-            match self.machines.call(&process, process.node.status(self.session)).await {
+            let (label, request) = (|| Label::new("Status"), process.node.status(self.session));
+            match self.machines.request(&process, Some(self.session), label, request).await {
                 Some(Ok(status)) => return Some(status.system_version),
                 Some(Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })) => {
                     return None;
@@ -105,8 +107,11 @@ impl CertificateClient {
         let request =
             CertificateRequest { freshness, include_solution: true, timeout: REQUEST_TIMEOUT };
         let process = self.machines.process().await;
-        let result =
-            self.machines.call(&process, process.node.certify(self.session, request)).await?;
+        let (label, request) = (
+            || Label::new("Certificate").detail(kind),
+            process.node.certify(self.session, request),
+        );
+        let result = self.machines.request(&process, Some(self.session), label, request).await?;
         let response = result.inspect_err(|error| self.log(format!("{kind}: {error}"))).ok()?;
         let outcomes: Vec<_> =
             response.validators.iter().map(|validator| validator.outcome).collect();
@@ -126,7 +131,7 @@ impl CertificateClient {
     }
 
     fn record_check(&self, checked: Invariant, failure: Option<CheckFailure>) {
-        self.findings.borrow_mut().record(&[checked], &self.label, failure);
+        self.findings.record(&[checked], &self.label, failure);
     }
 
     fn log(&self, message: String) {

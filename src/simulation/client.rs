@@ -5,7 +5,6 @@ mod checks;
 
 use std::cell::Cell;
 use std::pin::pin;
-use std::rc::Rc;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, join, join_all, select};
@@ -19,7 +18,7 @@ use crate::policy::invariants::Invariant;
 use crate::protocol::follow::Follow;
 use crate::protocol::frame::{EndReason, FrameBody};
 use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
+use crate::runtime::traced_message::Label;
 use crate::session::messages::{OpenError, QueryError, SessionError};
 use crate::session::prepared::PreparedSession;
 use crate::simulation::agents::Agents;
@@ -29,10 +28,8 @@ use crate::simulation::checker::{ReferenceModel, SequenceChecker};
 use crate::simulation::cost_sender::CostSender;
 use crate::simulation::findings::{CheckFailure, SharedFindings};
 use crate::simulation::follower::{Follower, check_copy};
-use crate::simulation::frame_format::describe;
 use crate::simulation::machine::Process;
 use crate::simulation::pool::MachinePool;
-use crate::simulation::report::{Operation, Participant};
 use crate::simulation::scenario::LinkPlan;
 use crate::simulation::session_plan::{ClientPlan, SessionPlan};
 use crate::simulation::subscriber_copy::{Selection, SubscriberCopy};
@@ -40,6 +37,7 @@ use crate::simulation::trace::Trace;
 use crate::simulation::unkeyed::UnkeyedUpdates;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 use crate::stream::outbound_queue::FrameBatch;
+use crate::swarm::labels;
 
 /// A simulated client that opens one session, sends its updates, reads its stream and checks every
 /// frame against the invariants.
@@ -58,8 +56,6 @@ pub struct Client {
     pub findings: SharedFindings,
     /// The certificate checker, present if the nodes are validators.
     pub auditor: Option<Auditor>,
-    /// Time at which the open request was sent. Cleared when the first frame is read.
-    pub requested_at: Option<Moment>,
     /// Whether the client was notified of corruption or a correction, or may have missed the
     /// notification.
     pub was_warned: bool,
@@ -100,7 +96,6 @@ impl Client {
     }
 
     async fn open(&mut self) -> ClientOutcome {
-        self.requested_at = Some(self.clock.now());
         self.simulate_latency().await;
         let process = self.machines.process().await;
         let PreparedSession { solver, stream, warnings } = (self.prepare)();
@@ -118,7 +113,7 @@ impl Client {
             warnings,
             subscriber: Some(self.socket.clone()),
         });
-        match self.machines.call(&process, request).await {
+        match self.machines.request(&process, None, || Label::new("Open"), request).await {
             None => self.on_session_lost("connection lost while opening a session").await,
             Some(Err(NodeError::Rejected(OpenError::Draining) | NodeError::Stopped))
                 if self.plan.client.reconnects_after.is_some() =>
@@ -132,15 +127,6 @@ impl Client {
             Some(Err(error)) => self.on_rejected(&error),
             Some(Ok(OpenedSession { session, frames })) => {
                 self.trace.name_session(session, &self.plan.name);
-                self.trace.with_report(|report| {
-                    let (from, to) = (self.participant(), Participant::Session(session));
-                    report.record_message(
-                        self.requested_at.unwrap_or_default(),
-                        from,
-                        to,
-                        "open".to_owned(),
-                    );
-                });
                 self.machines
                     .machine(&process)
                     .plan_memory_faults(session, &self.plan.memory_faults);
@@ -160,8 +146,8 @@ impl Client {
         let selections = [Selection::All, Selection::Listed].into_iter().cycle();
         let followers =
             (0..self.plan.client.followers).zip(selections).map(|(index, selection)| {
+                let label = format!("{}/follower-{index}", self.label);
                 let follower = Follower {
-                    label: format!("{}/follower-{index}", self.label),
                     session,
                     selection,
                     rng: ChaCha8Rng::from_rng(&mut self.rng),
@@ -169,9 +155,11 @@ impl Client {
                     trace: self.trace.clone(),
                     machines: self
                         .machines
+                        .for_client(&label)
                         .starting_at(0)
                         .load_balanced(ChaCha8Rng::from_rng(&mut self.rng)),
-                    findings: Rc::clone(&self.findings),
+                    findings: self.findings.clone(),
+                    label,
                 };
                 follower.run()
             });
@@ -212,7 +200,7 @@ impl Client {
                 session,
                 order,
                 model: model.clone(),
-                findings: Rc::clone(&self.findings),
+                findings: self.findings.clone(),
             };
             return self
                 .consume_stream_during(agents.run(plan), process, session, frames, &model)
@@ -224,7 +212,6 @@ impl Client {
         let sender = CostSender {
             certificates: self.certificate_client(session, &model),
             label: format!("{}/costs", self.label),
-            name: self.plan.name.clone(),
             rng: self.cost_rng.clone(),
             clock: self.clock.clone(),
             trace: self.trace.clone(),
@@ -236,7 +223,7 @@ impl Client {
             sent: vec![],
             unkeyed: UnkeyedUpdates::new(order),
             latest_epoch: 0,
-            findings: Rc::clone(&self.findings),
+            findings: self.findings.clone(),
         };
         self.consume_stream_during(sender.run(costs), process, session, frames, &model).await
     }
@@ -278,7 +265,7 @@ impl Client {
             machines,
             clock,
             trace,
-            findings: Rc::clone(&self.findings),
+            findings: self.findings.clone(),
         })
     }
 
@@ -332,10 +319,12 @@ impl Client {
     /// arrives only after this client has read the end frame.
     fn delete(&mut self, process: Process, session: SessionId) {
         self.is_deleting = true;
-        let (machine, clock) = (self.machines.machine(&process).clone(), self.clock.clone());
+        let (machines, clock) = (self.machines.starting_at(0), self.clock.clone());
         let delay = self.plan.client.reconnects_after.unwrap_or_default().0;
         actix_rt::spawn(async move {
-            while let Some(Err(error)) = machine.call(&process, process.node.delete(session)).await
+            let (label, delete) = (|| Label::new("Delete"), || process.node.delete(session));
+            while let Some(Err(error)) =
+                machines.request(&process, Some(session), label, delete()).await
                 && !matches!(error, NodeError::UnknownSession(_))
             {
                 clock.sleep(delay).await;
@@ -361,7 +350,8 @@ impl Client {
             self.socket = ClientSocket::default();
             let from = Some(FrameSequence(from));
             let request = process.node.subscribe(session, Follow::All, from, &self.socket);
-            match self.machines.call(&process, request).await {
+            let label = || labels::subscribe(from);
+            match self.machines.request(&process, Some(session), label, request).await {
                 Some(Ok(frames)) => {
                     self.log(format!("reconnected{}", self.machines.location_suffix(&process)));
                     // Any corruption in the previous process's memory is gone, so no warning is
@@ -415,13 +405,15 @@ impl Client {
                     self.check_stream_end(process, session, None);
                     return ReadOutcome::Disconnected;
                 }
-                ReadEvent::Disconnected => return ReadOutcome::Disconnected,
+                ReadEvent::Disconnected => {
+                    self.machines.trace_note(|| Label::new("stream broken"));
+                    return ReadOutcome::Disconnected;
+                }
             };
             self.simulate_latency().await;
-            self.record_batch(&batch);
             for frame in batch.frames() {
-                self.trace.log_frame(self.clock.now(), &self.label, frame);
-                self.check_frame(frame, checker, model);
+                self.machines.trace_frame(process, frame);
+                self.check_frame(process, frame, checker, model);
                 self.check_no_false_alarm(frame);
                 check_copy(&mut self.copy, frame, &self.machines, &self.findings, &self.label);
             }
@@ -443,7 +435,7 @@ impl Client {
                 }
                 Some(_) => {
                     self.check_corruption_detected(&batch);
-                    self.record_check(&[Invariant::FramesAreNumbered], checker.check_complete());
+                    self.record_frame_check(process, checker.check_complete());
                     return ReadOutcome::Done;
                 }
                 None => {}
@@ -457,28 +449,6 @@ impl Client {
             }
             self.clock.sleep(self.plan.client.pause.0).await;
         }
-    }
-
-    /// Adds the frames that a simulated client has just received, and their delivery latencies, to
-    /// the data for the HTML report.
-    fn record_batch(&mut self, batch: &FrameBatch) {
-        let (now, wall) = (self.clock.now(), self.clock.wall());
-        let requested_at = self.requested_at.take();
-        self.trace.with_report(|report| {
-            if let Some(requested_at) = requested_at {
-                report.record_latency(Operation::Connect, now.since(requested_at));
-            }
-            for frame in batch.frames() {
-                report.record_latency(Operation::Update, wall.duration_since(frame.timestamp));
-                report.record_frame(now, frame.session_id, frame);
-                let from = Participant::Session(frame.session_id);
-                report.record_message(now, from, self.participant(), describe(frame));
-            }
-        });
-    }
-
-    fn participant(&self) -> Participant {
-        Participant::Client(self.plan.name.clone())
     }
 
     async fn next_event(
@@ -524,7 +494,7 @@ impl Client {
         if let Some((invariant, detail)) = &failure {
             self.log(format!("{invariant} violated: {detail}"));
         }
-        self.findings.borrow_mut().record(checked, &self.label, failure);
+        self.findings.record(checked, &self.label, failure);
     }
 
     async fn on_session_lost(&mut self, message: &str) -> ClientOutcome {

@@ -18,6 +18,7 @@ use crate::policy::invariants::Invariant;
 use crate::protocol::frame::{Frame, FrameBody};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
+use crate::runtime::traced_message::Label;
 use crate::session::messages::{SessionError, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 use crate::simulation::certificate_client::CertificateClient;
@@ -25,7 +26,6 @@ use crate::simulation::checker::ReferenceModel;
 use crate::simulation::findings::{CheckFailure, LossCause, SharedFindings};
 use crate::simulation::machine::Process;
 use crate::simulation::pool::MachinePool;
-use crate::simulation::report::Participant;
 use crate::simulation::session_plan::{CostsPlan, SessionPlan};
 use crate::simulation::trace::Trace;
 use crate::simulation::unkeyed::UnkeyedUpdates;
@@ -33,8 +33,6 @@ use crate::simulation::unkeyed::UnkeyedUpdates;
 /// The part of a simulated client that sends updates to a live session.
 pub struct CostSender {
     pub label: String,
-    /// The session's name in the scenario.
-    pub name: String,
     pub rng: ChaCha8Rng,
     pub clock: Clock,
     pub trace: Trace,
@@ -164,9 +162,10 @@ impl CostSender {
         let process = self.machines.process().await;
         let sourced = SourcedUpdate::new(update, None);
         let request = process.node.apply_updates(self.session, vec![sourced]);
-        let result = self.machines.call(&process, request).await;
+        let label = || Label::new("Update").detail(kind);
+        let result = self.machines.request(&process, Some(self.session), label, request).await;
         let summary = match &result {
-            Some(Ok(summary)) => summary.verdicts.iter().map(describe).collect(),
+            Some(Ok(summary)) => summary.verdicts.iter().map(UpdateVerdict::describe).collect(),
             Some(Err(rejection)) => format!("failed: {rejection}"),
             None => "got no response".to_owned(),
         };
@@ -203,7 +202,8 @@ impl CostSender {
         self.latest_epoch =
             self.latest_epoch.max(self.machines.stored_epoch(self.session).unwrap_or_default());
         let request = process.node.apply_updates(self.session, vec![sourced]);
-        let reply = Box::pin(self.machines.call(process, request));
+        let label = || Label::new("Update").detail(format!("update {}", index + 1));
+        let reply = Box::pin(self.machines.request(process, Some(self.session), label, request));
         let result = match select(reply, Box::pin(self.clock.sleep(REQUEST_TIMEOUT))).await {
             Either::Left((result, _)) => result?,
             Either::Right(_) => {
@@ -255,29 +255,11 @@ impl CostSender {
             (Invariant::LatencyIsBounded, detail)
         });
         self.record_check(&[Invariant::RequestsAreAnswered, Invariant::LatencyIsBounded], failure);
-        let verdict: String = response.verdicts.iter().map(describe).collect();
+        let verdict: String = response.verdicts.iter().map(UpdateVerdict::describe).collect();
         self.log(index, &(verdict + &self.machines.location_suffix(process)));
-        self.record_verdicts(index, sent_at, &response);
         self.check_ownership(index, sent_at, &response);
         self.track_verdicts(index, &response);
         Some(Ok(()))
-    }
-
-    /// Adds an update request and the session's response to it (applied, duplicate or rejected) to
-    /// the data for the HTML report.
-    fn record_verdicts(&self, index: usize, sent_at: Moment, response: &UpdateVerdicts) {
-        let now = self.clock.now();
-        self.trace.with_report(|report| {
-            let client = || Participant::Client(self.name.clone());
-            let session = || Participant::Session(self.session);
-            report.record_message(sent_at, client(), session(), format!("update {}", index + 1));
-            for verdict in &response.verdicts {
-                report.record_message(now, session(), client(), describe(verdict));
-                if let UpdateVerdict::Accepted { system_version } = verdict {
-                    report.record_update(now, self.session, system_version.0, sent_at);
-                }
-            }
-        });
     }
 
     /// Checks that an update was accepted by the session's current owner, and that the owner could
@@ -300,7 +282,8 @@ impl CostSender {
         let failure = has_two_owners.then(|| {
             let latest_epoch = self.latest_epoch;
             let detail = format!(
-                "update {} was accepted in epoch {epoch}, after epoch {latest_epoch} had started",
+                "{} accepted update {} in epoch {epoch}, after epoch {latest_epoch} had started",
+                self.owner(version),
                 index + 1
             );
             (Invariant::SessionsHaveOneOwner, detail)
@@ -318,7 +301,8 @@ impl CostSender {
         let cut_off = owner.and_then(|owner| self.machines.store_unreachable_since(owner));
         let failure = cut_off.filter(|since| *since <= sent_at).map(|_| {
             let detail = format!(
-                "update {} was acknowledged as durable while the store was unreachable",
+                "{} acknowledged update {} as durable while it could not reach the store",
+                self.owner(version),
                 index + 1
             );
             (Invariant::MinoritiesAreSilent, detail)
@@ -339,11 +323,8 @@ impl CostSender {
             self.record_loss(self.machines.loss_cause(self.session));
         }
         if is_durable && !self.may_have_lost() {
-            let failure = (version != previous).then(|| {
-                let detail =
-                    format!("update {} was lost after it was acknowledged as durable", index + 1);
-                (Invariant::AcknowledgedUpdatesSurvive, detail)
-            });
+            let failure = (version != previous)
+                .then(|| (Invariant::AcknowledgedUpdatesSurvive, self.describe_loss(index)));
             self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
         }
         self.sent[index].version = version;
@@ -366,16 +347,27 @@ impl CostSender {
     /// Handles a missing session, which is a violation if any of its updates was acknowledged as
     /// durable.
     fn on_session_gone(&self) {
-        let durable = self.sent.iter().filter(|sent| sent.is_durable).count();
+        let durable = self.sent.iter().rposition(|sent| sent.is_durable);
         let cause = self.machines.absence_cause(self.session);
         self.record_loss(cause.filter(|_| self.sent.iter().any(|sent| sent.was_durable)));
-        let failure = (durable > 0 && cause.is_none()).then(|| {
-            let detail = format!(
-                "the session was lost with {durable} updates that were acknowledged as durable"
-            );
+        let failure = durable.filter(|_| cause.is_none()).map(|index| {
+            let detail = format!("the session is gone, so {}", self.describe_loss(index));
             (Invariant::AcknowledgedUpdatesSurvive, detail)
         });
         self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
+    }
+
+    /// Names the node that accepted updates in the epoch of `version`.
+    fn owner(&self, version: SystemVersion) -> String {
+        let owner = self.trace.accepted_by(self.session, version);
+        owner.map_or_else(|| "the owner".to_owned(), |node| node.to_string())
+    }
+
+    fn describe_loss(&self, index: usize) -> String {
+        let (SentUpdate { version, is_durable, .. }, number) = (&self.sent[index], index + 1);
+        let Some(version) = *version else { return format!("update {number} was lost") };
+        let (owner, durable) = (self.owner(version), if *is_durable { " as durable" } else { "" });
+        format!("update {number} was lost after {owner} had acknowledged it{durable}")
     }
 
     fn record_loss(&self, cause: Option<LossCause>) {
@@ -388,7 +380,7 @@ impl CostSender {
     }
 
     fn record_check(&self, checked: &[Invariant], failure: Option<CheckFailure>) {
-        self.findings.borrow_mut().record(checked, &self.label, failure);
+        self.findings.record(checked, &self.label, failure);
     }
 
     fn log(&self, index: usize, message: &str) {
@@ -424,31 +416,6 @@ impl CostSender {
             true => self.rng.random_range(0..self.model.order().min(plan.hot_rows as usize)),
             false => self.rng.random_range(0..self.model.order()),
         }
-    }
-}
-
-fn describe(verdict: &UpdateVerdict) -> String {
-    match verdict {
-        UpdateVerdict::OutcomeUnknown => "outcome unknown".to_owned(),
-        UpdateVerdict::OwnedElsewhere(_, owner) => format!("redirected to {owner}"),
-        UpdateVerdict::Accepted { system_version } => {
-            format!("applied at version {}", system_version.0)
-        }
-        UpdateVerdict::Duplicate { system_version } => {
-            format!("duplicate of version {}", system_version.0)
-        }
-        UpdateVerdict::Rejected(errors) => match errors.first() {
-            Some(error) => format!("rejected: {error}"),
-            None => "rejected".to_owned(),
-        },
-        UpdateVerdict::KeyConflict { system_version } => {
-            format!("rejected: idempotency key already used by version {}", system_version.0)
-        }
-        UpdateVerdict::TooOld(_) => "rejected: too old to deduplicate".to_owned(),
-        UpdateVerdict::Report(rejection) => format!("rejected: {rejection:?}"),
-        UpdateVerdict::Replacement(rejection) => format!("rejected: {rejection:?}"),
-        UpdateVerdict::OverQuota(error) => format!("rejected: {error}"),
-        UpdateVerdict::TooManyIds => "rejected: too many recent update IDs".to_owned(),
     }
 }
 

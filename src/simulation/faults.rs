@@ -172,6 +172,12 @@ impl FaultKind {
         Self::BYZANTINE.contains(&self)
     }
 
+    /// Returns whether the fault ignores its duration.
+    pub fn is_instantaneous(self) -> bool {
+        use FaultKind::{BitFlip, StoreLosesAll, StoreLosesLatest, TornRecord, WorkerPanic};
+        matches!(self, WorkerPanic | StoreLosesLatest | StoreLosesAll | BitFlip | TornRecord)
+    }
+
     pub fn needs_store(self) -> bool {
         let local = [Self::StoreDown, Self::StoreSlow, Self::BitFlip, Self::TornRecord];
         local.contains(&self) || self.needs_shared_store()

@@ -1,11 +1,14 @@
 //! The results of invariant checking: how often each invariant was checked, the violations found,
 //! and the losses of durable data that the store caused.
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use crate::policy::invariants::Invariant;
+use crate::runtime::clock::Clock;
+use crate::runtime::moment::Moment;
 
 /// A failed correctness check in a simulation: the invariant that was violated, the client or node
 /// concerned, and a description.
@@ -16,6 +19,8 @@ pub struct Violation {
     /// as `client/grid` or `node-0`.
     pub source: String,
     pub detail: String,
+    /// The simulated time at which it was observed.
+    pub at: Duration,
 }
 
 /// Why a client missed durable data although no node was at fault. Each cause requires the store to
@@ -62,12 +67,32 @@ pub struct Findings {
 
 /// A shared handle through which all simulated clients count their invariant checks and record
 /// violations.
-pub type SharedFindings = Rc<RefCell<Findings>>;
+#[derive(Clone)]
+pub struct SharedFindings {
+    findings: Rc<RefCell<Findings>>,
+    clock: Clock,
+}
+
+impl SharedFindings {
+    pub fn new(clock: Clock) -> Self {
+        Self { findings: Rc::default(), clock }
+    }
+
+    /// Records a check that was made now. See [`Findings::record`].
+    pub fn record(&self, invariants: &[Invariant], source: &str, failure: Option<CheckFailure>) {
+        self.borrow_mut().record(self.clock.now(), invariants, source, failure);
+    }
+
+    pub fn borrow_mut(&self) -> RefMut<'_, Findings> {
+        self.findings.borrow_mut()
+    }
+}
 
 impl Findings {
     /// Counts one check of each of `invariants`, and records `failure` as a violation at `source`.
     pub fn record(
         &mut self,
+        at: Moment,
         invariants: &[Invariant],
         source: &str,
         failure: Option<CheckFailure>,
@@ -79,6 +104,7 @@ impl Findings {
             invariant,
             source: source.to_owned(),
             detail,
+            at: at.since(Moment::default()),
         }));
     }
 }

@@ -15,6 +15,7 @@ use crate::simulation::pool::MachinePool;
 use crate::simulation::subscriber_copy::{Selection, SubscriberCopy};
 use crate::simulation::trace::Trace;
 use crate::stream::frame_channel::ClientSocket;
+use crate::swarm::labels;
 
 /// Probability that the connection drops after a frame.
 const DROP_PROBABILITY: f64 = 0.03;
@@ -48,12 +49,18 @@ impl Follower {
     async fn follow(&mut self, copy: &mut SubscriberCopy, from: &mut Option<FrameSequence>) {
         let (process, socket) = (self.machines.process().await, ClientSocket::default());
         let request = process.node.subscribe(self.session, self.selection.follow(), *from, &socket);
-        let Some(Ok(mut frames)) = self.machines.call(&process, request).await else { return };
+        let request = self.machines.request(
+            &process,
+            Some(self.session),
+            || labels::subscribe(*from),
+            request,
+        );
+        let Some(Ok(mut frames)) = request.await else { return };
         let location = self.machines.location_suffix(&process);
         self.trace.log(self.clock.now(), &self.label, format!("subscribed{location}"));
         while let Some(Some(batch)) = self.machines.call(&process, frames.next()).await {
             for frame in batch.frames() {
-                self.trace.log_frame(self.clock.now(), &self.label, frame);
+                self.machines.trace_frame(&process, frame);
                 check_copy(copy, frame, &self.machines, &self.findings, &self.label);
                 *from = Some(frame.sequence.next());
                 if matches!(frame.body, FrameBody::End(_)) || self.rng.random_bool(DROP_PROBABILITY)
@@ -85,6 +92,6 @@ pub fn check_copy(
         machines.injectors().any(|it| it.has_published(frame.session_id, digest, &versions))
     };
     if let Some(outcome) = copy.apply(frame, has_published) {
-        findings.borrow_mut().record(&[Invariant::SubscribersAreExact], source, outcome.err());
+        findings.record(&[Invariant::SubscribersAreExact], source, outcome.err());
     }
 }

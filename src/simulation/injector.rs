@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use weir_solver::advanced::MemoryFault;
 
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{NodeId, SessionId, SystemVersion};
 use crate::runtime::environment::FaultInjector;
 use crate::runtime::moment::Moment;
 use crate::runtime::seeded_bug::SeededBug;
+use crate::runtime::traced_message::{Label, Party, Role};
 use crate::simulation::session_plan::MemoryFaultPlan;
 use crate::simulation::subscriber_copy::{Selection, StateDigest};
 use crate::simulation::trace::Trace;
@@ -23,6 +24,7 @@ const SLOWDOWN_FACTOR: u32 = 20;
 /// slowdowns and full queues), and tells the node's actors when each applies.
 #[derive(Debug)]
 pub struct PlannedInjector {
+    node: NodeId,
     trace: Trace,
     bug: Option<SeededBug>,
     pending: Mutex<Pending>,
@@ -42,8 +44,8 @@ struct Pending {
 }
 
 impl PlannedInjector {
-    pub fn new(trace: Trace, bug: Option<SeededBug>) -> Self {
-        Self { trace, bug, pending: Mutex::default(), states: Mutex::default() }
+    pub fn new(node: NodeId, trace: Trace, bug: Option<SeededBug>) -> Self {
+        Self { node, trace, bug, pending: Mutex::default(), states: Mutex::default() }
     }
 
     /// Schedules corruptions of values of `x`, `A` or `b` in a simulated session's memory, each at
@@ -103,6 +105,8 @@ impl FaultInjector for PlannedInjector {
         for fault in &due {
             let MemoryFaultPlan { target, row, delta, .. } = fault;
             let message = format!("corrupted {target:?} in row {row} by {delta:e}").to_lowercase();
+            let label = Label::new("fault").detail(message.as_str());
+            self.trace.log_note(now, || (Party::Node(self.node, Role::Node), label));
             self.trace.log(now, "memory", message);
         }
         due.into_iter().map(Into::into).collect()

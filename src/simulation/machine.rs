@@ -19,7 +19,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use tokio::task::LocalSet;
 
-use crate::ids::SessionId;
+use crate::ids::{NodeId, SessionId};
 use crate::node::{Node, Placement};
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
@@ -29,6 +29,7 @@ use crate::runtime::moment::Moment;
 use crate::runtime::origin::Scope;
 use crate::runtime::recorder::{EventSink, Record, Recorder};
 use crate::runtime::storage::Storage;
+use crate::runtime::traced_message::{Party, Role, TracedMessage};
 use crate::runtime::watched::Watched;
 use crate::simulation::client_link::ClientLink;
 use crate::simulation::faults::FaultKind;
@@ -110,6 +111,11 @@ pub struct Process {
 }
 
 impl Process {
+    /// Returns the process's node as a party of the protocol trace.
+    pub fn party(&self) -> Party {
+        Party::Node(NodeId(self.machine_index as u16), Role::Node)
+    }
+
     /// Returns whether a graceful shutdown has started.
     pub fn is_draining(&self) -> bool {
         self.is_draining.get()
@@ -155,6 +161,16 @@ impl EventSink for ProcessSink {
         if self.is_alive.load(Ordering::Relaxed) {
             self.phases.lock().unwrap_or_else(PoisonError::into_inner).observe(&record.event);
             self.trace.accept(record, scope);
+        }
+    }
+
+    fn traces_messages(&self) -> bool {
+        self.trace.traces_messages()
+    }
+
+    fn accept_message(&self, at: Moment, message: TracedMessage) {
+        if self.is_alive.load(Ordering::Relaxed) {
+            self.trace.accept_message(at, message);
         }
     }
 }
@@ -301,6 +317,10 @@ impl Machine {
     /// simulated machine.
     pub fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
         self.0.injector.plan_memory_faults(session, faults);
+    }
+
+    pub fn trace(&self) -> &Trace {
+        &self.0.trace
     }
 
     pub fn injector(&self) -> &PlannedInjector {

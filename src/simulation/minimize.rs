@@ -32,8 +32,8 @@ pub struct MinimalCase {
     /// Number of simulation runs that were spent on shrinking the failing scenario.
     pub runs: usize,
     /// Number of injected faults in the failing scenario before it was shrunk.
-    faults_before: usize,
-    clients_before: usize,
+    pub faults_before: usize,
+    pub clients_before: usize,
 }
 
 impl MinimalCase {
@@ -50,7 +50,7 @@ impl MinimalCase {
         };
         let clients: Vec<&str> =
             scenario.sessions.iter().map(|session| session.name.as_str()).collect();
-        let Violation { invariant, source, detail } = violation;
+        let Violation { invariant, source, detail, .. } = violation;
         format!(
             "{prefix}, {invariant} was violated for {source}: {detail}. {} Reproduced with {} of \
              {} faults and {} of {} clients ({}).",

@@ -5,6 +5,8 @@
 //! `client_link`.
 
 mod connection;
+mod decoder;
+mod tap;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -16,17 +18,20 @@ use futures_util::future::LocalBoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
 use self::connection::{Connection, Socket};
+pub use self::decoder::Decoder;
 use crate::ids::{NodeId, PublicKey};
 use crate::runtime::clock::Clock;
 use crate::runtime::links::{ByteStream, Links};
 use crate::runtime::moment::Moment;
 use crate::simulation::store::node_at;
+use crate::simulation::trace::Trace;
 
 /// The simulated TCP-like network between the nodes of a cluster, with a fixed latency and
 /// injectable partitions, lost replies and slow readers. Clones share state.
 #[derive(Debug, Clone)]
 pub struct Network {
     clock: Clock,
+    trace: Trace,
     /// The lock is never contended, because a run is single-threaded.
     state: Arc<Mutex<State>>,
 }
@@ -65,8 +70,12 @@ struct PendingConnection {
 
 impl Network {
     /// Creates a network of `nodes` nodes with the given one-way `latency`.
-    pub fn new(clock: Clock, nodes: u16, latency: Duration) -> Self {
-        Self { clock, state: Arc::new(Mutex::new(State { nodes, latency, ..State::default() })) }
+    pub fn new(clock: Clock, trace: Trace, nodes: u16, latency: Duration) -> Self {
+        Self {
+            clock,
+            trace,
+            state: Arc::new(Mutex::new(State { nodes, latency, ..State::default() })),
+        }
     }
 
     /// Registers a newly booted process of `node` on the simulated network, and returns its handle
@@ -230,7 +239,7 @@ mod tests {
     fn timed(test: impl AsyncFnOnce(Port, Socket, Box<dyn ByteStream>)) -> Duration {
         let timeline = Timeline::default();
         let clock = Clock::simulated(&timeline, Timestamp { unix_microseconds: 0 });
-        let network = Network::new(clock.clone(), 2, LATENCY);
+        let network = Network::new(clock.clone(), Trace::default(), 2, LATENCY);
         LocalSet::new().block_on(&timeline.runtime().unwrap(), async {
             let (served, mut streams) = mpsc::unbounded_channel();
             spawn_local(

@@ -2,18 +2,28 @@
 //! fails over to the next one or uses a load balancer.
 
 use std::cell::{Cell, RefCell};
+use std::fmt::Debug;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use crate::ids::{NodeId, SessionId};
+use crate::protocol::frame::Frame;
 use crate::runtime::clock::Clock;
+use crate::runtime::event::Event;
+use crate::runtime::measurement::Measurement;
 use crate::runtime::moment::Moment;
+use crate::runtime::origin::Scope;
+use crate::runtime::traced_message::{Label, Party, TracedMessage};
+use crate::session::labels::Labeled;
 use crate::simulation::findings::LossCause;
 use crate::simulation::injector::PlannedInjector;
+use crate::simulation::labels::{ClientResponse, frame_label};
 use crate::simulation::machine::{Machine, Process};
+use crate::simulation::trace::Trace;
 
 /// Delay before polling again when no machine has a running process.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -22,6 +32,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// then the next, or a random one if load-balanced. Clones share the selection.
 #[derive(Clone)]
 pub struct MachinePool {
+    /// The client's name in the protocol trace.
+    client: Rc<str>,
     machines: Rc<[Machine]>,
     current: Rc<Cell<usize>>,
     /// If present, picks a random machine for each request.
@@ -32,8 +44,9 @@ pub struct MachinePool {
 impl MachinePool {
     /// Creates a simulated client's list of machines to fail over between, with requests going to
     /// the one at index `first` initially.
-    pub fn new(machines: &[Machine], first: u16, clock: Clock) -> Self {
+    pub fn new(client: &str, machines: &[Machine], first: u16, clock: Clock) -> Self {
         Self {
+            client: client.into(),
             machines: machines.into(),
             current: Rc::new(Cell::new(usize::from(first))),
             balancer: None,
@@ -43,7 +56,12 @@ impl MachinePool {
 
     /// Returns an independent pool of the same machines that starts at machine `first`.
     pub fn starting_at(&self, first: u16) -> Self {
-        Self::new(&self.machines, first, self.clock.clone())
+        Self::new(&self.client, &self.machines, first, self.clock.clone())
+    }
+
+    /// Returns the same pool for another client.
+    pub fn for_client(&self, client: &str) -> Self {
+        Self { client: client.into(), ..self.clone() }
     }
 
     /// Returns a pool that picks a random machine for each request.
@@ -99,6 +117,93 @@ impl MachinePool {
             self.rotate();
         }
         reply
+    }
+
+    /// Runs `request` like [`call`](Self::call), and adds it and its response to the protocol trace.
+    /// `label` describes the request, and the response to an update repeats its detail.
+    pub async fn request<T: ClientResponse, E: Debug>(
+        &self,
+        process: &Process,
+        session: Option<SessionId>,
+        label: impl Fn() -> Label,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Option<Result<T, E>> {
+        let served = async {
+            self.trace_sent(process, session, &label);
+            let started = self.clock.now();
+            let response = request.await;
+            if response.as_ref().is_ok_and(T::opens_stream) {
+                self.measure_stream_open(process, started);
+            }
+            response
+        };
+        let response = self.call(process, served).await;
+        match &response {
+            Some(response) => self.trace_received(process, session, || {
+                let (request, reply) = (label(), response.label());
+                match request.kind == "Update" {
+                    true => {
+                        let detail = format!("{}, {}", request.detail, reply.detail);
+                        reply.detail(detail)
+                    }
+                    false => reply,
+                }
+            }),
+            None => self.trace_note(|| Label::new("no response").detail(label().kind)),
+        }
+        response
+    }
+
+    /// Records what the HTTP server measures for a stream whose request arrived at `started`.
+    pub fn measure_stream_open(&self, process: &Process, started: Moment) {
+        let opened = Measurement::StreamOpened { elapsed: self.clock.now().since(started) };
+        process.node.record(&Scope::default(), Event::Measured(opened));
+    }
+
+    pub fn trace_sent(
+        &self,
+        process: &Process,
+        session: Option<SessionId>,
+        label: impl FnOnce() -> Label,
+    ) {
+        self.trace().log_message(self.clock.now(), || TracedMessage {
+            from: self.party(),
+            to: process.party(),
+            session,
+            label: label(),
+        });
+    }
+
+    pub fn trace_received(
+        &self,
+        process: &Process,
+        session: Option<SessionId>,
+        label: impl FnOnce() -> Label,
+    ) {
+        self.trace().log_message(self.clock.now(), || TracedMessage {
+            from: process.party(),
+            to: self.party(),
+            session,
+            label: label(),
+        });
+    }
+
+    /// Adds a frame that the client has read from `process` to both traces.
+    pub fn trace_frame(&self, process: &Process, frame: &Arc<Frame>) {
+        self.trace().log_frame(self.clock.now(), &self.client, frame);
+        self.trace_received(process, Some(frame.session_id), || frame_label(frame));
+    }
+
+    pub fn trace_note(&self, label: impl FnOnce() -> Label) {
+        self.trace().log_note(self.clock.now(), || (self.party(), label()));
+    }
+
+    fn party(&self) -> Party {
+        Party::Client(self.client.to_string())
+    }
+
+    fn trace(&self) -> &Trace {
+        self.machines[0].trace()
     }
 
     /// Directs the simulated client's further requests to the next machine, in round-robin order.

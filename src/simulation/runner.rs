@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, join, select};
+use futures_util::future::{Either, LocalBoxFuture, join, select};
 use rand::RngExt;
 use tokio::task::{JoinError, JoinSet};
 use weir_solver::Options;
@@ -24,12 +24,14 @@ use crate::runtime::config::NodeConfig;
 use crate::runtime::entropy::Entropy;
 use crate::runtime::environment::{Environment, FaultInjector};
 use crate::runtime::event::Event;
+use crate::runtime::moment::Moment;
 use crate::runtime::recorder::{Record, Recorder};
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::stopwatch::WorkCost;
 use crate::runtime::timeline::Timeline;
 use crate::session::prepared::PreparedSession;
 use crate::simulation::client::Client;
+use crate::simulation::details::Detail;
 use crate::simulation::faults::FaultKind;
 use crate::simulation::findings::{CheckFailure, Findings, SharedFindings, Violation};
 use crate::simulation::injector::PlannedInjector;
@@ -37,9 +39,9 @@ use crate::simulation::leak_check::check_for_leaks;
 use crate::simulation::machine::{FaultStats, Machine, MachineParts};
 use crate::simulation::network::Network;
 use crate::simulation::pool::MachinePool;
-use crate::simulation::report::ReportData;
 use crate::simulation::scenario::Scenario;
 use crate::simulation::scenario_error::ScenarioError;
+use crate::simulation::script::Script;
 use crate::simulation::session_plan::SessionPlan;
 use crate::simulation::store::Store;
 use crate::simulation::subscriber_copy::{Selection, SubscriberCopy};
@@ -103,31 +105,22 @@ pub fn run_with_bug(
     seed: u64,
     bug: Option<SeededBug>,
 ) -> Result<RunOutcome, RunError> {
-    Ok(run_with(scenario, seed, bug, Trace::default())?.0)
+    run_with_detail(scenario, seed, bug, Detail::None)
 }
 
-/// Simulates a scenario, and also collects the activity spans, messages, residual curves and
-/// latencies for the HTML report.
+/// Runs a scenario, and records `detail` in the trace. The run is the same for any `detail`.
 ///
 /// # Errors
 /// Same as [`run`].
-pub fn run_with_report(
-    scenario: &Scenario,
-    seed: u64,
-) -> Result<(RunOutcome, ReportData), RunError> {
-    let (outcome, report) = run_with(scenario, seed, None, Trace::with_report_builder())?;
-    Ok((outcome, report.expect("the trace was created with a report builder")))
-}
-
-fn run_with(
+pub fn run_with_detail(
     scenario: &Scenario,
     seed: u64,
     bug: Option<SeededBug>,
-    trace: Trace,
-) -> Result<(RunOutcome, Option<ReportData>), RunError> {
-    let templates = build_templates(scenario, seed)?;
-    Ok(Simulation::new(scenario, seed, bug, trace)
-        .run(|simulation| simulation.run_clients(templates)))
+    detail: Detail,
+) -> Result<RunOutcome, RunError> {
+    let simulation = Simulation::new(scenario, seed, bug, Trace::new(detail));
+    let templates = build_templates(&simulation.scenario, seed)?;
+    Ok(simulation.run(|simulation| simulation.run_clients(templates)))
 }
 
 /// Starts a scenario's nodes without its clients, and runs `body` with the first process of each
@@ -169,7 +162,8 @@ impl RunOutcome {
     #[must_use]
     pub fn check_determinism(mut self, rerun: &Self) -> Self {
         let failure = first_difference(&self.trace, &rerun.trace);
-        self.findings.record(&[Invariant::RunsAreDeterministic], "the simulation", failure);
+        let end = Moment::default().after(self.elapsed);
+        self.findings.record(end, &[Invariant::RunsAreDeterministic], "the simulation", failure);
         self
     }
 }
@@ -269,42 +263,56 @@ impl Simulation {
         system.block_on(async { propagate_panic(actix_rt::spawn(body(self)).await) })
     }
 
-    async fn run_clients(
-        self,
-        templates: Vec<SessionTemplate>,
-    ) -> (RunOutcome, Option<ReportData>) {
+    /// Returns a future that runs the client of a session, and resolves to whether it finished as
+    /// planned.
+    fn client(
+        &self,
+        label: &str,
+        template: SessionTemplate,
+        machines: &[Machine],
+        findings: &SharedFindings,
+    ) -> LocalBoxFuture<'static, bool> {
+        let (plan, link, clock) = (template.plan.clone(), self.scenario.link, self.clock());
+        let machines = MachinePool::new(label, machines, plan.node, clock.clone());
+        let (trace, findings) = (self.trace.clone(), findings.clone());
+        let auditor = self.validators.as_ref().map(|it| it.auditor.clone());
+        let prepare =
+            move || template.prepare().expect("`build_templates` has prepared this session");
+        if !plan.script.is_empty() {
+            let latency = link.latency_min.0;
+            let script = Script { plan, clock, trace, machines, latency, findings, auditor };
+            return Box::pin(script.run(prepare()));
+        }
+        let entropy = Entropy::seeded(self.seed, NodeId::default());
+        let client = Client {
+            label: label.to_owned(),
+            rng: entropy.stream(&format!("link/{}", plan.name)),
+            cost_rng: entropy.stream(&format!("costs/{}", plan.name)),
+            link,
+            clock,
+            trace,
+            machines,
+            findings,
+            auditor,
+            was_warned: false,
+            is_deleting: false,
+            socket: Default::default(),
+            copy: SubscriberCopy::new(Selection::All),
+            plan,
+            prepare: Box::new(prepare),
+        };
+        Box::pin(client.run())
+    }
+
+    async fn run_clients(self, templates: Vec<SessionTemplate>) -> RunOutcome {
         let Self { scenario, trace, .. } = &self;
-        let (clock, entropy) = (self.clock(), Entropy::seeded(self.seed, NodeId::default()));
-        let machines = self.start_machines();
-        let findings = SharedFindings::default();
-        let clients: Vec<Client> = templates
-            .into_iter()
-            .map(|template| Client {
-                label: format!("client/{}", template.plan.name),
-                rng: entropy.stream(&format!("link/{}", template.plan.name)),
-                cost_rng: entropy.stream(&format!("costs/{}", template.plan.name)),
-                link: scenario.link,
-                clock: clock.clone(),
-                trace: trace.clone(),
-                machines: MachinePool::new(&machines, template.plan.node, clock.clone()),
-                findings: Rc::clone(&findings),
-                auditor: self.validators.as_ref().map(|it| it.auditor.clone()),
-                requested_at: None,
-                was_warned: false,
-                is_deleting: false,
-                socket: Default::default(),
-                copy: SubscriberCopy::new(Selection::All),
-                plan: template.plan.clone(),
-                prepare: Box::new(move || {
-                    template.prepare().expect("`build_templates` has already prepared this session")
-                }),
-            })
-            .collect();
-        let labels: Vec<String> = clients.iter().map(|client| client.label.clone()).collect();
+        let (clock, machines) = (self.clock(), self.start_machines());
+        let findings = SharedFindings::new(clock.clone());
+        let labels = Vec::from_iter(templates.iter().map(|it| format!("client/{}", it.plan.name)));
         let mut tasks = JoinSet::new();
-        for client in clients {
-            let label = client.label.clone();
-            tasks.spawn_local(async move { client.run().await.then_some(label) });
+        for (label, template) in labels.iter().cloned().zip(templates) {
+            let client = self.client(&label, template, &machines, &findings);
+            tasks.spawn_local(async move { client.await.then_some(label) });
         }
         let mut completed = BTreeSet::new();
         // Dropping this future aborts the clients that are still running.
@@ -324,7 +332,6 @@ impl Simulation {
         let elapsed = clock.now().since(Default::default());
         // Trace the events that the last disconnect triggers.
         clock.sleep(GRACE_PERIOD).await;
-        let report = trace.take_report(clock.now());
         let log = trace.finish();
         check_hops(&log, &mut findings.borrow_mut());
         let mut faults: BTreeMap<FaultKind, FaultStats> = BTreeMap::new();
@@ -337,29 +344,25 @@ impl Simulation {
         for label in &labels {
             let failure = (Invariant::ClientsAreServed, "the client did not finish".to_owned());
             let failure = (!completed.contains(label)).then_some(failure);
-            findings.borrow_mut().record(&[Invariant::ClientsAreServed], label, failure);
+            findings.record(&[Invariant::ClientsAreServed], label, failure);
         }
         for expected in &scenario.expect {
             let failure = log
                 .check_expectation(expected)
                 .map(|failure| (Invariant::ExpectationsAreMet, failure));
-            findings.borrow_mut().record(
-                &[Invariant::ExpectationsAreMet],
-                &expected.source,
-                failure,
-            );
+            findings.record(&[Invariant::ExpectationsAreMet], &expected.source, failure);
         }
         if completed.len() == labels.len() {
             let leak = check_for_leaks(&machines, &clock).await;
-            findings.borrow_mut().record(&[Invariant::NoLeaks], "the simulation", leak);
+            findings.record(&[Invariant::NoLeaks], "the simulation", leak);
         }
 
         for (kind, stats) in machines.iter().flat_map(Machine::fault_stats) {
             faults.entry(kind).or_default().merge(stats);
         }
         let (clients_done, clients) = (completed.len(), labels.len());
-        let findings = findings.take();
-        (RunOutcome { trace: log, elapsed, clients_done, clients, findings, faults }, report)
+        let findings = std::mem::take(&mut *findings.borrow_mut());
+        RunOutcome { trace: log, elapsed, clients_done, clients, findings, faults }
     }
 
     /// Starts one machine per node, in index order, and schedules its non-Byzantine faults.
@@ -371,10 +374,15 @@ impl Simulation {
             let rng = Entropy::seeded(*seed, NodeId::default()).stream("disk");
             Store::new(clock, rng, store, scenario.nodes, *bug)
         });
-        let network = Network::new(self.clock(), scenario.nodes, scenario.link.between_nodes.0);
+        let network = Network::new(
+            self.clock(),
+            trace.clone(),
+            scenario.nodes,
+            scenario.link.between_nodes.0,
+        );
         let machines: Vec<Machine> = (0..scenario.nodes)
             .map(|node| {
-                let injector = Arc::new(PlannedInjector::new(trace.clone(), *bug));
+                let injector = Arc::new(PlannedInjector::new(NodeId(node), trace.clone(), *bug));
                 let environment = self.environment(NodeId(node), &injector);
                 Machine::start(MachineParts {
                     config: config(scenario),
@@ -432,6 +440,7 @@ fn config(scenario: &Scenario) -> NodeConfig {
         heartbeat_interval: scenario.node.heartbeat_interval.0,
         ended_session_retention: scenario.node.retention.0,
         max_session_duration: scenario.node.max_session_duration.0,
+        session_idle_timeout: scenario.node.idle_timeout.0,
         max_memory_bytes: scenario.node.memory_limit,
         durability,
         ..NodeConfig::for_cores(2)
@@ -441,10 +450,10 @@ fn config(scenario: &Scenario) -> NodeConfig {
 /// Checks that no request was relayed more than once.
 fn check_hops(log: &TraceLog, findings: &mut Findings) {
     for entry in log.entries() {
-        if let TraceEntry::Event(Record { node, event: Event::Relayed { hops, .. }, .. }) = entry {
+        if let TraceEntry::Event(Record { at, node, event: Event::Relayed { hops, .. } }) = entry {
             let failure = (*hops > 1).then(|| format!("a request arrived after {hops} hops"));
             let failure = failure.map(|detail| (Invariant::RequestsTakeOneHop, detail));
-            findings.record(&[Invariant::RequestsTakeOneHop], &node.to_string(), failure);
+            findings.record(*at, &[Invariant::RequestsTakeOneHop], &node.to_string(), failure);
         }
     }
 }

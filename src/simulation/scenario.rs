@@ -63,6 +63,21 @@ pub struct Scenario {
     /// `time_limit` is earlier.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Vec<Expectation>,
+    /// What `weir replay` shows by default.
+    #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
+    pub replay: ReplayPlan,
+}
+
+/// The part of a run that shows its protocol.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ReplayPlan {
+    /// Time of the first message.
+    pub from: ScenarioDuration,
+    /// Time of the last message.
+    pub to: Option<ScenarioDuration>,
+    /// Whether to show the messages between the actors inside each node.
+    pub actors: bool,
 }
 
 /// An event that must, or must not, appear in the trace between the times `after` and `by`.
@@ -104,6 +119,8 @@ pub struct NodePlan {
     pub retention: ScenarioDuration,
     /// Maximum lifetime of a session.
     pub max_session_duration: ScenarioDuration,
+    /// Time without activity after which a live session ends, or is evicted if it is persistent.
+    pub idle_timeout: ScenarioDuration,
     /// Memory limit for all sessions of a node, in bytes.
     pub memory_limit: u64,
     /// The store that persists live sessions. Without it, sessions end with their process.
@@ -173,6 +190,7 @@ impl Default for NodePlan {
             heartbeat_interval: ScenarioDuration(Duration::from_secs(15)),
             retention: ScenarioDuration(Duration::from_secs(600)),
             max_session_duration: ScenarioDuration(Duration::from_secs(3_600)),
+            idle_timeout: ScenarioDuration(Duration::from_secs(3_600)),
             memory_limit: 8 << 30,
             store: None,
         }
@@ -250,8 +268,8 @@ impl Scenario {
             .expect("a scenario contains only strings, numbers, lists and maps")
     }
 
-    /// Returns the concrete scenario for `seed`, with a fixed node count and all random faults
-    /// generated. Faults are sorted by start time.
+    /// Returns the concrete scenario for `seed`, with a fixed node count, one session per user and
+    /// all random faults generated. Faults are sorted by start time.
     #[must_use]
     pub fn instantiate(&self, seed: u64) -> Self {
         let entropy = Entropy::seeded(seed, NodeId::default());
@@ -273,6 +291,7 @@ impl Scenario {
         Self {
             nodes,
             max_nodes: None,
+            sessions: self.sessions.iter().flat_map(SessionPlan::per_user).collect(),
             faults,
             random_faults: None,
             random_byzantine_faults: None,
@@ -304,7 +323,9 @@ impl Scenario {
         }
         let last = self.nodes - 1;
         let session_nodes = self.sessions.iter().map(|session| {
-            let other = session.client.subscriber_node.max(session.client.sender_node);
+            let scripted = session.script.iter().filter_map(|step| step.node).max();
+            let other =
+                session.client.subscriber_node.max(session.client.sender_node).max(scripted);
             (format!("session `{}`", session.name), session.node.max(other.unwrap_or(0)))
         });
         let fault_nodes = self.faults.iter().map(|fault| {
@@ -315,8 +336,11 @@ impl Scenario {
             return Err(ScenarioError::UnknownNode { field, node, last });
         }
         let is_empty = self.sessions.is_empty() && self.expect.is_empty();
-        if is_empty || self.sessions.len() > MAX_SESSIONS {
-            let found = self.sessions.len();
+        if let Some(session) = self.sessions.iter().find(|session| session.users == 0) {
+            return Err(ScenarioError::NoUsers { session: session.name.clone() });
+        }
+        let found = self.sessions.iter().map(|session| session.users as usize).sum();
+        if is_empty || found > MAX_SESSIONS {
             return Err(ScenarioError::SessionCount { found, limit: MAX_SESSIONS });
         }
         let pools = [("workers", self.node.workers), ("heavy_workers", self.node.heavy_workers)];
@@ -345,9 +369,10 @@ impl Scenario {
                 });
             }
         }
+        self.sessions.iter().try_for_each(SessionPlan::validate_script)?;
         let mut names = BTreeSet::new();
-        for session in &self.sessions {
-            if !names.insert(session.name.as_str()) {
+        for session in self.sessions.iter().flat_map(SessionPlan::per_user) {
+            if !names.insert(session.name.clone()) {
                 return Err(ScenarioError::DuplicateName { name: session.name.clone() });
             }
             session.solve_options()?;
@@ -447,6 +472,17 @@ sessions:
         check(("sessions:", "faults: [{ at: 1 s, kind: crash, peer: 0 }]\nsessions:"), "`peer`");
         check(("opens_at: 1 ms", "subscriber_node: 1"), "refers to node 1");
         check(("opens_at: 1 ms", "load_balanced: true"), "reconnects_after");
+        check(("method: cg", "users: 0"), "`users`");
+        check(("method: cg", "users: 1001"), "found 1001");
+        check(("method: cg", "persistent: true"), "require a `script`");
+        let script = |steps: &str, expected| {
+            check(("client: { opens_at: 1 ms }", &format!("script: [{steps}]")), expected);
+        };
+        script("{ at: 0 s, action: update }", "must be `open` or `solve`");
+        script("{ at: 1 s, action: open }, { at: 0 s, action: read }", "ordered by `at`");
+        script("{ at: 0 s, action: open }, { at: 0 s, action: send }", "requires a `message`");
+        script("{ at: 0 s, action: open }, { at: 0 s, action: publish }", "`feed`");
+        script("{ at: 0 s, action: open, node: 1 }", "refers to node 1");
     }
 
     #[test]

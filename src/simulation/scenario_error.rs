@@ -26,6 +26,10 @@ pub enum ScenarioError {
     Costs { session: String, field: &'static str, expected: &'static str, found: String },
     #[error("session `{session}`: `agents` requires {requirement}")]
     Agents { session: String, requirement: &'static str },
+    #[error("session `{session}`: {requirement}")]
+    Script { session: String, requirement: &'static str },
+    #[error("session `{session}`: `users` must be at least 1")]
+    NoUsers { session: String },
     #[error("faults: `{kind}` requires a store; set `node.store`")]
     NeedsStore { kind: &'static str },
     #[error(

@@ -1,5 +1,7 @@
 //! A scenario's description of one session: its system, solver options, memory faults and client.
 
+mod script_validation;
+
 use std::num::NonZeroU64;
 
 use rand::RngExt;
@@ -9,11 +11,14 @@ use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{FaultTarget, MemoryFault, PartialXLimit};
 use weir_solver::{MethodName, Options, PreconditionerName};
 
+use crate::ids::{FeedName, FeedPosition, SessionName};
 use crate::policy::publish_interval::UpdateEvery;
+use crate::protocol::feeds::FeedCursor;
 use crate::protocol::stream_options::StreamOptions;
 use crate::simulation::agents_plan::AgentsPlan;
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::scenario_error::ScenarioError;
+use crate::simulation::script_plan::{Action, ScriptStep};
 use crate::simulation::serde_defaults::{is_default, serialize_non_default};
 use crate::simulation::system_plan::SystemPlan;
 
@@ -66,6 +71,23 @@ pub struct SessionPlan {
     /// Makes the session live, with agents that send cost reports. Cannot be combined with `costs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agents: Option<AgentsPlan>,
+    /// Number of such sessions, each with its own system and client. They are named `NAME-1`,
+    /// `NAME-2` and so on.
+    #[serde(default = "one", skip_serializing_if = "is_one")]
+    pub users: u32,
+    /// The period over which the `users` arrive. Each one's opening and updates are delayed by its
+    /// arrival time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ramp_up: ScenarioDuration,
+    /// Requests at fixed times, instead of `client`, `costs` and `agents`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub script: Vec<ScriptStep>,
+    /// With `script`: whether the session is evicted instead of ended when it is idle.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub persistent: bool,
+    /// With `script`: the name of a feed that the session follows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feed: Option<String>,
 }
 
 /// Corrupts one value in a session's memory, in the first quantum that starts after `at`.
@@ -220,6 +242,20 @@ const MAX_UPDATES: u64 = 1_000_000;
 const MAX_DECADES: f64 = 100.0;
 
 impl SessionPlan {
+    /// Returns one session per user.
+    pub(super) fn per_user(&self) -> impl Iterator<Item = Self> {
+        (0..self.users).map(|index| {
+            let mut plan = Self { users: 1, ramp_up: ScenarioDuration::default(), ..self.clone() };
+            let arrival = self.ramp_up.0 * index / self.users;
+            plan.client.opens_at.0 += arrival;
+            plan.costs.iter_mut().for_each(|costs| costs.starts_at.0 += arrival);
+            if self.users > 1 {
+                plan.name = format!("{}-{}", self.name, index + 1);
+            }
+            plan
+        })
+    }
+
     pub(super) fn validate_client(&self) -> Result<(), ScenarioError> {
         let ClientPlan { subscriber_node, sender_node, load_balanced, reconnects_after, .. } =
             self.client;
@@ -326,13 +362,19 @@ impl SessionPlan {
     pub fn stream_options(&self) -> StreamOptions {
         let defaults = StreamOptions::default();
         let interval = self.verification_interval.map(NonZeroU64::new);
+        let is_opened = self.script.first().is_some_and(|step| step.action == Action::Open);
+        let feed = self.feed.as_deref().and_then(FeedName::new);
+        let cursor = |feed| FeedCursor { feed, position: FeedPosition(0), rejected: 0, gaps: 0 };
         StreamOptions {
             verification_enabled: interval != Some(None),
             verification_interval: interval.flatten().unwrap_or(defaults.verification_interval),
             time_budget: self.time_budget.map(|budget| budget.0),
             max_x_partial_entries: PartialXLimit::AtMost(4),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
-            live: self.costs.is_some() || self.agents.is_some(),
+            live: self.costs.is_some() || self.agents.is_some() || is_opened,
+            name: SessionName::new(&self.name).filter(|_| is_opened),
+            persistent: self.persistent && is_opened,
+            feeds: feed.into_iter().filter(|_| is_opened).map(cursor).collect(),
             cost_aggregation: self
                 .agents
                 .as_ref()

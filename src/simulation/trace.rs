@@ -13,9 +13,11 @@ use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::Scope;
 use crate::runtime::recorder::{EventSink, Record};
+use crate::runtime::recording::{RecordedEvent, notice};
+use crate::runtime::traced_message::{Label, Party, Role, TracedMessage};
+use crate::simulation::details::{Activity, Detail, Details, Step};
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::frame_format::describe;
-use crate::simulation::report::{ReportBuilder, ReportData};
 use crate::simulation::scenario::Expectation;
 
 /// Length of a session ID in text form.
@@ -25,14 +27,8 @@ const SESSION_ID_LENGTH: usize = 36;
 /// order. Clones share state. The lock is never contended, because a run is single-threaded.
 #[derive(Debug, Clone, Default)]
 pub struct Trace {
-    inner: Arc<Mutex<Inner>>,
-}
-
-#[derive(Debug, Default)]
-struct Inner {
-    log: TraceLog,
-    /// Collects the data for the simulation's HTML report. `None` unless a report was requested.
-    report: Option<Box<ReportBuilder>>,
+    log: Arc<Mutex<TraceLog>>,
+    detail: Detail,
 }
 
 /// The ordered log of a simulation run: node events, frames that clients received, client actions
@@ -42,6 +38,7 @@ pub struct TraceLog {
     entries: Vec<TraceEntry>,
     names: BTreeMap<SessionId, String>,
     text: OnceLock<String>,
+    details: Details,
 }
 
 /// One line of a simulation's log: an event in a node, a frame that a client received, or a note on
@@ -84,38 +81,43 @@ fn without_entries(frame: &Frame) -> Frame {
 }
 
 impl Trace {
-    /// Creates an empty simulation log that also collects the data for the HTML report.
-    pub fn with_report_builder() -> Self {
-        let trace = Self::default();
-        trace.with(|inner| inner.report = Some(Box::default()));
-        trace
+    pub fn new(detail: Detail) -> Self {
+        Self { detail, ..Self::default() }
     }
 
-    /// Calls `write` on the collector of data for the simulation's HTML report. Does nothing if no
-    /// report was requested.
-    pub fn with_report(&self, write: impl FnOnce(&mut ReportBuilder)) {
-        self.with(|inner| inner.report.as_deref_mut().map(write));
+    /// Adds a message to the protocol trace. `describe` is called only if there is one.
+    pub fn log_message(&self, at: Moment, describe: impl FnOnce() -> TracedMessage) {
+        if self.traces_messages() {
+            self.accept_message(at, describe());
+        }
     }
 
-    /// Finishes and returns the data collected up to `now` for the simulation's HTML report, or
-    /// `None` if no report was requested.
-    pub fn take_report(&self, now: Moment) -> Option<ReportData> {
-        let from = Moment::default();
-        self.with(|inner| {
-            inner.report.take().map(|report| report.build(from, now, &inner.log.names))
-        })
+    /// Adds a note about `party` to the protocol trace. `describe` is called only if there is one.
+    pub fn log_note(&self, at: Moment, describe: impl FnOnce() -> (Party, Label)) {
+        if self.traces_messages() {
+            let (party, label) = describe();
+            self.with(|log| log.details.push_step(at, Step::Note(party, label)));
+        }
+    }
+
+    /// Adds an injected fault or a lie to the lane of `node` and to the protocol trace.
+    pub fn log_activity(&self, at: Moment, node: NodeId, activity: Activity, label: Label) {
+        self.log_note(at, || (Party::Node(node, Role::Node), label));
+        if self.traces_messages() {
+            self.with(|log| log.details.activity.push((at, node, activity)));
+        }
     }
 
     /// Sets the name that replaces a session's ID in the text form.
     pub fn name_session(&self, session: SessionId, name: &str) {
-        self.with(|inner| inner.log.names.insert(session, name.to_owned()));
+        self.with(|log| log.names.insert(session, name.to_owned()));
     }
 
     /// Appends a free-form `message` to the simulation's log, attributed to `source`, such as a
     /// client or node.
     pub fn log(&self, at: Moment, source: &str, message: impl Into<String>) {
         let entry = TraceEntry::Note { at, source: source.to_owned(), message: message.into() };
-        self.with(|inner| inner.log.entries.push(entry));
+        self.with(|log| log.entries.push(entry));
     }
 
     /// Appends a frame that a client received to the simulation's log, without its entries of `x`
@@ -126,7 +128,7 @@ impl Trace {
             false => Arc::clone(frame),
         };
         let entry = TraceEntry::Frame { at, source: source.to_owned(), frame };
-        self.with(|inner| inner.log.entries.push(entry));
+        self.with(|log| log.entries.push(entry));
     }
 
     /// Returns the node that last accepted updates for `target` in the epoch of `version`.
@@ -137,18 +139,18 @@ impl Trace {
             (*session == target && epoch_of(system_version.0) == epoch_of(version.0))
                 .then_some(*node)
         };
-        self.with(|inner| inner.log.entries.iter().rev().find_map(acceptor))
+        self.with(|log| log.entries.iter().rev().find_map(acceptor))
     }
 
     /// Removes and returns everything that the simulation has logged so far. Later entries are not
     /// part of the result.
     pub fn finish(&self) -> TraceLog {
-        self.with(|inner| std::mem::take(&mut inner.log))
+        self.with(std::mem::take)
     }
 
-    fn with<T>(&self, read: impl FnOnce(&mut Inner) -> T) -> T {
+    fn with<T>(&self, read: impl FnOnce(&mut TraceLog) -> T) -> T {
         // A panic elsewhere cannot leave a partial entry, so a poisoned lock is safe to use.
-        read(&mut self.inner.lock().unwrap_or_else(PoisonError::into_inner))
+        read(&mut self.log.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -196,6 +198,15 @@ impl TraceLog {
     /// which they were logged.
     pub fn entries(&self) -> &[TraceEntry] {
         &self.entries
+    }
+
+    pub fn details(&self) -> &Details {
+        &self.details
+    }
+
+    /// Returns the scenario's name for each session whose client learned its ID.
+    pub fn session_names(&self) -> &BTreeMap<SessionId, String> {
+        &self.names
     }
 
     /// Returns the scenario's name for the session that `entry` concerns. Notes have no session.
@@ -309,11 +320,27 @@ impl PartialEq for TraceLog {
 impl Eq for TraceLog {}
 
 impl EventSink for Trace {
-    fn accept(&self, record: Record, _: &Scope) {
-        if let Event::Measured(_) = record.event {
-            return;
+    fn accept(&self, record: Record, scope: &Scope) {
+        let Record { at, node, event } = &record;
+        if self.traces_messages() {
+            if let Some(text) = notice(event) {
+                self.log_note(*at, || (Party::Node(*node, Role::Node), Label::new(&text)));
+            }
+            let event = RecordedEvent::from_event(event, scope).map(Activity::Event);
+            self.with(|log| log.details.activity.extend(event.map(|it| (*at, *node, it))));
         }
-        self.with_report(|report| report.record_event(&record));
-        self.with(|inner| inner.log.entries.push(TraceEntry::Event(record)));
+        match event {
+            Event::Measured(_) if self.detail == Detail::None => {}
+            Event::Measured(it) => self.with(|log| log.details.latencies.extend(it.latency())),
+            _ => self.with(|log| log.entries.push(TraceEntry::Event(record))),
+        }
+    }
+
+    fn traces_messages(&self) -> bool {
+        self.detail == Detail::Full
+    }
+
+    fn accept_message(&self, at: Moment, message: TracedMessage) {
+        self.with(|log| log.details.push_step(at, Step::Message(message)));
     }
 }

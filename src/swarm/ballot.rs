@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::protocol::certificate::{Certificate, Vote, VoteKind};
+use crate::protocol::certificate::{Certificate, Statement, Vote, VoteKind};
 use crate::protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
 use crate::protocol::validators::ValidatorSet;
 use crate::runtime::environment::Environment;
@@ -98,6 +98,10 @@ impl Ballot {
             false => self.objections.push(vote.clone()),
         }
         Some(vote)
+    }
+
+    pub fn statement(&self) -> &Statement {
+        &self.proposal.statement
     }
 
     pub fn is_certified(&self) -> bool {

@@ -586,7 +586,9 @@ impl Handler<ValidatorReplied> for ConsensusCoordinator {
         }
         if let Some(opened_at) = opened_at.take_if(|_| ballot.is_certified()) {
             let elapsed = environment.clock.now().since(opened_at);
-            environment.recorder.measure(Measurement::Certificate { elapsed });
+            let Statement { session_id: session, system_version: version, .. } =
+                *ballot.statement();
+            environment.recorder.measure(Measurement::Certificate { session, version, elapsed });
         }
         if ballot.is_complete() {
             self.close_ballot(id, ctx);

@@ -12,6 +12,7 @@ pub mod chunk;
 pub mod connection;
 pub mod consensus_coordinator;
 pub mod evidence;
+pub mod labels;
 pub mod message;
 pub mod node_error;
 pub mod peers;

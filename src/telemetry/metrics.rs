@@ -17,7 +17,7 @@ use crate::protocol::cluster::TimedOperation;
 use crate::protocol::problem::ProblemKind;
 use crate::protocol::status::NodeTotals;
 use crate::runtime::event::{Event, LeaveReason, ServedRequest};
-use crate::runtime::measurement::{Measurement, StoreOperation};
+use crate::runtime::measurement::{LatencySample, Measurement, StoreOperation};
 use crate::telemetry::destination::Delivery;
 use crate::telemetry::latency::{CumulativeCounts, LatencyCounts};
 use catalog::{AUTHENTICATION_FAILURES, Catalog};
@@ -118,6 +118,9 @@ impl Metrics {
 
     fn measure(&self, measurement: Measurement) {
         let metrics = &self.catalog;
+        if let Some(LatencySample { operation, elapsed, count }) = measurement.latency() {
+            time_many(self.histogram(operation), elapsed, count);
+        }
         match measurement {
             Measurement::Solve { method, outcome, elapsed } => {
                 metrics.solves.with_label_values(&[method.as_str(), outcome]).inc();
@@ -128,12 +131,8 @@ impl Metrics {
                 let strategy = strategy.map_or(NO_STRATEGY, Strategy::as_str);
                 metrics.solves.with_label_values(&[strategy, outcome]).inc();
             }
-            Measurement::Iterations { method, count, each } => {
+            Measurement::Iterations { method, count, .. } => {
                 metrics.iterations.with_label_values(&[method.as_str()]).inc_by(count);
-                each.into_iter().for_each(|each| time(&metrics.iteration_duration, each));
-            }
-            Measurement::UpdatesSettled { count, elapsed } => {
-                time_many(&metrics.update_settle, elapsed, count);
             }
             Measurement::UpdatesAcknowledged { accepted, duplicate } => {
                 metrics.updates_accepted.inc_by(accepted);
@@ -142,14 +141,10 @@ impl Metrics {
             Measurement::UpdateRejected(problem) => {
                 count(&metrics.updates_rejected, problem.code())
             }
-            Measurement::Verification { outcome, elapsed } => {
+            Measurement::Verification { outcome, .. } => {
                 count(&metrics.verifications, outcome.as_str());
-                time(&metrics.verification_duration, elapsed);
             }
-            Measurement::Certificate { elapsed } => {
-                metrics.certificates.inc();
-                time(&metrics.consensus_duration, elapsed);
-            }
+            Measurement::Certificate { .. } => metrics.certificates.inc(),
             Measurement::SessionRejected { reason } => count(&metrics.sessions_rejected, reason),
             Measurement::QuotaExceeded(kind) => count(&metrics.quota_exceeded, kind.as_str()),
             Measurement::BallotFailed => metrics.quorums_missed.inc(),
@@ -162,7 +157,9 @@ impl Metrics {
             Measurement::RelayedRequest { .. } => metrics.relayed_requests.inc(),
             Measurement::SubscriberLag { is_slow: true } => metrics.slow_subscribers.inc(),
             Measurement::SubscriberLag { is_slow: false } => metrics.slow_subscribers.dec(),
-            Measurement::TracedUpdateSettled { .. } => {}
+            Measurement::StreamOpened { .. }
+            | Measurement::UpdatesSettled { .. }
+            | Measurement::TracedUpdateSettled { .. } => {}
         }
     }
 
@@ -171,9 +168,6 @@ impl Metrics {
         let labels = [request.route, request.method, digits.format(request.status)];
         metrics.requests.with_label_values(&labels).inc();
         time(&metrics.request_duration.with_label_values(&[request.route]), request.elapsed);
-        if request.opens_stream {
-            time(&metrics.stream_open, request.elapsed);
-        }
         request.problem.into_iter().for_each(|problem| self.count_denial(problem));
     }
 
@@ -210,15 +204,17 @@ impl Metrics {
     }
 
     pub fn latency_counts(&self) -> LatencyCounts {
-        LatencyCounts(TimedOperation::ALL.map(|operation| {
-            cumulative_counts(match operation {
-                TimedOperation::StreamOpen => &self.catalog.stream_open,
-                TimedOperation::Iteration => &self.catalog.iteration_duration,
-                TimedOperation::UpdateSettle => &self.catalog.update_settle,
-                TimedOperation::Verification => &self.catalog.verification_duration,
-                TimedOperation::Consensus => &self.catalog.consensus_duration,
-            })
-        }))
+        LatencyCounts(TimedOperation::ALL.map(|it| cumulative_counts(self.histogram(it))))
+    }
+
+    fn histogram(&self, operation: TimedOperation) -> &Histogram {
+        match operation {
+            TimedOperation::StreamOpen => &self.catalog.stream_open,
+            TimedOperation::Iteration => &self.catalog.iteration_duration,
+            TimedOperation::UpdateSettle => &self.catalog.update_settle,
+            TimedOperation::Verification => &self.catalog.verification_duration,
+            TimedOperation::Consensus => &self.catalog.consensus_duration,
+        }
     }
 
     pub fn totals(&self) -> NodeTotals {

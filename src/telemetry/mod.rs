@@ -7,6 +7,7 @@
 mod alertmanager;
 mod alerts;
 mod destination;
+mod histograms;
 mod latency;
 mod lock;
 mod log_line;
@@ -20,6 +21,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub use destination::{Destination, InvalidUrl};
+pub use histograms::{HistogramError, LatencyHistograms, LatencySummary, MeasuredLatency};
 pub use latency::{LatencyCounts, WINDOW as LATENCY_WINDOW};
 pub use logs::{LogFormat, LogWriter};
 pub use metrics::{Gauges, MetricInfo};
@@ -155,7 +157,8 @@ impl Telemetry {
         self.traces.as_ref().map(|_| traces::child_span(parent))
     }
 
-    /// Delivers what is still queued. An unreachable destination delays this by at most 2 s.
+    /// Delivers what is still queued, and ends the recording.
+    /// An unreachable destination delays this by at most 2 s.
     pub async fn flush(&self) {
         self.logs.end_window();
         self.alerts.wake_sender();
@@ -164,7 +167,9 @@ impl Telemetry {
             self.alerts.is_delivered() && self.traces.as_ref().is_none_or(|it| it.is_delivered())
         };
         self.clock.timeout(FLUSH_TIMEOUT, self.wait_until(is_delivered)).await;
-        self.wait_until(|| self.recording.as_ref().is_none_or(RecordingQueue::is_empty)).await;
+        if let Some(recording) = &self.recording {
+            recording.stop().await;
+        }
     }
 
     async fn wait_until(&self, condition: impl Fn() -> bool) {
@@ -183,7 +188,7 @@ impl EventSink for Telemetry {
             traces.observe(&record.event, scope);
         }
         if let Some(recording) = &self.recording {
-            recording.push(record);
+            recording.push(&record, scope);
         }
     }
 }

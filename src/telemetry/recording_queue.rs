@@ -1,5 +1,11 @@
 //! The queue through which events reach the `--record` file.
+//!
+//! Latencies bypass the queue, so that none is dropped under load. They are collected in
+//! histograms, which are written once per second.
 
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use prometheus::IntCounter;
@@ -7,50 +13,97 @@ use tokio::sync::mpsc;
 
 use crate::runtime::clock::Clock;
 use crate::runtime::event::Event;
+use crate::runtime::origin::Scope;
 use crate::runtime::recorder::Record;
-use crate::runtime::recording::Recording;
+use crate::runtime::recording::{RecordedEvent, RecordedLine, Recording};
+use crate::telemetry::histograms::LatencyHistograms;
+use crate::telemetry::lock::lock;
 
 const CAPACITY: usize = 8_192;
 
 /// Pause after each write, so that senders rarely pay for waking another thread. At this interval,
 /// the queue can absorb two million events per second.
 const WRITE_INTERVAL: Duration = Duration::from_millis(4);
+const LATENCY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct RecordingQueue {
-    records: mpsc::Sender<Record>,
+    lines: mpsc::Sender<RecordedLine>,
+    unwritten: Arc<Unwritten>,
     dropped: IntCounter,
+    clock: Clock,
+}
+
+#[derive(Default)]
+struct Unwritten {
+    latencies: Mutex<LatencyHistograms>,
+    dropped: AtomicU64,
 }
 
 impl RecordingQueue {
     /// Spawns the task that writes to `recording` on the current thread.
     pub fn start(recording: Recording, clock: &Clock, dropped: IntCounter) -> Self {
-        let (records, queue) = mpsc::channel(CAPACITY);
-        actix_rt::spawn(write_all(queue, recording, clock.clone()));
-        Self { records, dropped }
+        let ((lines, queue), unwritten) = (mpsc::channel(CAPACITY), Arc::default());
+        actix_rt::spawn(write_all(queue, Arc::clone(&unwritten), recording, clock.clone()));
+        Self { lines, unwritten, dropped, clock: clock.clone() }
     }
 
-    pub fn push(&self, record: Record) {
-        if !matches!(record.event, Event::Measured(_) | Event::RequestServed(_))
-            && let Err(mpsc::error::TrySendError::Full(_)) = self.records.try_send(record)
+    pub fn push(&self, Record { at, event, .. }: &Record, scope: &Scope) {
+        if let Event::Measured(measurement) = event
+            && let Some(sample) = measurement.latency()
+        {
+            lock(&self.unwritten.latencies).record(sample);
+        }
+        if let Some(event) = RecordedEvent::from_event(event, scope)
+            && let Err(mpsc::error::TrySendError::Full(_)) =
+                self.lines.try_send(RecordedLine { at_ns: at.nanoseconds(), event })
         {
             self.dropped.inc();
+            self.unwritten.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.records.is_closed() || self.records.capacity() == CAPACITY
+    /// Writes what is still queued, and the end marker.
+    pub async fn stop(&self) {
+        let (at_ns, event) = (self.clock.now().nanoseconds(), RecordedEvent::RecordingStopped);
+        // An error means that the recording has already stopped.
+        let _ = self.lines.send(RecordedLine { at_ns, event }).await;
+        self.lines.closed().await;
     }
 }
 
-/// Writes the queued events until the file is full or a write fails. The server keeps running.
-async fn write_all(mut queue: mpsc::Receiver<Record>, mut recording: Recording, clock: Clock) {
-    let mut batch = Vec::new();
-    while queue.recv_many(&mut batch, CAPACITY).await > 0 {
-        let written = batch.drain(..).try_fold(true, |has_space, record| match has_space {
-            true => recording.write(&record),
-            false => Ok(false),
-        });
-        match written.and_then(|has_space| recording.flush().map(|()| has_space)) {
+impl Unwritten {
+    fn take(&self, at_ns: u64) -> Vec<RecordedLine> {
+        let latencies = std::mem::take(&mut *lock(&self.latencies));
+        let latencies = latencies
+            .encode()
+            .map(|(operation, histogram)| RecordedEvent::Latencies { operation, histogram });
+        let count = self.dropped.swap(0, Ordering::Relaxed);
+        let events = latencies.chain((count > 0).then_some(RecordedEvent::Dropped { count }));
+        events.map(|event| RecordedLine { at_ns, event }).collect()
+    }
+}
+
+/// Writes until the recording is stopped or full, or a write fails. The server keeps running.
+async fn write_all(
+    mut queue: mpsc::Receiver<RecordedLine>,
+    unwritten: Arc<Unwritten>,
+    mut recording: Recording,
+    clock: Clock,
+) {
+    let (mut batch, mut due) = (Vec::new(), clock.now().after(LATENCY_INTERVAL));
+    loop {
+        let received = queue.recv_many(&mut batch, CAPACITY);
+        if clock.timeout(due.since(clock.now()), received).await == Some(0) {
+            return;
+        }
+        let stop = batch.extract_if(.., |it| it.event == RecordedEvent::RecordingStopped).last();
+        let (now, is_stopping) = (clock.now(), stop.is_some());
+        if is_stopping || now >= due {
+            due = now.after(LATENCY_INTERVAL);
+            batch.extend(unwritten.take(now.nanoseconds()).into_iter().chain(stop));
+        }
+        match write_batch(&mut recording, batch.drain(..)) {
+            Ok(true) if is_stopping => return,
             Ok(true) => clock.sleep(WRITE_INTERVAL).await,
             Ok(false) => {
                 return tracing::warn!(
@@ -68,4 +121,16 @@ async fn write_all(mut queue: mpsc::Receiver<Record>, mut recording: Recording, 
             }
         }
     }
+}
+
+/// Writes and flushes `lines`. Returns `false` once the recording is full.
+fn write_batch(
+    recording: &mut Recording,
+    lines: impl Iterator<Item = RecordedLine>,
+) -> io::Result<bool> {
+    let mut has_space = true;
+    for line in lines {
+        has_space = has_space && recording.write(&line)?;
+    }
+    recording.flush().map(|()| has_space)
 }

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, lowest first. Layers on the same level must not import each other.
-const LEVELS: [&[&str]; 12] = [
+const LEVELS: [&[&str]; 13] = [
     &["ids"],
     &["solver"],
     &["formats", "layout"],
@@ -17,7 +17,8 @@ const LEVELS: [&[&str]; 12] = [
     &["session"],
     &["swarm"],
     &["node"],
-    &["http", "simulation"],
+    &["http"],
+    &["simulation"],
     &["cli"],
 ];
 

@@ -2,6 +2,9 @@
 //! determinism.
 
 mod byzantine;
+mod html_report;
+pub mod latencies;
+mod protocols;
 mod real_links;
 mod reports;
 mod seeded_bugs;
@@ -681,61 +684,6 @@ fn constant_storm_reports_earlier_versions_as_settled() {
     );
 }
 
-/// Summarizes a trace as the sequence of faults, session lifecycle events and client reactions. The
-/// result does not depend on the speed or accuracy of the numerics.
-fn outline(trace: &TraceLog) -> String {
-    let format_entry = |entry: &TraceEntry| {
-        let session = trace.session(entry).unwrap_or_default();
-        let (source, message) = match entry {
-            TraceEntry::Event(Record { node, event, .. }) => {
-                let message = match event {
-                    Event::QuantumFailed { .. } => format!("worker failed on {session}"),
-                    Event::DurabilityLost { .. } => format!("lost durability of {session}"),
-                    Event::RestoreFailed { .. } => format!("cannot restore {session}"),
-                    Event::SessionRestored { .. } => format!("restored {session}"),
-                    Event::SessionEnded { reason, .. } => {
-                        format!("ended {session}: {}", reason.as_str())
-                    }
-                    _ => return None,
-                };
-                (node.to_string(), message)
-            }
-            TraceEntry::Frame { source, frame, .. } => match &frame.body {
-                FrameBody::Durability(changed) if changed.durable => {
-                    (source.clone(), "notified: durability restored".to_owned())
-                }
-                FrameBody::Durability(_) => {
-                    (source.clone(), "notified: durability lost".to_owned())
-                }
-                _ => return None,
-            },
-            // The order of update responses depends on microsecond timing.
-            TraceEntry::Note { source, .. } if source.ends_with("/costs") => return None,
-            TraceEntry::Note { source, message, .. } => (source.clone(), message.clone()),
-        };
-        Some(format!("{source:<15} {message}\n"))
-    };
-    trace.entries().iter().filter_map(format_entry).collect()
-}
-
-#[test]
-fn fault_recovery_order_matches_snapshot() {
-    for name in ["crash", "node_isolated", "corrupted_record", "store_outage"] {
-        let text = std::fs::read_to_string(format!("{SCENARIOS}/{name}.yaml")).unwrap();
-        let mut scenario = Scenario::from_yaml(&text).unwrap();
-        let mut outline_at = |picoseconds_per_nonzero| {
-            scenario.node.picoseconds_per_nonzero = picoseconds_per_nonzero;
-            outline(&runner::run(&scenario, 1).unwrap().trace)
-        };
-        let baseline = outline_at(1_500);
-        // The snapshot must not depend on the simulated cost of computation.
-        for cost in [1_000, 1_450, 1_550, 2_500] {
-            assert_eq!(outline_at(cost), baseline, "{name} at {cost} ps per nonzero");
-        }
-        insta::assert_snapshot!(name, baseline);
-    }
-}
-
 #[test]
 fn shipped_scenarios_pass_and_are_deterministic() {
     let files = std::fs::read_dir(SCENARIOS).unwrap().map(|file| file.unwrap().path());
@@ -919,33 +867,4 @@ fn weir(arguments: &[&str]) -> (Option<i32>, String) {
     let output =
         std::process::Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap();
     (output.status.code(), String::from_utf8(output.stdout).unwrap())
-}
-
-#[test]
-fn run_renders_as_filtered_trace_and_html_report() {
-    let crash = format!("{SCENARIOS}/crash.yaml");
-    let (code, stdout) = weir(&["replay", &crash, "--source", "fault", "--to", "30 ms"]);
-    let faults: Vec<&str> = stdout.lines().collect();
-    assert_eq!((code, faults.len()), (Some(0), 2), "{stdout}");
-    assert!(faults[1].contains("20.000 ms") && faults[1].contains("crash for 30 ms"), "{stdout}");
-    let (_, stdout) = weir(&["replay", &crash, "--source", "grid", "--kind", "restored"]);
-    assert!(
-        stdout.lines().count() >= 3 && stdout.lines().all(|line| line.contains("restored")),
-        "{stdout}"
-    );
-
-    let directory = tempfile::tempdir().unwrap();
-    let page = directory.path().join("crash.html");
-    let (code, _) = weir(&["simulate", &crash, "--report", page.to_str().unwrap()]);
-    assert_eq!(code, Some(0));
-    let text = std::fs::read_to_string(page).unwrap();
-    let report = text.split("const report = ").nth(1).unwrap().split(";\n").next().unwrap();
-    let report: serde_json::Value = serde_json::from_str(report).unwrap();
-    assert_eq!(report["data"]["latencies"][0]["operation"], "initial connection");
-    let waited = report["data"]["latencies"][1]["percentiles"][3][1].as_f64().unwrap();
-    assert!((40.0..500.0).contains(&waited), "a message takes 50 to 200 µs: {waited}");
-    assert!(
-        !text.contains("http://") && !text.contains("https://"),
-        "the report must work offline"
-    );
 }

@@ -1,55 +1,127 @@
-//! The HTML report of a simulation run: a single file that works offline.
+//! The report of a simulation run. A failing run is minimized first, and the report shows the
+//! minimized one.
 
-use std::path::Path;
+use std::time::Duration;
 
-use serde_json::json;
-
+use crate::cli::report::page::{Failure, InvariantRow, MessageRow, Page, Simulation};
+use crate::cli::report::timeline::{Timeline, microseconds};
+use crate::cli::simulate::LoadedScenario;
+use crate::cli::text::{format_duration, plural};
+use crate::ids::NodeId;
 use crate::policy::invariants::Invariant;
-use crate::simulation::report::ReportData;
+use crate::runtime::moment::Moment;
+use crate::simulation::details::{Activity, Detail};
+use crate::simulation::findings::Findings;
+use crate::simulation::minimize::MinimalCase;
+use crate::simulation::protocol_trace::{self, Granularity};
 use crate::simulation::runner::RunOutcome;
 use crate::simulation::scenario::Scenario;
+use crate::telemetry::LatencyHistograms;
 
-const TEMPLATE: &str = include_str!("../../../dashboards/report.html");
+const MAX_MESSAGES: usize = 10_000;
 
-/// The marker in the HTML report template that is replaced by the data to display.
-const PLACEHOLDER: &str = "/*REPORT*/null";
-
-/// Renders the HTML report of one run of the scenario at `path`.
-pub fn render(
-    scenario: &Scenario,
-    path: &Path,
+/// Describes the run with `seed`. `findings` are its own, and `minimal` is its minimized scenario if
+/// it failed.
+pub fn page(
+    loaded: &LoadedScenario,
     seed: u64,
-    outcome: &RunOutcome,
-    data: &ReportData,
-) -> String {
-    let violations = outcome.findings.violations.iter().map(|violation| {
-        json!({
-            "invariant": violation.invariant.code(),
-            "source": violation.source,
-            "detail": violation.detail,
-        })
-    });
-    let invariants = Invariant::ALL.map(|invariant| {
-        let checks = outcome.findings.check_counts.get(&invariant).copied().unwrap_or(0);
-        json!({ "code": invariant.code(), "description": invariant.description(), "checks": checks })
-    });
-    let report = json!({
-        "name": scenario.name,
-        "command": format!("weir simulate {} --seed {seed}", path.display()),
-        "seed": seed,
-        "elapsed": outcome.elapsed.as_secs_f64() * 1e6,
-        "clients": outcome.clients,
-        "clients_done": outcome.clients_done,
-        "trace": blake3::hash(outcome.trace.as_bytes()).to_hex()[..16],
-        "violations": violations.collect::<Vec<_>>(),
-        "invariants": invariants,
-        "data": data,
-    });
-    fill_template(&report)
+    findings: &Findings,
+    minimal: Option<&MinimalCase>,
+) -> Result<Page, String> {
+    let scenario =
+        minimal.map_or_else(|| loaded.scenario.instantiate(seed), |it| it.scenario.clone());
+    let outcome = loaded.run_variant(&scenario, seed, Detail::Full)?;
+    let (details, RunOutcome { elapsed, clients, clients_done, .. }) =
+        (outcome.trace.details(), &outcome);
+    let last_event = details.activity.last().map(|(at, ..)| at.since(Moment::default()));
+    let violated_at = minimal.map(|it| it.violation.at);
+    let end = *elapsed.max(&last_event.max(violated_at).unwrap_or_default());
+    let timeline = timeline(&scenario, &outcome, end);
+    let opening = format!(
+        "{} ran {} for {} of simulated time, and {clients_done} of {} finished.",
+        plural(scenario.nodes.into(), "node"),
+        plural(timeline.sessions(), "session"),
+        format_duration(*elapsed),
+        plural(*clients, "client"),
+    );
+    let losses = outcome.findings.losses.iter();
+    let losses = losses.map(|it| format!("A client missed durable data: {}.", it.description()));
+    let (messages, omitted_messages) = messages(&outcome, violated_at);
+    let simulation = Simulation {
+        command: loaded.command(seed),
+        invariants: invariants(findings),
+        failure: minimal.map(failure),
+        messages,
+        omitted_messages,
+    };
+    Ok(Page {
+        title: format!("{}, seed {seed}", scenario.name),
+        summary: [opening].into_iter().chain(timeline.summary()).chain(losses).collect(),
+        warnings: vec![],
+        from: 0.0,
+        to: microseconds(end),
+        timeline,
+        latencies: LatencyHistograms::from_iter(details.latencies.clone()).summarize().into(),
+        simulation: Some(simulation),
+    })
 }
 
-/// Returns the HTML template with `report` embedded.
-pub(in crate::cli) fn fill_template(report: &serde_json::Value) -> String {
-    // Escape `<`, so that the data cannot close the script element.
-    TEMPLATE.replacen(PLACEHOLDER, &report.to_string().replace('<', "\\u003c"), 1)
+fn timeline(scenario: &Scenario, outcome: &RunOutcome, end: Duration) -> Timeline {
+    let mut timeline = Timeline::new(Duration::ZERO, outcome.trace.session_names().clone());
+    let lanes = (0..scenario.nodes).map(|node| timeline.add_lane(NodeId(node).to_string()));
+    let lanes = Vec::from_iter(lanes);
+    for fault in scenario.faults.iter().filter(|it| it.kind.is_byzantine() && it.at.0 < end) {
+        timeline.add(fault.node.into(), fault.at.0, &Activity::Fault(*fault));
+    }
+    for (at, node, activity) in &outcome.trace.details().activity {
+        timeline.add(node.0.into(), at.since(Moment::default()), activity);
+    }
+    lanes.into_iter().for_each(|lane| timeline.end_lane(lane, end, None));
+    timeline
+}
+
+/// Returns the first messages, or the last ones up to a violation, and the number of the others.
+fn messages(outcome: &RunOutcome, violated_at: Option<Duration>) -> (Vec<MessageRow>, usize) {
+    let lines = protocol_trace::lines(&outcome.trace, Granularity::Actors);
+    let before = violated_at.map_or(0, |at| lines.partition_point(|line| line.at <= at));
+    let rows = lines.iter().skip(before.saturating_sub(MAX_MESSAGES)).take(MAX_MESSAGES);
+    let rows = Vec::from_iter(rows.map(|line| MessageRow {
+        at: microseconds(line.at),
+        from: line.from.clone(),
+        to: line.to.clone(),
+        text: line.text(),
+        values: line.label.values.clone(),
+    }));
+    let omitted = lines.len() - rows.len() + outcome.trace.details().omitted_steps;
+    (rows, omitted)
+}
+
+fn invariants(findings: &Findings) -> Vec<InvariantRow> {
+    let rows = Invariant::ALL.into_iter().map(|invariant| InvariantRow {
+        code: invariant.code(),
+        description: invariant.description(),
+        checks: findings.check_counts.get(&invariant).copied().unwrap_or(0),
+        violations: findings.violations.iter().filter(|it| it.invariant == invariant).count(),
+    });
+    rows.filter(|row| row.checks > 0 || row.violations > 0).collect()
+}
+
+fn failure(minimal: &MinimalCase) -> Failure {
+    let MinimalCase { scenario, violation, faults_before, clients_before, .. } = minimal;
+    let reduction = format!(
+        "The run was minimized to {} of {} and {} of {}.",
+        scenario.faults.len(),
+        plural(*faults_before, "fault"),
+        scenario.sessions.len(),
+        plural(*clients_before, "client"),
+    );
+    Failure {
+        invariant: violation.invariant.code(),
+        description: violation.invariant.description(),
+        source: violation.source.clone(),
+        detail: violation.detail.clone(),
+        at: microseconds(violation.at),
+        reduction,
+        scenario: scenario.to_yaml(),
+    }
 }

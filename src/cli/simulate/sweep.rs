@@ -10,16 +10,21 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
 
-use crate::cli::simulate::{coverage, describe_violation, has_passed};
+use crate::cli::output::write_file;
+use crate::cli::report::page::latency_table;
+use crate::cli::simulate::{
+    LoadedScenario, SimulateArguments, coverage, describe_violation, has_passed, report,
+};
 use crate::cli::text::{format_count, format_duration};
 use crate::policy::invariants::Invariant;
 use crate::runtime::clock::Clock;
+use crate::simulation::details::Detail;
 use crate::simulation::faults::FaultKind;
 use crate::simulation::findings::LossCause;
 use crate::simulation::machine::FaultStats;
-use crate::simulation::minimize::minimize;
-use crate::simulation::runner::{self, RunError, RunOutcome};
-use crate::simulation::scenario::Scenario;
+use crate::simulation::minimize::MinimalCase;
+use crate::simulation::runner::RunOutcome;
+use crate::telemetry::LatencyHistograms;
 
 /// An inclusive range of random seeds, written `FIRST..LAST`. A scenario is simulated once with
 /// each.
@@ -60,6 +65,7 @@ struct SweepSummary {
     losses: BTreeMap<LossCause, BTreeSet<u64>>,
     /// The invariant violations, as text, of each seed whose simulation failed.
     failures: BTreeMap<u64, String>,
+    latencies: LatencyHistograms,
 }
 
 impl SweepSummary {
@@ -74,6 +80,7 @@ impl SweepSummary {
             checks: outcome.findings.check_counts.clone(),
             losses: outcome.findings.losses.iter().map(|cause| (*cause, [seed].into())).collect(),
             failures: failures.into_iter().collect(),
+            latencies: outcome.trace.details().latencies.iter().copied().collect(),
         }
     }
 
@@ -90,6 +97,7 @@ impl SweepSummary {
             self.losses.entry(cause).or_default().extend(seeds);
         }
         self.failures.extend(other.failures);
+        self.latencies.merge(&other.latencies);
         self
     }
 }
@@ -100,7 +108,12 @@ impl SweepSummary {
 /// # Errors
 /// Returns a message if the scenario cannot be instantiated or the minimized scenario cannot be
 /// written.
-pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, String> {
+pub fn run(
+    loaded: &LoadedScenario,
+    seeds: SeedRange,
+    arguments: &SimulateArguments,
+) -> Result<bool, String> {
+    let scenario = &loaded.scenario;
     let SeedRange { first, last } = seeds;
     let bar = ProgressBar::new((last - first).saturating_add(1)).with_style(
         ProgressStyle::with_template("{bar:40} {pos} of {len} runs, {per_sec}, {eta} left")
@@ -111,15 +124,14 @@ pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, S
     let summary = (first..=last)
         .into_par_iter()
         .map(|seed| {
-            let mut outcome = runner::run(scenario, seed)?;
+            let mut outcome = loaded.run(seed, arguments.detail())?;
             if (seed - first).is_multiple_of(DETERMINISM_CHECK_EVERY) {
-                outcome = outcome.check_determinism(&runner::run(scenario, seed)?);
+                outcome = outcome.check_determinism(&loaded.run(seed, Detail::None)?);
             }
             bar.inc(1);
             Ok(SweepSummary::from_outcome(seed, &outcome))
         })
-        .try_reduce(SweepSummary::default, |one, other| Ok::<_, RunError>(one.merge(other)))
-        .map_err(|error| format!("{}: {error}", path.display()))?;
+        .try_reduce(SweepSummary::default, |one, other| Ok::<_, String>(one.merge(other)))?;
     bar.finish_and_clear();
     let elapsed = clock.now().since(started);
     outln!(
@@ -134,6 +146,10 @@ pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, S
         coverage::fault_table(&summary.faults),
         coverage::invariant_table(&summary.checks)
     );
+    if let Some(path) = &arguments.histograms {
+        write_file(path, summary.latencies.to_log(summary.simulated))?;
+        outln!("{}", latency_table(&summary.latencies));
+    }
     let missing: Vec<&str> = scenario
         .fault_kinds()
         .difference(&summary.faults.keys().copied().collect::<BTreeSet<_>>())
@@ -157,10 +173,17 @@ pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, S
         outln!("  runs with invariant violations: {}", format_count(summary.failures.len()));
     }
     for (seed, violations) in summary.failures.iter().take(MAX_REPORTED_SEEDS) {
-        outln!("\nseed {seed}: weir simulate {} --seed {seed}\n{violations}", path.display());
+        outln!("\nseed {seed}: {}\n{violations}", loaded.command(*seed));
     }
-    if let Some((&seed, _)) = summary.failures.first_key_value() {
-        write_minimized(scenario, path, seed)?;
+    let failing = summary.failures.keys().next().copied();
+    let (seed, minimal) = (failing.unwrap_or(first), failing.map(|seed| loaded.minimize(seed)));
+    let minimal = minimal.transpose()?.flatten();
+    minimal.iter().try_for_each(|minimal| write_minimized(loaded, minimal, seed))?;
+    if let Some(path) = &arguments.report {
+        let rerun = || loaded.run(seed, Detail::None);
+        let findings = rerun()?.check_determinism(&rerun()?).findings;
+        report::page(loaded, seed, &findings, minimal.as_ref())?.write(path)?;
+        outln!("Report of seed {seed}: {}", path.display());
     }
     let passed = summary.failures.is_empty() && missing.is_empty();
     if passed {
@@ -169,21 +192,22 @@ pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, S
     Ok(passed)
 }
 
-/// Shrinks a failing simulation scenario to a smaller one that still violates the invariant, and
-/// writes it to the working directory.
-fn write_minimized(scenario: &Scenario, path: &Path, seed: u64) -> Result<(), String> {
-    let minimal = minimize(scenario, seed, None).map_err(|error| error.to_string())?;
-    // A failure that depended on the real time taken by the first run may not reproduce.
-    let Some(minimal) = minimal else { return Ok(()) };
-    let stem = path.file_stem().map_or("scenario".into(), |stem| stem.to_string_lossy());
+/// Writes a minimized scenario to the working directory.
+fn write_minimized(
+    loaded: &LoadedScenario,
+    minimal: &MinimalCase,
+    seed: u64,
+) -> Result<(), String> {
+    let stem = loaded.path.file_stem().map_or("scenario".into(), |stem| stem.to_string_lossy());
     let file = format!("{stem}.seed-{seed}.yaml");
     let text = format!("# {}\n{}", minimal.summary(), minimal.scenario.to_yaml());
     fs::write(&file, text).map_err(|error| {
         format!("cannot write {file}: {error}; run the sweep in a writable directory")
     })?;
     outln!(
-        "\nMinimized in {} runs. To reproduce: weir simulate {file} --seed {seed}\n{}",
+        "\nMinimized in {} runs. To reproduce: {}\n{}",
         format_count(minimal.runs),
+        loaded.command_for(Path::new(&file), seed),
         minimal.summary()
     );
     Ok(())

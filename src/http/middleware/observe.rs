@@ -14,6 +14,7 @@ use crate::http::access::{AccessControl, REQUEST_ID, RequestContext};
 use crate::http::state::AppState;
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::event::{Event, ServedRequest};
+use crate::runtime::measurement::Measurement;
 use crate::runtime::moment::Moment;
 
 /// The status that nginx introduced for a request whose client disconnects before the response.
@@ -54,6 +55,7 @@ struct Observed {
     started: Moment,
     status: u16,
     problem: Option<ProblemKind>,
+    /// Whether the response is a stream of frames or acknowledgements, or a WebSocket.
     opens_stream: bool,
 }
 
@@ -63,9 +65,12 @@ impl Drop for Observed {
         let Some(route) = self.context.routed().map(|routed| routed.route) else { return };
         let (elapsed, requester) =
             (self.state.clock.now().since(self.started), self.context.requester());
-        let served =
-            ServedRequest { method, route, status, problem, elapsed, opens_stream, requester };
-        self.control.record(&self.context.scope(), Event::RequestServed(Box::new(served)));
+        let scope = self.context.scope();
+        if opens_stream {
+            self.control.record(&scope, Event::Measured(Measurement::StreamOpened { elapsed }));
+        }
+        let served = ServedRequest { method, route, status, problem, elapsed, requester };
+        self.control.record(&scope, Event::RequestServed(Box::new(served)));
     }
 }
 

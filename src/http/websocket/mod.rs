@@ -2,6 +2,7 @@
 //! sessions and requests. This module performs the handshake; `reader` handles input and `outbound`
 //! handles output.
 
+pub mod in_memory;
 mod inbound;
 mod outbound;
 mod reader;

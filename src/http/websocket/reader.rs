@@ -561,10 +561,14 @@ impl SocketContext {
     }
 
     async fn verify(&self, envelope: RequestEnvelope, text: String) -> Result<(), Disconnected> {
+        let is_small = text.len() <= MAX_INLINE_DECODE_BYTES;
         let decode = move || VerifyRequest::from_json(text.as_bytes());
         let result = async {
             self.access().check_rate_limit()?;
-            let mut request = self.access().decoder.decode_in_background(decode).await??;
+            let mut request = match is_small {
+                true => decode()?,
+                false => self.access().decoder.decode_in_background(decode).await??,
+            };
             request.warnings = drop_envelope_warnings(request.warnings);
             let access = self.access().at_least(envelope.at_least);
             verify::run_verification(&access, request).await.map(|response| to_vec(&response))

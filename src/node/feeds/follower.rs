@@ -6,7 +6,7 @@ use actix::Recipient;
 use futures_util::future::select_all;
 use tokio::sync::{oneshot, watch};
 
-use crate::node::feeds::hub::{FeedHub, SLOW_INTERVAL, Tail};
+use crate::node::feeds::hub::{FeedHub, SLOW_INTERVAL, TailReader};
 use crate::runtime::feed_log::FeedId;
 use crate::runtime::tasks::race;
 use crate::session::messages::{ApplyFeed, FeedProgress, SessionError, SessionSeed};
@@ -62,10 +62,8 @@ impl Follower {
                     Err(stopped) => return stopped,
                 }
             }
-            if is_idle
-                && select_all(tails.iter_mut().map(|it| Box::pin(it.changed()))).await.0.is_err()
-            {
-                return SessionError::Stopped;
+            if is_idle {
+                select_all(tails.iter().map(|it| Box::pin(it.changed()))).await;
             }
         }
     }
@@ -75,7 +73,7 @@ impl Follower {
     async fn advance(
         &self,
         cursor: usize,
-        tail: &mut watch::Receiver<Tail>,
+        TailReader { tail, .. }: &mut TailReader,
         session: &Recipient<ApplyFeed>,
     ) -> Result<bool, SessionError> {
         let (feed, position) = self.progress.borrow().positions[cursor].clone();

@@ -67,7 +67,25 @@ struct Log {
 
 struct FollowedFeed {
     tail: watch::Sender<Tail>,
+    grown: Arc<Notify>,
     appended: Notify,
+}
+
+/// A follower's access to the cache of a feed.
+pub struct TailReader {
+    pub tail: watch::Receiver<Tail>,
+    grown: Arc<Notify>,
+}
+
+impl TailReader {
+    /// Waits for entries that the reader has not seen. Unlike the channel's own `changed`, this
+    /// wakes several followers in a deterministic order.
+    pub async fn changed(&self) {
+        let grown = self.grown.notified();
+        if !self.tail.borrow().has_changed() {
+            grown.await;
+        }
+    }
 }
 
 /// An in-memory cache of a feed's most recent updates: all those after position `start` that have
@@ -162,18 +180,19 @@ impl FeedHub {
 
     /// Returns a receiver for the cache of a feed's most recent updates. The feed is polled for new
     /// updates for as long as a receiver exists.
-    pub fn follow(self: &Arc<Self>, feed: &FeedId, start: FeedPosition) -> watch::Receiver<Tail> {
+    pub fn follow(self: &Arc<Self>, feed: &FeedId, start: FeedPosition) -> TailReader {
         let mut state = self.followed();
         if !std::mem::replace(&mut state.is_polling, true) {
             actix_rt::spawn(Arc::clone(self).poll_heads());
         }
         let followed = state.feeds.entry(feed.clone()).or_insert_with(|| {
             let tail = watch::Sender::new(Tail { start, ..Tail::default() });
-            let followed = Arc::new(FollowedFeed { tail, appended: Notify::new() });
+            let followed =
+                Arc::new(FollowedFeed { tail, grown: Arc::default(), appended: Notify::new() });
             actix_rt::spawn(Arc::clone(self).fill_tail(feed.clone(), Arc::clone(&followed)));
             followed
         });
-        followed.tail.subscribe()
+        TailReader { tail: followed.tail.subscribe(), grown: Arc::clone(&followed.grown) }
     }
 
     /// Wakes the reader of each feed whose head differs from the end of its cache, until no feed is
@@ -222,7 +241,10 @@ impl FeedHub {
                     let woken = race(followed.appended.notified(), followed.tail.closed());
                     clock.timeout(due.max(SLOW_INTERVAL), woken).await;
                 }
-                Ok(steps) => followed.tail.send_modify(|tail| tail.extend(steps)),
+                Ok(steps) => {
+                    followed.tail.send_modify(|tail| tail.extend(steps));
+                    followed.grown.notify_waiters();
+                }
                 Err(error) => {
                     if is_first_failure {
                         tracing::warn!(

@@ -19,6 +19,8 @@ use crate::protocol::status::{ListPosition, SessionStatus};
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::StorageError;
+use crate::runtime::traced_message::{Label, Role};
+use crate::session::labels::Labeled;
 use crate::session::messages::{
     ApplyUpdates, DeleteStored, GetResiduals, GetSessionStatus, OpenError, QueryEntries,
     QueryError, QuerySystem, ReadResult, ReadSolution, RequestCertificate, SessionError,
@@ -73,11 +75,16 @@ impl Node {
                 Response::Entries(self.call_session(session, send).await?)
             }
             Query::Verify(request) => {
+                let recorder = &self.inner.environment.recorder;
+                recorder
+                    .trace(session, || Some((Role::Node, Role::Verifier, Label::new("Verify"))));
                 let send = |handle: &SessionHandle| {
                     let probes = handle.probes.clone();
                     self.inner.verifier.send(Verify { probes, challenge: request.clone() })
                 };
-                Response::Verification(Box::new(self.call_session(session, send).await?))
+                let result = self.call_session(session, send).await;
+                recorder.trace(session, || Some((Role::Verifier, Role::Node, result.label())));
+                Response::Verification(Box::new(result?))
             }
             Query::Certificate(request) => Response::Certification(Box::new(
                 Box::pin(self.certify_local(session, request)).await?,

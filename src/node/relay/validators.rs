@@ -25,6 +25,8 @@ use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::keyring::Keyring;
 use crate::runtime::storage::{Contact, Peer};
+use crate::runtime::traced_message::Role;
+use crate::session::labels::Labeled;
 use crate::swarm::consensus_coordinator::CoordinatorContext;
 use crate::swarm::evidence::Evidence;
 use crate::swarm::message::{Operation, Request, Response};
@@ -159,7 +161,11 @@ impl Relay {
         let registry = self.validator_registry.as_ref()?;
         let name = &registry.keys.validators.all()[validator].name;
         if registry.is_local(name) {
-            return self.call_local_validator(session, request).await;
+            let recorder = &self.link_context.environment.recorder;
+            recorder.trace(session, || Some((Role::Coordinator, Role::Validator, request.label())));
+            let reply = self.call_local_validator(session, request).await?;
+            recorder.trace(session, || Some((Role::Validator, Role::Coordinator, reply.label())));
+            return Some(reply);
         }
         if let Some(peer) = self.validator_contact(name) {
             match self.request(peer, Operation::Validator(session, request.clone())).await {

@@ -38,12 +38,12 @@ pub(super) fn check(
                 let signers = confirmed.entry((*session, *version));
                 signers.or_insert_with(|| byzantine.clone()).insert(node.to_string());
             }
-            TraceEntry::Frame { source, frame, .. } => {
+            TraceEntry::Frame { at, source, frame } => {
                 let Some(claim) = Claim::of(frame) else { continue };
                 let signers = confirmed.get(&(frame.session_id, claim.version));
                 let failure = claim.refute(signers.unwrap_or(byzantine).len(), validators);
                 let failure = failure.map(|detail| (AgreementIsTrue, detail));
-                findings.record(&[AgreementIsTrue], source, failure);
+                findings.record(*at, &[AgreementIsTrue], source, failure);
             }
             TraceEntry::Event(_) | TraceEntry::Note { .. } => {}
         }

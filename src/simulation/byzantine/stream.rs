@@ -5,19 +5,14 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::runtime::links::ByteStream;
-use crate::swarm::chunk::{
-    ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk,
-};
+use crate::simulation::network::Decoder;
+use crate::swarm::chunk::{ChunkKind, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
 use crate::swarm::message::Message;
 
 use super::Interceptor;
-
-/// Length of the handshake (protocol version and lease duration) that precedes the first chunk.
-const HANDSHAKE_BYTES: usize = 8;
 
 /// A simulated Byzantine node's connection to another node, which decodes the messages so that an
 /// interceptor can observe incoming ones and falsify outgoing ones. Writes are buffered until the
@@ -28,14 +23,6 @@ pub struct ByzantineStream {
     incoming: Decoder,
     outgoing: Decoder,
     unsent: Vec<u8>,
-}
-
-/// Reassembles node-to-node messages from the bytes that flow in one direction of a connection,
-/// skipping the initial handshake.
-struct Decoder {
-    handshake_bytes_left: usize,
-    buffer: BytesMut,
-    chunks: ChunkReader,
 }
 
 impl ByzantineStream {
@@ -61,28 +48,6 @@ impl ByzantineStream {
     }
 }
 
-impl Decoder {
-    fn new() -> Self {
-        let chunks = ChunkReader::new(MAX_MESSAGE_BYTES);
-        Self { handshake_bytes_left: HANDSHAKE_BYTES, buffer: BytesMut::new(), chunks }
-    }
-
-    /// Buffers a connection's `bytes` for decoding into messages, except for any prefix that still
-    /// belongs to the initial handshake, which it returns.
-    fn feed<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
-        let (handshake, rest) = bytes.split_at(self.handshake_bytes_left.min(bytes.len()));
-        self.handshake_bytes_left -= handshake.len();
-        self.buffer.extend_from_slice(rest);
-        handshake
-    }
-
-    fn next(&mut self) -> Option<Message> {
-        let bytes =
-            self.chunks.next_message(&mut self.buffer).expect("nodes write well-formed chunks")?;
-        Some(Message::from_bytes(&bytes).expect("nodes write well-formed messages"))
-    }
-}
-
 impl AsyncRead for ByzantineStream {
     fn poll_read(
         self: Pin<&mut Self>,
@@ -92,7 +57,7 @@ impl AsyncRead for ByzantineStream {
         let (stream, before) = (self.get_mut(), buffer.filled().len());
         ready!(Pin::new(&mut stream.inner).poll_read(context, buffer))?;
         stream.incoming.feed(&buffer.filled()[before..]);
-        while let Some(message) = stream.incoming.next() {
+        while let Some(message) = stream.incoming.next_message() {
             stream.interceptor.on_incoming(message);
         }
         Poll::Ready(Ok(()))
@@ -107,7 +72,7 @@ impl AsyncWrite for ByzantineStream {
     ) -> Poll<io::Result<usize>> {
         let stream = self.get_mut();
         stream.unsent.extend(stream.outgoing.feed(bytes));
-        while let Some(message) = stream.outgoing.next() {
+        while let Some(message) = stream.outgoing.next_message() {
             stream
                 .interceptor
                 .rewrite_outgoing(message)

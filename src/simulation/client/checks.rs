@@ -12,6 +12,7 @@ use crate::policy::invariants::Invariant;
 use crate::protocol::frame::{EndReason, Frame, FrameBody, Solution};
 use crate::session::messages::SolutionState;
 use crate::simulation::checker::{ReferenceModel, SequenceChecker, corruption_claim, is_warning};
+use crate::simulation::findings::CheckFailure;
 use crate::simulation::machine::Process;
 use crate::stream::outbound_queue::FrameBatch;
 
@@ -23,6 +24,7 @@ impl Client {
     /// system, that its residual and error bound are true for the client's own copy of `A` and `b`.
     pub(super) fn check_frame(
         &self,
+        process: &Process,
         frame: &Frame,
         checker: &mut SequenceChecker,
         model: &ReferenceModel,
@@ -33,13 +35,21 @@ impl Client {
             // The store may have lost the epoch, so sequence numbers may start over.
             *checker = SequenceChecker::default();
         }
-        self.record_check(&[Invariant::FramesAreNumbered], checker.check_frame(frame));
+        self.record_frame_check(process, checker.check_frame(frame));
         if let FrameBody::Solution(solution) = &frame.body
             && frame.system_version.0 == 0
         {
             let state = solution_state(frame, solution);
             self.record_check(ReferenceModel::checked_invariants(&state), model.check(&state));
         }
+    }
+
+    /// Records a check of the numbers of the frames that `process` has sent.
+    pub(super) fn record_frame_check(&self, process: &Process, failure: Option<CheckFailure>) {
+        let node = || self.machines.machine(process).name();
+        let failure =
+            failure.map(|(it, detail)| (it, format!("{detail}, in the stream of {}", node())));
+        self.record_check(&[Invariant::FramesAreNumbered], failure);
     }
 
     /// Checks that corruption is reported only if a memory fault was injected.

@@ -6,6 +6,7 @@ use super::{CostSender, SendError};
 use crate::node::NodeError;
 use crate::policy::durability::epoch_of;
 use crate::policy::invariants::Invariant;
+use crate::runtime::traced_message::Label;
 use crate::session::messages::SolutionState;
 use crate::simulation::checker::ReferenceModel;
 use crate::simulation::findings::CheckFailure;
@@ -57,7 +58,8 @@ impl CostSender {
         };
         loop {
             let request = process.node.solution(self.session);
-            match self.machines.call(process, request).await? {
+            let label = || Label::new("Read");
+            match self.machines.request(process, Some(self.session), label, request).await? {
                 Ok(state) if epoch_of(state.system_version.0) != epoch => return None,
                 Ok(state) if state.system_version.0 < version => {
                     let state_version = state.system_version.0;
@@ -86,7 +88,8 @@ impl CostSender {
 
     /// Returns the session's current epoch and system version.
     async fn epoch_and_version(&self, process: &Process) -> Option<Result<(u64, u64), SendError>> {
-        match self.machines.call(process, process.node.status(self.session)).await? {
+        let (label, request) = (|| Label::new("Status"), process.node.status(self.session));
+        match self.machines.request(process, Some(self.session), label, request).await? {
             Ok(status) => {
                 let version = status.system_version.0;
                 Some(Ok((epoch_of(version), version)))
@@ -124,11 +127,10 @@ impl CostSender {
             let mut without = self.initial.clone();
             let others = self.sent.iter().enumerate().filter(|(other, _)| *other != index);
             others.for_each(|(_, sent)| _ = without.apply_sent(&sent.update));
-            let detail = format!("update {} is missing", index + 1);
             without
                 .check(state)
                 .is_none()
-                .then_some((Invariant::AcknowledgedUpdatesSurvive, detail))
+                .then(|| (Invariant::AcknowledgedUpdatesSurvive, self.describe_loss(index)))
         })
     }
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use super::{FaultStats, Inner, Machine};
 use crate::ids::NodeId;
+use crate::runtime::traced_message::Label;
+use crate::simulation::details::Activity;
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::faults::{CLOCK_SKEW_MICROS, FaultKind, NodeFault, SLOW_COMMIT_DELAY};
 use crate::simulation::store::{Damage, Store};
@@ -42,11 +44,10 @@ impl Machine {
         let peer_suffix = peer.map_or(String::new(), |peer| format!(" toward {peer}"));
         let message = format!("{}{node_suffix}{peer_suffix}{duration_suffix}", kind.as_str());
         self.0.trace.log(clock.now(), "fault", message);
-        self.0
-            .trace
-            .with_report(|report| report.record_fault(kind.as_str(), clock.now(), duration));
+        let label = Label::new("fault").detail(format!("{}{peer_suffix}", kind.as_str()));
+        let (node, label) = (self.0.environment.node, label.values(duration_suffix.trim()));
+        self.0.trace.log_activity(clock.now(), node, Activity::Fault(fault), label);
         let Inner { link, network, injector, store, phases, .. } = &*self.0;
-        let node = self.0.environment.node;
         let current_phases = phases.lock().unwrap_or_else(PoisonError::into_inner).current();
         self.mark_unhealthy_for(duration);
         match (kind, store) {
@@ -149,6 +150,7 @@ impl Machine {
             restored.failed.len()
         );
         self.0.trace.log(self.clock().now(), &self.name(), message);
+        self.0.trace.log_note(self.clock().now(), || (process.party(), Label::new("restarted")));
         // Like a real server, refuse connections until the sessions are restored.
         process.listen(self);
         self.0.running.replace(Some(process));

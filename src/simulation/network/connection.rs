@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::tap::Tap;
 use super::{Network, State};
 use crate::ids::NodeId;
 use crate::runtime::clock::{Clock, Sleep};
 use crate::runtime::moment::Moment;
+use crate::runtime::recorder::EventSink;
 
 /// Maximum number of unread bytes per direction. It is small so that small scenarios exercise
 /// backpressure.
@@ -30,6 +32,7 @@ pub struct Connection {
     pipes: [Pipe; 2],
     reset_at: Option<Moment>,
     open_ends: u8,
+    tap: Option<Box<Tap>>,
 }
 
 #[derive(Debug, Default)]
@@ -114,7 +117,9 @@ impl Socket {
         let mut state = network.state();
         state.connection_count += 1;
         let (connection, pipes) = (state.connection_count, Default::default());
-        let entry = Connection { nodes, pipes, reset_at: None, open_ends: 2 };
+        let trace = &network.trace;
+        let tap = trace.traces_messages().then(|| Box::new(Tap::new(trace.clone(), nodes)));
+        let entry = Connection { nodes, pipes, reset_at: None, open_ends: 2, tap };
         state.connections.insert(connection, entry);
         [0, 1].map(|side| Self {
             network: network.clone(),
@@ -168,7 +173,11 @@ impl AsyncRead for Socket {
         if is_slow {
             socket.next_read_at = now.after(SLOW_READ_PAUSE);
         }
+        let filled = buffer.filled().len();
         pipe.read(buffer, if is_slow { SLOW_READ_BYTES } else { usize::MAX });
+        if let Some(tap) = &mut connection.tap {
+            tap.observe(now, 1 - socket.side, &buffer.filled()[filled..]);
+        }
         Poll::Ready(Ok(()))
     }
 }

@@ -19,7 +19,7 @@ pub fn run_in_browser(server: &TestServer, script: &str) -> Value {
     run_script(script, &[&server.url("/")])
 }
 
-fn run_script(script: &str, arguments: &[&str]) -> Value {
+pub fn run_script(script: &str, arguments: &[&str]) -> Value {
     let output = Command::new("node")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .arg(format!("tests/browser/{script}"))

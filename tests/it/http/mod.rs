@@ -2,7 +2,7 @@
 
 pub mod access;
 mod block_solves;
-mod browser;
+pub mod browser;
 pub mod client;
 mod connections;
 pub mod contract;

@@ -5,8 +5,10 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
+use crate::http::browser::run_script;
 use crate::http::client::{get, post_json};
 use crate::http::process::Process;
+use crate::simulation::latencies::read_with_javascript;
 
 fn report(arguments: &[&str]) -> (Option<i32>, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_weir")).arg("report").args(arguments).output();
@@ -43,51 +45,86 @@ fn server_recording_renders_as_a_report() {
     }
     let status = get(server.address, &format!("/api/v1/sessions/{session}")).json();
     assert_eq!(status["system_version"], 5, "{status}");
+    let solved = format!("/api/v1/sessions/{session}/solution?settled=1");
+    assert_eq!(get(server.address, &solved).status, 200);
+    let verify = json!({ "session_id": session }).to_string();
+    assert_eq!(post_json(server.address, "/api/v1/verify", &verify).status, 200);
+    let solve = json!({ "matrix": [[2, 1], [1, 2]], "vector": [1, 0], "method": "jacobi" });
+    assert!(
+        post_json(server.address, "/api/v1/solve-stream", &solve.to_string())
+            .text()
+            .contains("end")
+    );
+    let metrics = get(server.address, "/metrics").text();
     server.signal("-TERM");
     assert!(server.wait().unwrap().success());
 
-    let (code, text) = report(&[path]);
+    let log = dir.path().join("today.hlog");
+    let (code, text) = report(&[path, "--histograms", log.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{text}");
-    assert!(text.contains("1 session in") && text.contains("cost propagation"), "{text}");
+    assert!(text.contains("1 node ran 2 sessions") && !text.contains("warning"), "{text}");
     let data = report_data(&page);
-    let name = &session[..8];
-    let states = data["data"]["curves"][name].as_array().unwrap();
-    assert_eq!(states.last().unwrap()["solved"], 5, "{states:?}");
-    let kinds = data["data"]["spans"].as_array().unwrap().iter().map(|span| &span["kind"]);
-    assert!(
-        kinds.clone().any(|kind| kind == "session") && kinds.clone().any(|kind| kind == "quantum")
-    );
-    let latency = &data["data"]["latencies"][0];
-    assert_eq!((&latency["operation"], &latency["count"]), (&json!("cost propagation"), &json!(5)));
-    assert!(
-        latency["percentiles"][3][1].as_f64().unwrap() > 0.0,
-        "update latency is positive: {latency}"
-    );
+    assert_eq!(data["timeline"]["lanes"][0]["name"], "today");
+    assert_eq!(data["timeline"]["lanes"][0]["spans"].as_array().unwrap().len(), 2);
+    assert!(data["timeline"]["residuals"][&session[..8]]["count"].as_u64() > Some(0), "{data}");
+
+    // The histograms have the samples that Prometheus has.
+    let read = read_with_javascript(log.to_str().unwrap());
+    assert_eq!(read["update_settle"]["count"], 5);
+    for (operation, metric) in [
+        ("stream_open", "weir_stream_open_duration_seconds"),
+        ("iteration", "weir_iteration_duration_seconds"),
+        ("update_settle", "weir_update_settle_duration_seconds"),
+        ("verification", "weir_verification_duration_seconds"),
+    ] {
+        let line = format!("{metric}_count {}\n", read[operation]["count"]);
+        assert!(metrics.contains(&line), "{line}{metrics}");
+    }
+
+    // A second node adds a lane and its samples.
+    let other = dir.path().join("other.ndjson");
+    std::fs::copy(&file, &other).unwrap();
+    assert_eq!(report(&[path, other.to_str().unwrap()]).0, Some(0));
+    let data = report_data(&page);
+    assert_eq!(data["timeline"]["lanes"][1]["name"], "other");
+    assert_eq!(data["latencies"][2]["measured"]["count"], 10);
+
+    // Any part of the recording gives an error, or a report that says that it is incomplete.
+    let whole = std::fs::read(&file).unwrap();
+    for length in (0..whole.len() - 1).step_by(whole.len() / 23) {
+        std::fs::write(&file, &whole[..length]).unwrap();
+        let (code, text) = report(&[path]);
+        let is_flagged = code == Some(0) && report_data(&page)["warnings"] != json!([]);
+        assert!(code == Some(2) || is_flagged && text.contains("warning"), "{length}: {text}");
+    }
+    assert_eq!(run_script("report.mjs", &[page.to_str().unwrap()])["problems"], json!([]));
 }
 
 #[test]
-fn invalid_recording_is_rejected_with_its_line_number() {
+fn foreign_file_is_rejected_and_damaged_recording_is_flagged() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("other.ndjson");
     let path = file.to_str().unwrap();
-    let header = r#"{"at_ns":0,"type":"recording_started","weir":"0.1.0","wall":"today"}"#;
-    for (text, expected) in [
-        ("", "the recording is empty"),
-        ("{\"a\":1}\n", ":1: invalid line"),
-        (&format!("{header}\nnonsense\n"), ":2: invalid line"),
-        ("{\"at_ns\":0,\"type\":\"recording_full\"}\n", ":1: the header is missing"),
+    let header =
+        br#"{"at_ns":0,"type":"recording_started","weir":"0.1.0","wall":"2026-01-01T00:00:00Z"}
+"#;
+    let after_header = |line: &[u8]| [header, line].concat();
+    let corrupt = br#"{"at_ns":1,"type":"latencies","operation":"iteration","histogram":"AAAA"}"#;
+    for (text, code, expected) in [
+        (vec![], 2, "the file is empty"),
+        (b"{\"a\":1}\n".to_vec(), 2, "not the header of a recording"),
+        (b"\x89PNG\xff\0".to_vec(), 2, "not the header of a recording"),
+        (b"#[log]\nnonsense\n".to_vec(), 2, "HdrHistogram log format"),
+        (after_header(b"nonsense\n"), 0, "line 2 is not a recorded event"),
+        (after_header(b"{\"at_ns\":"), 0, "line 2 is truncated"),
+        (after_header(corrupt), 0, "line 2 has a corrupt histogram"),
+        (after_header(b""), 0, "no end marker"),
     ] {
         std::fs::write(&file, text).unwrap();
-        let (code, output) = report(&[path]);
-        assert_eq!(code, Some(2), "{output}");
-        assert!(output.contains(expected), "{output}");
+        let (found, output) = report(&[path]);
+        assert!(found == Some(code) && output.contains(expected), "{output}");
     }
-    // The last line may be incomplete if the server is still running.
-    std::fs::write(&file, format!("{header}\n{{\"at_ns\":")).unwrap();
-    assert_eq!(report(&[path]).0, Some(0));
-    assert_eq!(
-        report(&[path, "-o", path]).0,
-        Some(2),
-        "the report must not overwrite the recording"
-    );
+    for arguments in [&[path, "-o", path][..], &[path, path], &[path, "--from", "1 h"]] {
+        assert_eq!(report(arguments).0, Some(2), "{arguments:?}");
+    }
 }

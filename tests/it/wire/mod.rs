@@ -3,6 +3,6 @@
 
 mod frames;
 mod openapi;
-mod reference;
+pub mod reference;
 mod requests;
 mod responses;

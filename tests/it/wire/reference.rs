@@ -25,15 +25,17 @@ fn reference_pages_are_up_to_date() {
         ("command-line.md", commands()),
         ("metrics.md", metrics()),
     ];
-    for (name, generated) in pages {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference").join(name);
-        let page = fs::read_to_string(&path).unwrap();
-        let (introduction, current) = page.split_once(MARKER).expect("the page has the marker");
-        if env::var("INSTA_UPDATE").is_ok_and(|mode| mode == "always") {
-            fs::write(&path, format!("{introduction}{MARKER}{generated}")).unwrap();
-        } else {
-            assert!(current == generated, "{name} is out of date; rerun with INSTA_UPDATE=always");
-        }
+    pages.iter().for_each(|(name, generated)| check_generated_page(name, generated));
+}
+
+pub fn check_generated_page(name: &str, generated: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference").join(name);
+    let page = fs::read_to_string(&path).unwrap();
+    let (introduction, current) = page.split_once(MARKER).expect("the page has the marker");
+    if env::var("INSTA_UPDATE").is_ok_and(|mode| mode == "always") {
+        fs::write(&path, format!("{introduction}{MARKER}{generated}")).unwrap();
+    } else {
+        assert!(current == generated, "{name} is out of date; rerun with INSTA_UPDATE=always");
     }
 }
 

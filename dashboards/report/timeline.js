@@ -1,0 +1,136 @@
+// The timeline: one lane per node, with rows for its sessions, its faults and its votes.
+
+const MARKS = {
+  takeover: { name: 'Takeover', path: 'M-5-5H5L0 5Z' },
+  restore: { name: 'Restore', path: 'M-5 5H5L0-5Z' },
+  notice: { name: 'Event', path: 'M-4 0a4 4 0 1 0 8 0a4 4 0 1 0-8 0' },
+  vote: { name: 'Vote', path: 'M-.75-5h1.5V5h-1.5Z' },
+  certificate: { name: 'Certificate', path: 'M0-5L4 0L0 5L-4 0Z' },
+  lie: { name: 'Lie', path: 'M-4-3L-3-4L0-1L3-4L4-3L1 0L4 3L3 4L0 1L-3 4L-4 3L-1 0Z' },
+};
+/** The kinds of mark that share a row. */
+const MARK_ROWS = [['notice', 'restore', 'takeover'], ['vote', 'certificate'], ['lie']];
+const ROW_HEIGHT = 19, LETTER_WIDTH = 6.4, MAX_SESSION_ROWS = 5, MAX_LISTED_EVENTS = 200;
+
+const { lanes } = report.timeline;
+const sessionNames = [...new Set(lanes.flatMap(lane => lane.spans).sort((a, b) => a.from - b.from).map(span => span.session))];
+const isCrowded = sessionNames.length > MAX_SESSION_ROWS;
+const view = { from: report.from, to: report.to, cursor: null };
+
+/** Assigns each item to the first row in which it overlaps no other. Returns the rows. */
+function packRows(items, extent) {
+  const rows = [];
+  for (const item of items.toSorted((a, b) => extent(a)[0] - extent(b)[0])) {
+    const row = rows.find(row => extent(row.at(-1))[1] + 4 <= extent(item)[0]);
+    if (row) row.push(item); else rows.push([item]);
+  }
+  return rows;
+}
+
+/** Returns a function for each row of a lane, which draws the row at a given height. */
+function laneRows(lane, toX, width) {
+  const isVisible = ({ from, to }) => to >= view.from && from <= view.to;
+  const bar = ({ from, to }, y, attributes, title) => `<rect x="${toX(from)}" y="${y + 2}" height="${ROW_HEIGHT - 4}" rx="3"
+    width="${Math.max(3, toX(to) - toX(from))}" ${attributes}><title>${escapeMarkup(title)}</title></rect>`;
+  const period = ({ from, to }) => `from ${formatTime(from)} to ${formatTime(to)}`;
+  const spans = lane.spans.filter(isVisible);
+
+  const sessionRow = name => y => spans.filter(span => span.session === name).map(span => {
+    const text = `${name}, epoch ${span.epoch}`, room = toX(span.to) - toX(span.from) - 8;
+    const label = [span.end && `${text}, until ${span.end}`, text, name].find(it => it && it.length * LETTER_WIDTH < room);
+    return bar(span, y, `fill="${seriesColor(sessionNames.indexOf(name))}"`, `${text}, ${period(span)}${span.end ? `: ${span.end}` : ''}`)
+      + svgText(toX(span.from) + 5, y + 13.5, label ?? '', 'class="inside"');
+  }).join('');
+  const countRow = y => {
+    const counts = Array.from({ length: Math.ceil(width / 2) }, (_, x) =>
+      spans.filter(span => toX(span.from) < 2 * x + 2 && toX(span.to) >= 2 * x).length);
+    const most = Math.max(...counts), steps = counts.map(count => `V${y + 2 + (ROW_HEIGHT - 4) * (1 - count / most)}h2`);
+    return `<path fill="${seriesColor(0)}" d="M0 ${y + ROW_HEIGHT - 2}${steps.join('')}V${y + ROW_HEIGHT - 2}Z"/>`
+      + svgText(width, y - 5, `up to ${plural(most, 'session')}`, 'text-anchor="end"');
+  };
+  const names = sessionNames.filter(name => !isCrowded && spans.some(span => span.session === name));
+  const sessionRows = isCrowded && spans.length ? [countRow] : names.map(sessionRow);
+
+  // A label starts at its fault, unless it would leave the picture.
+  const labelX = fault => Math.max(0, Math.min(toX(fault.from) + 5, width - fault.text.length * LETTER_WIDTH));
+  const extent = fault => [Math.min(toX(fault.from), labelX(fault)), Math.max(toX(fault.to), labelX(fault) + fault.text.length * LETTER_WIDTH)];
+  const faultRows = packRows(lane.faults.filter(isVisible), extent).map(row => y => row.map(fault =>
+    bar(fault, y, `class="${fault.is_byzantine ? 'byzantine' : 'fault'}"`, `${fault.text} ${period(fault)}`)
+    + svgText(labelX(fault), y + 13.5, fault.text, 'class="fault-label"')).join(''));
+
+  const marksOf = kind => (lane.marks[kind]?.items ?? []).filter(({ at }) => isVisible({ from: at, to: at })).map(mark => ({ ...mark, kind }));
+  const markRows = MARK_ROWS.map(kinds => kinds.flatMap(marksOf)).filter(marks => marks.length).map(marks => y =>
+    marks.map(({ at, kind, text }) => `<path class="${kind}" transform="translate(${toX(at)} ${y + ROW_HEIGHT / 2})" d="${MARKS[kind].path}">
+      <title>${escapeMarkup(`${lane.name} ${text} at ${formatTime(at, 5)}`)}</title></path>`).join(''));
+  return [...sessionRows, ...faultRows, ...markRows];
+}
+
+function renderTimeline() {
+  const width = $('timeline').clientWidth, parts = [];
+  const toX = time => 5 + (width - 10) * Math.min(1, Math.max(0, (time - view.from) / (view.to - view.from || 1)));
+  let y = 0;
+  for (const lane of lanes) {
+    const role = lane.faults.some(fault => fault.is_byzantine) ? ' (Byzantine)' : '';
+    parts.push(svgLine('gridline', 0, y + .5, width, y + .5), svgText(0, y + 17, lane.name + role, 'class="name"'));
+    y += 22;
+    for (const row of laneRows(lane, toX, width)) {
+      parts.push(row(y));
+      y += ROW_HEIGHT;
+    }
+    y += 6;
+  }
+  for (const [className, at] of [['violated', failure?.at], ['cursor', view.cursor]]) {
+    if (at != null && at >= view.from && at <= view.to) parts.push(svgLine(className, toX(at), 0, toX(at), y));
+  }
+  const label = 'Timeline of each node. The list of events below has the same information.';
+  $('timeline').innerHTML = svgImage(label, width, y + 20, [...timeAxis(view.from, view.to, toX, width, 0, y), ...parts]);
+  $('zoom-out').disabled = view.from === report.from && view.to === report.to;
+}
+
+function renderEventList() {
+  const events = lanes.flatMap(lane => [
+    ...lane.faults.map(({ from, to, text }) =>
+      ({ at: from, text: `${lane.name}: injected ${text}${to > from ? ` for ${formatTime(to - from)}` : ''}` })),
+    ...lane.spans.filter(span => span.end && !isCrowded).map(span =>
+      ({ at: span.to, text: `${lane.name} stopped serving ${span.session}: ${span.end}` })),
+    ...['takeover', 'restore', 'notice', 'lie', 'certificate'].flatMap(kind => lane.marks[kind]?.items ?? [])
+      .map(({ at, text }) => ({ at, text: `${lane.name} ${text}` })),
+  ]).sort((a, b) => a.at - b.at).slice(0, MAX_LISTED_EVENTS);
+  $('events').hidden = !events.length;
+  $('events').firstChild.textContent = `${events.length < MAX_LISTED_EVENTS ? 'All' : 'The first'} ${plural(events.length, 'event')}`;
+  $('events').lastChild.append(...events.map(({ at, text }) => element('li', {}, element('time', {}, formatTime(at, 5)), text)));
+}
+
+/** Sets up the timeline. `onSelect` is called with the time at which the reader clicks. */
+function startTimeline(onSelect) {
+  const square = className => `<rect class="${className}" x="-6" y="-4" width="12" height="8" rx="2"/>`;
+  const faults = lanes.flatMap(lane => lane.faults);
+  renderLegend('timeline-legend', [
+    ...isCrowded ? [[seriesSymbol(0), 'Number of sessions']] : sessionNames.map((name, i) => [seriesSymbol(i), `Owns ${name}`]),
+    faults.some(fault => !fault.is_byzantine) && [square('fault'), 'Injected fault'],
+    faults.some(fault => fault.is_byzantine) && [square('byzantine'), 'Byzantine behavior'],
+    ...Object.entries(MARKS).filter(([kind]) => lanes.some(lane => lane.marks[kind]))
+      .map(([kind, { name, path }]) => [`<path class="${kind}" d="${path}"/>`, name]),
+    failure && [svgLine('violated', 0, -7, 0, 7), 'Violation'],
+  ].filter(Boolean));
+  const { omitted_spans: omitted } = report.timeline;
+  $('timeline-hint').textContent = `Select a time ${simulation ? 'to see its messages, or ' : ''}to zoom in on it.`
+    + (omitted ? ` ${plural(omitted, 'later session')} are not shown.` : '');
+  $('timeline').onclick = event => {
+    const { left, width } = $('timeline').getBoundingClientRect();
+    view.cursor = view.from + (view.to - view.from) * Math.min(1, Math.max(0, (event.clientX - left - 5) / (width - 10)));
+    renderTimeline();
+    onSelect(view.cursor);
+  };
+  $('zoom-in').onclick = () => {
+    const length = Math.max(1, (view.to - view.from) / 4), center = view.cursor ?? failure?.at ?? view.from;
+    view.from = Math.max(report.from, Math.min(center - length / 2, report.to - length));
+    view.to = view.from + length;
+    renderTimeline();
+  };
+  $('zoom-out').onclick = () => {
+    Object.assign(view, { from: report.from, to: report.to });
+    renderTimeline();
+  };
+  renderEventList();
+}

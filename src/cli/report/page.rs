@@ -1,0 +1,123 @@
+//! The HTML report of a simulation or of recordings: a single file that works offline. Times are in
+//! microseconds.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::cli::output::write_file;
+use crate::cli::report::timeline::Timeline;
+use crate::cli::text::{format_count, format_duration, table};
+use crate::telemetry::{LatencyHistograms, LatencySummary};
+
+const TEMPLATE: &str = include_str!("../../../dashboards/report.html");
+const STYLES: [&str; 2] = [
+    include_str!("../../../dashboards/start/style.css"),
+    include_str!("../../../dashboards/report/style.css"),
+];
+const SCRIPTS: [&str; 5] = [
+    include_str!("../../../dashboards/report/dom.js"),
+    include_str!("../../../dashboards/report/timeline.js"),
+    include_str!("../../../dashboards/report/messages.js"),
+    include_str!("../../../dashboards/report/charts.js"),
+    include_str!("../../../dashboards/report/main.js"),
+];
+
+#[derive(Debug, Default, Serialize)]
+pub struct Page {
+    pub title: String,
+    /// What happened, in a few sentences.
+    pub summary: Vec<String>,
+    /// Why the report is incomplete.
+    pub warnings: Vec<String>,
+    pub from: f64,
+    pub to: f64,
+    pub timeline: Timeline,
+    pub latencies: Vec<LatencySummary>,
+    /// Absent for recordings.
+    pub simulation: Option<Simulation>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Simulation {
+    /// The command that reproduces the run.
+    pub command: String,
+    /// The invariants that were checked or violated.
+    pub invariants: Vec<InvariantRow>,
+    pub failure: Option<Failure>,
+    pub messages: Vec<MessageRow>,
+    pub omitted_messages: usize,
+}
+
+#[derive(Debug, Serialize)]
+pub struct InvariantRow {
+    pub code: &'static str,
+    pub description: &'static str,
+    pub checks: u64,
+    pub violations: usize,
+}
+
+/// The first violation of a run, after minimization.
+#[derive(Debug, Serialize)]
+pub struct Failure {
+    pub invariant: &'static str,
+    pub description: &'static str,
+    pub source: String,
+    pub detail: String,
+    pub at: f64,
+    /// How the scenario was reduced.
+    pub reduction: String,
+    /// The minimized scenario, as YAML.
+    pub scenario: String,
+}
+
+#[derive(Debug, Serialize)]
+pub struct MessageRow {
+    pub at: f64,
+    pub from: String,
+    /// Absent for a note.
+    pub to: Option<String>,
+    pub text: String,
+    pub values: String,
+}
+
+impl Page {
+    pub fn write(&self, path: &Path) -> Result<(), String> {
+        // Escape `<`, so that the data cannot close the script element.
+        let data = serde_json::to_string(self).expect("a page is JSON").replace('<', "\\u003c");
+        let script = format!("const report = {data};\n{}", SCRIPTS.concat());
+        let html = TEMPLATE.replacen("/*STYLE*/", &STYLES.concat(), 1);
+        write_file(path, html.replacen("/*SCRIPT*/", &script, 1))
+    }
+}
+
+/// Formats a table of the five operations, each compared with its objectives.
+pub fn latency_table(histograms: &LatencyHistograms) -> String {
+    let header = ["", "count", "median", "p99", "slowest", "target", "maximum", "within it", "SLA"];
+    let mut table = table(header);
+    let time = |microseconds: f64| format_duration(Duration::from_secs_f64(microseconds / 1e6));
+    let verdict = |is_met| if is_met { "met" } else { "MISSED" };
+    for LatencySummary { title, target, maximum, sla_percent, measured, .. } in
+        histograms.summarize()
+    {
+        let Some(it) = measured else {
+            table.add_row([title, "none"]);
+            continue;
+        };
+        // Round down, so that a missed objective never appears to be reached.
+        let within = (it.percent_within_maximum * 100.0).floor() / 100.0;
+        table.add_row([
+            title.to_owned(),
+            format_count(it.count as usize),
+            time(it.median),
+            time(it.p99),
+            time(it.slowest),
+            format!("{} ms {}", target / 1e3, verdict(it.meets_target)),
+            format!("{} ms {}", maximum / 1e3, verdict(it.meets_maximum)),
+            format!("{within} %"),
+            format!("{sla_percent} % {}", verdict(it.meets_sla)),
+        ]);
+    }
+    table.trim_fmt() + "\n"
+}

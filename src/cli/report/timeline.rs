@@ -1,0 +1,306 @@
+//! The timeline of a report: one lane per node, with the sessions that it owns and what happens to
+//! it. Its size is bounded, however long the run. Times are in microseconds.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::cli::text::{format_duration, plural};
+use crate::ids::SessionId;
+use crate::runtime::recording::RecordedEvent;
+use crate::simulation::details::Activity;
+use crate::simulation::faults::{FaultKind, NodeFault};
+
+/// Maximum length of each list. Longer ones are thinned out evenly, except for spans.
+const MAX_ITEMS: usize = 2_000;
+/// Maximum number of sessions whose residuals are drawn.
+const MAX_CURVES: usize = 6;
+/// Maximum number of faults or restores that the summary lists one by one.
+const MAX_LISTED: usize = 4;
+
+#[derive(Debug, Default, Serialize)]
+pub struct Timeline {
+    lanes: Vec<Lane>,
+    /// Time and residual norm of the first sessions' states.
+    residuals: BTreeMap<String, Thinned<(f64, f64)>>,
+    /// Number of spans of ownership that are not shown.
+    omitted_spans: usize,
+    /// Events before this time only determine who owns a session.
+    #[serde(skip)]
+    start: Duration,
+    #[serde(skip)]
+    names: BTreeMap<SessionId, String>,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Lane {
+    name: String,
+    spans: Vec<Span>,
+    faults: Vec<Fault>,
+    marks: BTreeMap<MarkKind, Thinned<Mark>>,
+    #[serde(skip)]
+    owned: BTreeMap<SessionId, Span>,
+    #[serde(skip)]
+    lies: BTreeMap<FaultKind, usize>,
+}
+
+/// A period in which a node owned a session.
+#[derive(Debug, Serialize)]
+struct Span {
+    session: String,
+    epoch: u64,
+    from: f64,
+    to: f64,
+    /// Why the period ended, unless it lasts to the end of the report.
+    end: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Fault {
+    text: String,
+    is_byzantine: bool,
+    from: f64,
+    to: f64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum MarkKind {
+    Takeover,
+    Restore,
+    Vote,
+    Certificate,
+    Lie,
+    Notice,
+}
+
+#[derive(Debug, Serialize)]
+struct Mark {
+    at: f64,
+    text: String,
+}
+
+/// Every k-th of `count` items, where k is the least power of two that leaves [`MAX_ITEMS`].
+#[derive(Debug, Serialize)]
+struct Thinned<T> {
+    items: Vec<T>,
+    count: usize,
+}
+
+impl<T> Default for Thinned<T> {
+    fn default() -> Self {
+        Self { items: vec![], count: 0 }
+    }
+}
+
+impl<T> Thinned<T> {
+    fn push(&mut self, item: T) {
+        let stride = |count: usize| count.div_ceil(MAX_ITEMS).next_power_of_two();
+        if stride(self.count + 1) > stride(self.count) {
+            self.items = std::mem::take(&mut self.items).into_iter().step_by(2).collect();
+        }
+        if self.count.is_multiple_of(stride(self.count + 1)) {
+            self.items.push(item);
+        }
+        self.count += 1;
+    }
+}
+
+pub fn microseconds(time: Duration) -> f64 {
+    time.as_nanos() as f64 / 1e3
+}
+
+impl Timeline {
+    /// Creates an empty timeline. `names` override the names under which sessions are acquired.
+    pub fn new(start: Duration, names: BTreeMap<SessionId, String>) -> Self {
+        Self { start, names, ..Self::default() }
+    }
+
+    /// Adds a lane, and returns its index.
+    pub fn add_lane(&mut self, name: String) -> usize {
+        self.lanes.push(Lane { name, ..Lane::default() });
+        self.lanes.len() - 1
+    }
+
+    pub fn add(&mut self, lane: usize, at: Duration, activity: &Activity) {
+        match activity {
+            Activity::Event(event) => self.add_event(lane, at, event),
+            Activity::Fault(fault) => self.add_fault(lane, at, fault),
+            Activity::Lie(kind, text) => {
+                *self.lanes[lane].lies.entry(*kind).or_default() += 1;
+                self.mark(lane, MarkKind::Lie, at, format!("lied: {} {text}", kind.as_str()));
+            }
+        }
+    }
+
+    fn add_event(&mut self, lane: usize, at: Duration, event: &RecordedEvent) {
+        let (kind, text) = match event {
+            RecordedEvent::Acquired { session, name, epoch, is_takeover } => {
+                // A restored session is first reported as opened, and this replaces that span.
+                // A generated ID is identified by its first digits.
+                let name = if *name == session.to_string() { &name[..8] } else { name };
+                let name = self.names.get(session).map_or(name, String::as_str).to_owned();
+                let (epoch, from) = (*epoch, microseconds(at));
+                let span = Span { session: name.clone(), epoch, from, to: from, end: None };
+                self.lanes[lane].owned.insert(*session, span);
+                match (epoch, is_takeover) {
+                    (0, _) => return,
+                    (_, true) => (MarkKind::Takeover, format!("took over {name}")),
+                    (_, false) => (MarkKind::Restore, format!("restored {name}")),
+                }
+            }
+            RecordedEvent::Released { session, reason } => {
+                return self.release(lane, *session, at, Some(reason));
+            }
+            RecordedEvent::State { session, residual_norm } => {
+                let name = self.name(lane, *session);
+                let has_room = self.residuals.len() < MAX_CURVES;
+                if at >= self.start && (has_room || self.residuals.contains_key(&name)) {
+                    let point = (microseconds(at), *residual_norm);
+                    self.residuals.entry(name).or_default().push(point);
+                }
+                return;
+            }
+            RecordedEvent::Vote { session, version } => {
+                let name = self.name(lane, *session);
+                (MarkKind::Vote, format!("confirmed version {} of {name}", version.0))
+            }
+            RecordedEvent::Certificate { session, version } => {
+                let name = self.name(lane, *session);
+                (MarkKind::Certificate, format!("certified version {} of {name}", version.0))
+            }
+            RecordedEvent::Notice { session: None, text } => (MarkKind::Notice, text.clone()),
+            RecordedEvent::Notice { session: Some(session), text } => {
+                (MarkKind::Notice, format!("{text} ({})", self.name(lane, *session)))
+            }
+            RecordedEvent::RecordingStarted { .. }
+            | RecordedEvent::Latencies { .. }
+            | RecordedEvent::Dropped { .. }
+            | RecordedEvent::RecordingFull
+            | RecordedEvent::RecordingStopped => return,
+        };
+        self.mark(lane, kind, at, text);
+    }
+
+    fn add_fault(&mut self, lane: usize, at: Duration, fault: &NodeFault) {
+        let NodeFault { kind, peer, duration, .. } = *fault;
+        let toward = peer.map_or(String::new(), |peer| format!(" toward node-{peer}"));
+        let duration = if kind.is_instantaneous() { Duration::ZERO } else { duration.0 };
+        let (from, to) = (microseconds(at), microseconds(at + duration));
+        let (text, is_byzantine) = (format!("{}{toward}", kind.as_str()), kind.is_byzantine());
+        self.lanes[lane].faults.push(Fault { text, is_byzantine, from, to });
+        if matches!(kind, FaultKind::Crash | FaultKind::PowerLoss) {
+            self.end_lane(lane, at, Some(kind.as_str()));
+        }
+    }
+
+    /// Ends the ownership of all sessions of a lane.
+    pub fn end_lane(&mut self, lane: usize, at: Duration, reason: Option<&str>) {
+        for session in Vec::from_iter(self.lanes[lane].owned.keys().copied()) {
+            self.release(lane, session, at, reason);
+        }
+    }
+
+    fn release(&mut self, lane: usize, session: SessionId, at: Duration, reason: Option<&str>) {
+        let Lane { owned, spans, .. } = &mut self.lanes[lane];
+        let Some(span) = owned.remove(&session).filter(|_| at >= self.start) else { return };
+        match spans.len() < MAX_ITEMS {
+            true => {
+                spans.push(Span { to: microseconds(at), end: reason.map(str::to_owned), ..span })
+            }
+            false => self.omitted_spans += 1,
+        }
+    }
+
+    fn mark(&mut self, lane: usize, kind: MarkKind, at: Duration, text: String) {
+        if at >= self.start {
+            self.lanes[lane]
+                .marks
+                .entry(kind)
+                .or_default()
+                .push(Mark { at: microseconds(at), text });
+        }
+    }
+
+    fn name(&self, lane: usize, session: SessionId) -> String {
+        let owned = || self.lanes[lane].owned.get(&session).map(|span| &span.session);
+        let name = self.names.get(&session).or_else(owned);
+        name.cloned().unwrap_or_else(|| session.to_string()[..8].to_owned())
+    }
+
+    /// Returns the number of sessions that were opened.
+    pub fn sessions(&self) -> usize {
+        let spans = self.lanes.iter().flat_map(|lane| &lane.spans);
+        let names = std::collections::BTreeSet::from_iter(spans.map(|span| &span.session));
+        names.len() + self.omitted_spans
+    }
+
+    /// Returns a sentence each on the faults, the moves of sessions, each Byzantine node and the
+    /// certificates, as far as there were any.
+    pub fn summary(&self) -> Vec<String> {
+        let lies = self.lanes.iter().filter(|lane| !lane.lies.is_empty()).map(|lane| {
+            let kinds =
+                lane.lies.iter().map(|(kind, count)| format!("{} ({count})", kind.as_str()));
+            let (name, count) = (&lane.name, plural(lane.lies.values().sum(), "time"));
+            format!("{name} was Byzantine, and lied {count}: {}.", Vec::from_iter(kinds).join(", "))
+        });
+        let (votes, certificates) = (self.count(MarkKind::Vote), self.count(MarkKind::Certificate));
+        let certificates = (votes + certificates > 0).then(|| {
+            let (votes, certificates) =
+                (plural(votes, "vote"), plural(certificates, "certificate"));
+            format!("Validators cast {votes} to confirm solutions, which led to {certificates}.")
+        });
+        let sentences = self.summarize_faults().into_iter().chain(self.summarize_restores());
+        sentences.chain(lies).chain(certificates).collect()
+    }
+
+    fn summarize_faults(&self) -> Option<String> {
+        let faults =
+            self.lanes.iter().flat_map(|lane| lane.faults.iter().map(move |it| (lane, it)));
+        let faults = faults.filter(|(_, fault)| !fault.is_byzantine);
+        let items = faults.map(|(lane, it)| (it.from, format!("{} on {}", it.text, lane.name)));
+        let items = Vec::from_iter(items);
+        let count = plural(items.len(), "fault");
+        Some(format!("The simulator injected {count}: {}.", list(items.len(), items)?))
+    }
+
+    fn summarize_restores(&self) -> Option<String> {
+        let kinds = [MarkKind::Takeover, MarkKind::Restore];
+        let items = self.lanes.iter().flat_map(|lane| {
+            let marks = kinds.iter().filter_map(|kind| lane.marks.get(kind));
+            marks.flat_map(|it| &it.items).map(|it| (it.at, format!("{} {}", lane.name, it.text)))
+        });
+        Some(list(kinds.map(|kind| self.count(kind)).iter().sum(), items.collect())? + ".")
+    }
+
+    fn count(&self, kind: MarkKind) -> usize {
+        self.lanes.iter().filter_map(|lane| lane.marks.get(&kind)).map(|marks| marks.count).sum()
+    }
+}
+
+/// Lists the earliest of `count` items with their times. Returns `None` if there are none.
+fn list(count: usize, mut items: Vec<(f64, String)>) -> Option<String> {
+    items.sort_by(|one, other| one.0.total_cmp(&other.0));
+    let timed = items.iter().take(MAX_LISTED).map(|(at, text)| {
+        format!("{text} at {}", format_duration(Duration::from_secs_f64(at / 1e6)))
+    });
+    let rest = (count > MAX_LISTED).then(|| format!("and {} more", count - MAX_LISTED));
+    (count > 0).then(|| Vec::from_iter(timed.chain(rest)).join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_list_is_thinned_evenly() {
+        for count in [0, 1, MAX_ITEMS, MAX_ITEMS + 1, 4 * MAX_ITEMS, 37 * MAX_ITEMS + 5] {
+            let mut list = Thinned::default();
+            (0..count).for_each(|item| list.push(item));
+            let stride = list.items.get(1).copied().unwrap_or(1);
+            assert_eq!(list.items, Vec::from_iter((0..count).step_by(stride)));
+            assert!((count.min(MAX_ITEMS / 2)..=MAX_ITEMS).contains(&list.items.len()));
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! A scenario file together with the seeded bug, if any, that the command line enables.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::protocol::spelling::closest;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::simulation::details::Detail;
+use crate::simulation::minimize::{MinimalCase, minimize};
+use crate::simulation::runner::{self, RunOutcome};
+use crate::simulation::scenario::Scenario;
+
+pub struct LoadedScenario {
+    pub path: PathBuf,
+    pub scenario: Scenario,
+    bug: Option<SeededBug>,
+}
+
+impl LoadedScenario {
+    pub fn read(path: &Path, bug: Option<SeededBug>) -> Result<Self, String> {
+        let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        let text = fs::read_to_string(path).map_err(|error| {
+            with_path(&format!("{error}; pass a readable scenario file (YAML)"))
+        })?;
+        let scenario = Scenario::from_yaml(&text).map_err(|error| with_path(&error))?;
+        let scenario = scenario.with_base_dir(path.parent().unwrap_or(Path::new("")));
+        Ok(Self { path: path.to_owned(), scenario, bug })
+    }
+
+    pub fn run(&self, seed: u64, detail: Detail) -> Result<RunOutcome, String> {
+        self.run_variant(&self.scenario, seed, detail)
+    }
+
+    /// Runs a scenario that was derived from this one.
+    pub fn run_variant(
+        &self,
+        scenario: &Scenario,
+        seed: u64,
+        detail: Detail,
+    ) -> Result<RunOutcome, String> {
+        runner::run_with_detail(scenario, seed, self.bug, detail)
+            .map_err(|error| format!("{}: {error}", self.path.display()))
+    }
+
+    /// Returns `None` if the run does not fail again, as one that is not deterministic may not.
+    pub fn minimize(&self, seed: u64) -> Result<Option<MinimalCase>, String> {
+        minimize(&self.scenario, seed, self.bug).map_err(|error| error.to_string())
+    }
+
+    /// Returns the command that runs `seed`.
+    pub fn command(&self, seed: u64) -> String {
+        self.command_for(&self.path, seed)
+    }
+
+    pub fn command_for(&self, path: &Path, seed: u64) -> String {
+        let bug = self.bug.map_or(String::new(), |bug| format!(" --bug {}", bug_name(bug)));
+        format!("weir simulate {} --seed {seed}{bug}", path.display())
+    }
+}
+
+/// Parses the value of `--bug`.
+pub fn parse_bug(text: &str) -> Result<SeededBug, String> {
+    if !cfg!(feature = "seeded-bugs") {
+        return Err("this build has no seeded bugs; use `cargo run --features seeded-bugs`".into());
+    }
+    let names = SeededBug::ALL.map(bug_name);
+    let position = names.iter().position(|name| name == text);
+    position.map(|index| SeededBug::ALL[index]).ok_or_else(|| {
+        match closest(text, &names.each_ref().map(String::as_str)) {
+            Some(name) => format!("did you mean `{name}`?"),
+            None => format!("expected one of {}", names.join(", ")),
+        }
+    })
+}
+
+/// Returns a name such as `drops_frames`.
+fn bug_name(bug: SeededBug) -> String {
+    let name = format!("{bug:?}");
+    let words =
+        name.chars().flat_map(|it| it.is_uppercase().then_some('_').into_iter().chain([it]));
+    String::from_iter(words.skip(1)).to_lowercase()
+}

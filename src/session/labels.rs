@@ -1,0 +1,218 @@
+//! The labels of a session's messages in protocol traces. Timers and the accounting of memory are
+//! not part of the protocol, and have none.
+
+use std::fmt::Debug;
+
+use crate::policy::durability::Persistence;
+use crate::protocol::frame::FrameBody;
+use crate::runtime::traced_message::{Label, Role, variant_name};
+use crate::session::effect::{Effect, Input};
+use crate::session::messages::{
+    FromCoordinator, ReadResult, SolutionState, StoreWrite, ToCoordinator, UpdateVerdicts,
+    Verification,
+};
+use crate::session::query::{Query, QueryResult};
+use crate::session::solve::UpdateVerdict;
+
+/// A response that a protocol trace can show.
+pub trait Labeled {
+    fn label(&self) -> Label;
+}
+
+impl<T: Labeled, E: Debug> Labeled for Result<T, E> {
+    fn label(&self) -> Label {
+        self.as_ref().map_or_else(Label::error, T::label)
+    }
+}
+
+impl Labeled for UpdateVerdicts {
+    fn label(&self) -> Label {
+        let verdicts = self.verdicts.iter().map(UpdateVerdict::describe);
+        let persistence = self.persistence.map(|persistence| match persistence {
+            Persistence::Durable => "durable".to_owned(),
+            Persistence::DurableWithin(_) => "not yet durable".to_owned(),
+            Persistence::NotDurable => "not durable".to_owned(),
+        });
+        Label::new("Verdicts").detail(Vec::from_iter(verdicts.chain(persistence)).join(", "))
+    }
+}
+
+impl Labeled for Verification {
+    fn label(&self) -> Label {
+        let (outcome, version) = (self.probe.outcome().as_str(), self.probe.system_version.0);
+        Label::new("Verification").detail(format!("{outcome} at version {version}"))
+    }
+}
+
+impl Labeled for ReadResult {
+    fn label(&self) -> Label {
+        self.state
+            .as_ref()
+            .map_or_else(|| Label::new("Solution").detail("no state"), Labeled::label)
+    }
+}
+
+impl Labeled for SolutionState {
+    fn label(&self) -> Label {
+        let converged = if self.converged { "converged" } else { "not converged" };
+        Label::new("Solution")
+            .detail(format!("version {}, {converged}", self.system_version.0))
+            .values(format!("residual {:.2e}", self.residual_norm))
+    }
+}
+
+impl UpdateVerdict {
+    pub fn describe(&self) -> String {
+        match self {
+            Self::OutcomeUnknown => "outcome unknown".to_owned(),
+            Self::OwnedElsewhere(_, owner) => format!("redirected to {owner}"),
+            Self::Accepted { system_version } => format!("applied at version {}", system_version.0),
+            Self::Duplicate { system_version } => {
+                format!("duplicate of version {}", system_version.0)
+            }
+            Self::Rejected(errors) => match errors.first() {
+                Some(error) => format!("rejected: {error}"),
+                None => "rejected".to_owned(),
+            },
+            Self::KeyConflict { system_version } => {
+                format!("rejected: idempotency key already used by version {}", system_version.0)
+            }
+            Self::TooOld(_) => "rejected: too old to deduplicate".to_owned(),
+            Self::Report(rejection) => format!("rejected: {rejection:?}"),
+            Self::Replacement(rejection) => format!("rejected: {rejection:?}"),
+            Self::OverQuota(error) => format!("rejected: {error}"),
+            Self::TooManyIds => "rejected: too many recent update IDs".to_owned(),
+        }
+    }
+}
+
+/// Formats a number of updates.
+pub fn updates(count: usize) -> String {
+    if count == 1 { "1 update".to_owned() } else { format!("{count} updates") }
+}
+
+/// Lists the types of frames, with one name for a run of the same type.
+pub fn frame_types<'f>(bodies: impl IntoIterator<Item = &'f FrameBody>) -> String {
+    let mut names = Vec::from_iter(bodies.into_iter().map(FrameBody::type_name));
+    names.dedup();
+    names.join(", ")
+}
+
+/// Returns the sender, the receiver and the label of the message behind an input.
+pub(super) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
+    let new = Label::new;
+    let (from, label) = match input {
+        Input::Started => (Role::Directory, new("Start")),
+        Input::Updates { updates: list, .. } => {
+            (Role::Node, new("ApplyUpdates").detail(updates(list.len())))
+        }
+        Input::Query { query: Query::Probes(rows), .. } => {
+            (Role::Verifier, new("ProbeRows").detail(variant_name(rows)))
+        }
+        Input::Query { query: Query::Entries(_), .. } => (Role::Node, new("QueryEntries")),
+        Input::Query { query: Query::System, .. } => (Role::Node, new("QuerySystem")),
+        Input::Feed(feed) => (Role::Node, new("ApplyFeed").detail(updates(feed.steps.len()))),
+        Input::Read { .. } => (Role::Node, new("ReadSolution")),
+        Input::QuantumDone(Ok(_)) => (Role::Worker, new("QuantumDone")),
+        Input::QuantumDone(Err(_)) => (Role::Worker, new("QuantumDone").detail("panicked")),
+        Input::SetupDone(_) => (Role::Worker, new("SetupDone")),
+        Input::PersistDone { ticket, result } => {
+            let outcome = result.as_ref().map_or_else(variant_name, |()| "committed".to_owned());
+            (Role::Store, new("PersistDone").detail(format!("write {ticket}, {outcome}")))
+        }
+        Input::Verified(result) => {
+            (Role::Verifier, result.as_ref().map_or_else(|| new("Error"), Labeled::label))
+        }
+        Input::DriftDetected(drift) => {
+            let label = new("DriftDetected").detail(drift.kind.as_str());
+            (Role::DriftDetector, label.values(format!("severity {:.3}", drift.severity)))
+        }
+        Input::Certificate(_) => (Role::Node, new("RequestCertificate")),
+        Input::Coordinator(FromCoordinator::Certified(version)) => {
+            (Role::Coordinator, new("Certified").detail(format!("version {}", version.0)))
+        }
+        Input::Coordinator(message) => (Role::Coordinator, Label::variant(message)),
+        Input::Subscribe(_) => (Role::Node, new("Subscribe")),
+        Input::SubscriberGone(_, cause) => {
+            (Role::Node, new("SubscriberGone").detail(variant_name(cause)))
+        }
+        Input::OverQuota(_) => (Role::Directory, new("OverQuota")),
+        Input::Stop { reason, .. } => (Role::Directory, new("StopSession").detail(reason.as_str())),
+        Input::Evict => (Role::Directory, new("Evict")),
+        Input::Outdated(_) | Input::QuantumPublished { .. } | Input::TimerFired(_) => return None,
+    };
+    Some((from, Role::Session, label))
+}
+
+/// Returns the sender, the receiver and the label of the message that an effect sends.
+pub(super) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
+    let new = Label::new;
+    let (to, label) = match effect {
+        Effect::Publish { bodies, .. } => (Role::Node, new("Publish").detail(frame_types(bodies))),
+        Effect::RunQuantum(quantum) => {
+            let input = &quantum.input;
+            let work = [
+                (!input.updates.is_empty()).then(|| updates(input.updates.len())),
+                (!input.queries.is_empty()).then(|| "query".to_owned()),
+                input.correction.map(|correction| format!("correction {}", correction.as_str())),
+            ];
+            let work = Vec::from_iter(work.into_iter().flatten());
+            (Role::Worker, new("RunQuantum").detail(work.join(", ")))
+        }
+        Effect::RunSetup(..) => (Role::Worker, new("RunSetup")),
+        Effect::Persist { ticket, record } => {
+            let contents = match record {
+                StoreWrite::Checkpoint(_) => "checkpoint".to_owned(),
+                StoreWrite::Updates(list, _) => updates(list.len()),
+                StoreWrite::Close(_) => "close marker".to_owned(),
+            };
+            (Role::Store, new("Persist").detail(format!("write {ticket}, {contents}")))
+        }
+        Effect::DeleteStored => (Role::Store, new("DeleteStored")),
+        Effect::Verify(challenge) => {
+            (Role::Verifier, new("Verify").detail(variant_name(challenge)))
+        }
+        Effect::Observe(_) => (Role::DriftDetector, new("Observe")),
+        Effect::Certify(message) => (Role::Coordinator, to_coordinator(message)),
+        Effect::RequestEviction => (Role::Directory, new("EvictionRequested")),
+        Effect::Ended(ended) => {
+            let detail = match (&ended.evicted, ended.has_moved) {
+                (_, true) => "moved",
+                (Some(_), false) => "evicted",
+                (None, false) => "",
+            };
+            (Role::Directory, new("SessionEnded").detail(detail))
+        }
+        Effect::ReplyToUpdates(_, reply) => (Role::Node, reply.label()),
+        Effect::ReplyToRead(_, reply) => (Role::Node, reply.label()),
+        Effect::ReplyToQuery(_, Ok(QueryResult::Probes(probes))) => {
+            (Role::Verifier, new("ProbeResult").detail(probes.outcome().as_str()))
+        }
+        Effect::ReplyToQuery(_, Ok(QueryResult::Entries(_))) => (Role::Node, new("Entries")),
+        Effect::ReplyToQuery(_, Ok(QueryResult::System(_))) => (Role::Node, new("System")),
+        Effect::ReplyToQuery(_, Err(error)) => (Role::Node, Label::error(error)),
+        Effect::Subscribe { .. }
+        | Effect::Unsubscribe(_)
+        | Effect::MemoryChanged(_)
+        | Effect::IdleChanged { .. }
+        | Effect::MarkDeparted
+        | Effect::Record(_)
+        | Effect::SetTimer(..)
+        | Effect::CancelTimer(_)
+        | Effect::CancelAllTimers
+        | Effect::ReplyToStop(_)
+        | Effect::Enqueue(_) => return None,
+    };
+    Some((Role::Session, to, label))
+}
+
+fn to_coordinator(message: &ToCoordinator) -> Label {
+    match message {
+        ToCoordinator::Opened(..) => Label::new("Opened"),
+        ToCoordinator::Accepted(list) => Label::new("Accepted").detail(updates(list.len())),
+        ToCoordinator::Replaced(..) => Label::new("Replaced"),
+        ToCoordinator::Settled(..) => Label::new("Settled"),
+        ToCoordinator::Request(..) => Label::new("RequestCertificate"),
+        ToCoordinator::Ended(_) => Label::new("Ended"),
+    }
+}

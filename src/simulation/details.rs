@@ -1,0 +1,58 @@
+//! What a run records on request, for protocol traces and reports. None of it affects the run or
+//! the text of its trace.
+
+use crate::ids::NodeId;
+use crate::runtime::measurement::LatencySample;
+use crate::runtime::moment::Moment;
+use crate::runtime::recording::RecordedEvent;
+use crate::runtime::traced_message::{Label, Party, TracedMessage};
+use crate::simulation::faults::{FaultKind, NodeFault};
+
+/// Maximum number of messages and notes of one run, which take about 100 MB.
+pub const MAX_STEPS: usize = 400_000;
+
+/// How much a run records in addition to its events.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Detail {
+    #[default]
+    None,
+    Latencies,
+    /// Latencies, messages and the activity of each node.
+    Full,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Details {
+    pub latencies: Vec<LatencySample>,
+    pub steps: Vec<(Moment, Step)>,
+    /// Number of steps after the first [`MAX_STEPS`].
+    pub omitted_steps: usize,
+    pub activity: Vec<(Moment, NodeId, Activity)>,
+}
+
+/// One step of a protocol trace.
+#[derive(Debug, Clone)]
+pub enum Step {
+    /// A message, at the time of its arrival. What a session sends appears when it is sent.
+    Message(TracedMessage),
+    /// An injected fault, or something else that explains the messages around it.
+    Note(Party, Label),
+}
+
+/// Something that a report shows in a node's lane.
+#[derive(Debug, Clone)]
+pub enum Activity {
+    Event(RecordedEvent),
+    Fault(NodeFault),
+    /// A message that a Byzantine node has falsified or withheld, with a description.
+    Lie(FaultKind, String),
+}
+
+impl Details {
+    pub(super) fn push_step(&mut self, at: Moment, step: Step) {
+        match self.steps.len() < MAX_STEPS {
+            true => self.steps.push((at, step)),
+            false => self.omitted_steps += 1,
+        }
+    }
+}

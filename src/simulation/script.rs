@@ -1,0 +1,257 @@
+//! The clients that carry out a session's script. They check the numbering of frames and the
+//! quorum of certificates, and never retry.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use serde_json::{Map, Value};
+use tokio::sync::Notify;
+use weir_solver::{Change, Update};
+
+use crate::http::server::{MessageReceiver, MessageSender, connect_websocket};
+use crate::ids::{FeedName, FrameSequence, SessionId, UpdateKey, UpdateSource};
+use crate::node::NewSession;
+use crate::policy::invariants::Invariant;
+use crate::policy::verification::DEFAULT_PROBES;
+use crate::protocol::certification::{CertificateRequest, DEFAULT_TIMEOUT, Freshness};
+use crate::protocol::follow::Follow;
+use crate::runtime::clock::Clock;
+use crate::runtime::moment::Moment;
+use crate::runtime::tasks::race;
+use crate::runtime::traced_message::Label;
+use crate::session::messages::Challenge;
+use crate::session::prepared::PreparedSession;
+use crate::session::solve::SourcedUpdate;
+use crate::simulation::audit::Auditor;
+use crate::simulation::checker::SequenceChecker;
+use crate::simulation::findings::SharedFindings;
+use crate::simulation::machine::Process;
+use crate::simulation::pool::MachinePool;
+use crate::simulation::script_plan::{Action, ScriptStep};
+use crate::simulation::session_plan::SessionPlan;
+use crate::simulation::trace::Trace;
+use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
+use crate::swarm::labels;
+
+/// Time after the last response for which a run continues, so that its trace shows what follows.
+const SETTLING_TIME: Duration = Duration::from_millis(100);
+
+pub struct Script {
+    pub plan: SessionPlan,
+    pub clock: Clock,
+    pub trace: Trace,
+    pub machines: MachinePool,
+    /// One-way latency of the frames in a stream.
+    pub latency: Duration,
+    pub findings: SharedFindings,
+    pub auditor: Option<Auditor>,
+}
+
+/// The state of one named client.
+#[derive(Default)]
+struct ScriptedClient {
+    label: String,
+    sequences: RefCell<SequenceChecker>,
+    updates: Cell<u64>,
+    socket: RefCell<Option<MessageSender>>,
+    disconnect: Notify,
+}
+
+/// A step, with the client that carries it out and the process that it reaches.
+struct Request {
+    script: Rc<Script>,
+    step: ScriptStep,
+    client: Rc<ScriptedClient>,
+    machines: MachinePool,
+    process: Process,
+}
+
+impl Script {
+    /// Carries out all steps. Returns `false` if the session could not be opened.
+    pub async fn run(self, prepared: PreparedSession) -> bool {
+        let (script, clients) = (Rc::new(self), RefCell::new(BTreeMap::new()));
+        let start = async |step: &ScriptStep| {
+            let now = script.clock.now().since(Moment::default());
+            script.clock.sleep(step.at.0.saturating_sub(now)).await;
+            let label = format!("client/{}", step.client.as_ref().unwrap_or(&script.plan.name));
+            let node = step.node.unwrap_or(script.plan.node);
+            let machines = script.machines.for_client(&label).starting_at(node);
+            let new = || Rc::new(ScriptedClient { label: label.clone(), ..Default::default() });
+            let client = Rc::clone(clients.borrow_mut().entry(label.clone()).or_insert_with(new));
+            let process = machines.process().await;
+            Request { script: Rc::clone(&script), step: step.clone(), client, machines, process }
+        };
+        let (first, rest) = script.plan.script.split_first().expect("a script has a step");
+        let opening = start(first).await;
+        let Some((session, frames)) = opening.open(prepared).await else { return false };
+        let steps = join_all(rest.iter().map(async |step| start(step).await.run(session).await));
+        let stream = async {
+            if let Some(frames) = frames {
+                opening.read(frames).await;
+            }
+        };
+        join(stream, steps).await;
+        script.clock.sleep(SETTLING_TIME).await;
+        true
+    }
+}
+
+impl Request {
+    async fn open(&self, prepared: PreparedSession) -> Option<(SessionId, Option<FrameReceiver>)> {
+        let Self { script, step, machines, process, .. } = self;
+        let PreparedSession { solver, stream, warnings } = prepared;
+        let subscriber = (step.action == Action::Solve).then(ClientSocket::default);
+        let request = process.node.open(NewSession { solver, stream, warnings, subscriber });
+        let label = || Label::variant(&step.action);
+        let opened = machines.request(process, None, label, request).await?.ok()?;
+        script.trace.name_session(opened.session, &script.plan.name);
+        machines.machine(process).plan_memory_faults(opened.session, &script.plan.memory_faults);
+        Some((opened.session, opened.frames))
+    }
+
+    /// Sends the request. Its response, or the lack of one, appears in the protocol trace.
+    async fn run(self, session: SessionId) {
+        let Self { script, step, machines, process, client } = &self;
+        let (node, id, label) = (&process.node, Some(session), || Label::variant(&step.action));
+        match step.action {
+            Action::Solve | Action::Open => unreachable!("only the first step opens the session"),
+            Action::Subscribe => self.subscribe(session).await,
+            Action::Disconnect => {
+                machines.trace_note(|| Label::new("disconnects"));
+                client.socket.take();
+                client.disconnect.notify_waiters();
+            }
+            Action::Update => {
+                let (number, updates) = client.next_update();
+                let label = || label().detail(format!("update {number}"));
+                machines.request(process, id, label, node.apply_updates(session, updates)).await;
+            }
+            Action::Publish => {
+                let feed = script.plan.feed.as_deref().and_then(FeedName::new);
+                let feed = feed.expect("the scenario was validated");
+                let request = node.publish(feed.clone(), client.next_update().1);
+                machines.request(process, None, || label().detail(feed.as_str()), request).await;
+            }
+            Action::Read => {
+                machines.request(process, id, label, node.read(session, None, None)).await;
+            }
+            Action::Verify => {
+                let request = node.verify(session, Challenge::Random { probes: DEFAULT_PROBES });
+                machines.request(process, id, label, request).await;
+            }
+            Action::Certify => self.certify(session).await,
+            Action::Delete => {
+                machines.request(process, id, label, node.delete(session)).await;
+            }
+            Action::Send => self.send(session).await,
+        }
+    }
+
+    async fn certify(&self, session: SessionId) {
+        let Self { script, machines, process, client, .. } = self;
+        let (freshness, timeout) = (Freshness::AtLeast(None), DEFAULT_TIMEOUT);
+        let request = CertificateRequest { freshness, include_solution: false, timeout };
+        let (label, request) =
+            (|| Label::new("Certificate"), process.node.certify(session, request));
+        let response = machines.request(process, Some(session), label, request).await;
+        let certificate = response.and_then(|response| response.ok()?.certificate);
+        if let Some((auditor, certificate)) = script.auditor.as_ref().zip(certificate) {
+            let failure = auditor.observe_certificate(&certificate);
+            script.findings.record(&[Invariant::QuorumsAreValid], &client.label, failure);
+        }
+    }
+
+    async fn subscribe(self, session: SessionId) {
+        let Self { machines, process, client, .. } = &self;
+        let next = client.sequences.borrow().next_sequence();
+        let (from, socket) = ((next > 1).then_some(FrameSequence(next)), ClientSocket::default());
+        let request = process.node.subscribe(session, Follow::All, from, &socket);
+        let label = || labels::subscribe(from);
+        if let Some(Ok(frames)) = machines.request(process, Some(session), label, request).await {
+            actix_rt::spawn(async move { self.read(frames).await });
+        }
+    }
+
+    /// Reads a stream until it ends or the client disconnects.
+    async fn read(&self, mut frames: FrameReceiver) {
+        let Self { script, step, machines, process, client } = self;
+        let reading = async {
+            while let Some(Some(batch)) = machines.call(process, frames.next()).await {
+                script.clock.sleep(script.latency).await;
+                for frame in batch.frames() {
+                    machines.trace_frame(process, frame);
+                    let failure = client.sequences.borrow_mut().check_frame(frame);
+                    script.findings.record(&[Invariant::FramesAreNumbered], &client.label, failure);
+                }
+                if batch.is_last() {
+                    return;
+                }
+                script.clock.sleep(step.pause.0).await;
+            }
+            machines.trace_note(|| Label::new("stream broken"));
+        };
+        race(client.disconnect.notified(), reading).await;
+    }
+
+    async fn send(self, session: SessionId) {
+        let Self { script, step, machines, process, client } = &self;
+        let mut receiver = None;
+        if client.socket.borrow().is_none() {
+            let started = script.clock.now();
+            machines.trace_sent(process, None, || Label::new("Upgrade").detail("WebSocket"));
+            let connecting = connect_websocket(process.node.clone(), script.clock.clone());
+            let Some(Some((sender, messages))) = machines.call(process, connecting).await else {
+                return machines.trace_note(|| Label::new("no response").detail("Upgrade"));
+            };
+            machines.measure_stream_open(process, started);
+            machines.trace_received(process, None, || Label::new("Upgraded"));
+            (*client.socket.borrow_mut(), receiver) = (Some(sender), Some(messages));
+        }
+        let message = step.message.clone().expect("the scenario was validated");
+        machines.trace_sent(process, Some(session), || socket_label(&message));
+        if let Some(socket) = &*client.socket.borrow() {
+            socket.send(Value::Object(message).to_string());
+        }
+        if let Some(receiver) = receiver {
+            actix_rt::spawn(async move { self.read_socket(session, receiver).await });
+        }
+    }
+
+    async fn read_socket(&self, session: SessionId, mut receiver: MessageReceiver) {
+        let Self { machines, process, client, .. } = self;
+        let reading = async {
+            while let Some(Some(text)) = machines.call(process, receiver.next()).await {
+                let message = serde_json::from_slice(&text).expect("the server sends JSON objects");
+                machines.trace_received(process, Some(session), || socket_label(&message));
+            }
+            client.socket.take();
+            machines.trace_note(|| Label::new("WebSocket closed"));
+        };
+        race(client.disconnect.notified(), reading).await;
+    }
+}
+
+impl ScriptedClient {
+    /// Returns the client's next update, and its number.
+    fn next_update(&self) -> (u64, Vec<SourcedUpdate>) {
+        self.updates.update(|count| count + 1);
+        let (mut update, number) = (Update::default(), self.updates.get());
+        update.edit_rhs(0, Change::Add(0.5), None);
+        let key = UpdateKey::Sequence(number);
+        let source = UpdateSource { node: self.label.clone(), key, sent_at: None };
+        (number, vec![SourcedUpdate::new(update, Some(source))])
+    }
+}
+
+fn socket_label(message: &Map<String, Value>) -> Label {
+    let fields = [("request_id", "request "), ("status", ""), ("system_version", "version ")];
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let fields = fields.iter().filter_map(|(name, prefix)| {
+        message.get(*name).map(|value| format!("{prefix}{}", text(value)))
+    });
+    Label::new(&message.get("type").map(text).unwrap_or_default())
+        .detail(Vec::from_iter(fields).join(", "))
+}

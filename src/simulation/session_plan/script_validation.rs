@@ -1,0 +1,68 @@
+//! The requirements on a session that has a script.
+
+use serde_json::Value;
+
+use super::{ClientPlan, SessionPlan};
+use crate::ids::{FeedName, SessionName};
+use crate::simulation::scenario_error::ScenarioError;
+use crate::simulation::script_plan::{Action, ScriptStep};
+
+const MAX_STEPS: usize = 1_000;
+const MAX_MESSAGE_BYTES: usize = 4_096;
+
+impl SessionPlan {
+    pub(in crate::simulation) fn validate_script(&self) -> Result<(), ScenarioError> {
+        self.unmet_script_requirement().map_or(Ok(()), |requirement| {
+            Err(ScenarioError::Script { session: self.name.clone(), requirement })
+        })
+    }
+
+    fn unmet_script_requirement(&self) -> Option<&'static str> {
+        let Some((first, rest)) = self.script.split_first() else {
+            let needs_script = self.persistent || self.feed.is_some();
+            return needs_script.then_some("`persistent` and `feed` require a `script`");
+        };
+        let creates = |step: &ScriptStep| matches!(step.action, Action::Solve | Action::Open);
+        let has_client =
+            self.costs.is_some() || self.agents.is_some() || self.client != ClientPlan::default();
+        let name = SessionName::new(&self.name).filter(|it| it.as_internal_id().is_none());
+        Some(match () {
+            () if has_client || self.users > 1 => {
+                "`script` replaces `client`, `costs`, `agents` and `users`; remove them"
+            }
+            () if name.is_none() => "the `name` of a session with a `script` must be a session ID",
+            () if self.feed.as_deref().is_some_and(|feed| FeedName::new(feed).is_none()) => {
+                "`feed` must consist of letters, digits, `_`, `-` and `.`"
+            }
+            () if self.script.len() > MAX_STEPS => "`script` may have at most 1,000 steps",
+            () if !creates(first) || rest.iter().any(creates) => {
+                "the first step of `script`, and no other, must be `open` or `solve`"
+            }
+            () if !self.script.is_sorted_by_key(|step| step.at) => {
+                "the steps of `script` must be ordered by `at`"
+            }
+            () => return self.script.iter().find_map(|step| step.unmet_requirement(self)),
+        })
+    }
+}
+
+impl ScriptStep {
+    fn unmet_requirement(&self, session: &SessionPlan) -> Option<&'static str> {
+        let text = self.message.clone().map(|message| Value::Object(message).to_string());
+        match (self.action, text) {
+            (Action::Send, Some(text))
+                if text.len() > MAX_MESSAGE_BYTES || text.contains("solve_request") =>
+            {
+                Some("a `message` may have at most 4,096 bytes, and cannot be a `solve_request`")
+            }
+            (Action::Send, Some(_)) => None,
+            (Action::Send, None) | (_, Some(_)) => {
+                Some("the action `send`, and no other, requires a `message`")
+            }
+            (Action::Publish, None) if session.feed.is_none() => {
+                Some("the action `publish` requires the session's `feed`")
+            }
+            (_, None) => None,
+        }
+    }
+}

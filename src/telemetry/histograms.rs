@@ -1,0 +1,197 @@
+//! HDR histograms of the operations that have a latency target, and their log format.
+//!
+//! Values are nanoseconds, with three significant digits. The format is that of the reference
+//! implementation's `HistogramLogWriter` (<https://github.com/HdrHistogram/HdrHistogram>).
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hdrhistogram::Histogram;
+use hdrhistogram::serialization::interval_log::{
+    IntervalLogIterator, IntervalLogWriterBuilder, LogEntry, Tag,
+};
+use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer};
+use serde::Serialize;
+
+use crate::protocol::cluster::TimedOperation;
+use crate::runtime::measurement::LatencySample;
+
+/// The points of a percentile curve per power of ten, and the number of nines at which it ends.
+const POINTS_PER_NINE: u32 = 20;
+const NINES: u32 = 4;
+
+/// One histogram per [`TimedOperation`]. Each grows with the logarithm of its largest value, to
+/// about 300 kB.
+#[derive(Debug, Clone, PartialEq)]
+pub struct LatencyHistograms([Histogram<u64>; TimedOperation::ALL.len()]);
+
+/// Why a histogram or a log of histograms cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum HistogramError {
+    #[error("a histogram is incomplete or corrupt")]
+    Corrupt,
+    #[error("expected the HdrHistogram log format")]
+    Syntax,
+    #[error(
+        "expected each histogram to be tagged `stream_open`, `iteration`, `update_settle`, \
+         `verification` or `consensus`"
+    )]
+    UnknownTag,
+}
+
+/// The latency of one operation compared with its objectives. Times are in microseconds.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct LatencySummary {
+    pub operation: TimedOperation,
+    pub title: &'static str,
+    pub target: f64,
+    pub maximum: f64,
+    pub sla_percent: f64,
+    /// `None` if there are no samples.
+    pub measured: Option<MeasuredLatency>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct MeasuredLatency {
+    pub count: u64,
+    pub median: f64,
+    pub p99: f64,
+    pub slowest: f64,
+    pub percent_within_maximum: f64,
+    /// Whether the median is below the target.
+    pub meets_target: bool,
+    /// Whether no sample exceeds the maximum.
+    pub meets_maximum: bool,
+    /// Whether the required percentage of the samples is within the maximum.
+    pub meets_sla: bool,
+    /// Percentiles from 0 to 99.99, each with its latency.
+    pub curve: Vec<(f64, f64)>,
+}
+
+impl Default for LatencyHistograms {
+    fn default() -> Self {
+        Self(TimedOperation::ALL.map(|_| Histogram::new(3).expect("the precision is valid")))
+    }
+}
+
+impl FromIterator<LatencySample> for LatencyHistograms {
+    fn from_iter<T: IntoIterator<Item = LatencySample>>(samples: T) -> Self {
+        let mut histograms = Self::default();
+        samples.into_iter().for_each(|sample| histograms.record(sample));
+        histograms
+    }
+}
+
+impl LatencyHistograms {
+    pub fn record(&mut self, LatencySample { operation, elapsed, count }: LatencySample) {
+        let nanoseconds = elapsed.as_nanos().min(1 << 60) as u64;
+        let recorded = self.0[operation as usize].record_n(nanoseconds, count);
+        recorded.expect("the histogram grows as needed");
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        for (own, other) in self.0.iter_mut().zip(&other.0) {
+            own.add(other).expect("the histogram grows as needed");
+        }
+    }
+
+    /// Returns each histogram that has samples, compressed and in Base64.
+    pub fn encode(&self) -> impl Iterator<Item = (TimedOperation, String)> {
+        self.nonempty().map(|(operation, histogram)| {
+            let mut bytes = vec![];
+            let written = V2DeflateSerializer::new().serialize(histogram, &mut bytes);
+            written.expect("writing to memory cannot fail");
+            (operation, STANDARD.encode(bytes))
+        })
+    }
+
+    /// Adds the samples of a histogram from [`encode`](Self::encode).
+    ///
+    /// # Errors
+    /// [`HistogramError::Corrupt`].
+    pub fn merge_encoded(
+        &mut self,
+        operation: TimedOperation,
+        text: &str,
+    ) -> Result<(), HistogramError> {
+        let bytes = STANDARD.decode(text).map_err(|_| HistogramError::Corrupt)?;
+        let decoded = Deserializer::new().deserialize::<u64, _>(&mut bytes.as_slice());
+        let decoded = decoded.map_err(|_| HistogramError::Corrupt)?;
+        self.0[operation as usize].add(decoded).map_err(|_| HistogramError::Corrupt)
+    }
+
+    /// Returns an interval log with one interval of `duration` per operation, tagged with its name.
+    pub fn to_log(&self, duration: Duration) -> Vec<u8> {
+        let (mut log, mut serializer) = (vec![], V2DeflateSerializer::new());
+        let mut writer = IntervalLogWriterBuilder::new()
+            .add_comment("[Latencies of weir in nanoseconds; Interval_Max is in milliseconds]")
+            .with_max_value_divisor(1e6)
+            .begin_log_with(&mut log, &mut serializer)
+            .expect("writing to memory cannot fail");
+        for (operation, histogram) in self.nonempty() {
+            let tag = Tag::new(operation.as_str());
+            let written = writer.write_histogram(histogram, Duration::ZERO, duration, tag);
+            written.expect("writing to memory cannot fail");
+        }
+        log
+    }
+
+    /// Adds the samples of an interval log, and returns the time at which its last interval ends.
+    ///
+    /// # Errors
+    /// Fails at the first line that is invalid or belongs to no operation.
+    pub fn merge_log(&mut self, log: &[u8]) -> Result<Duration, HistogramError> {
+        let mut end = Duration::ZERO;
+        for entry in IntervalLogIterator::new(log) {
+            let LogEntry::Interval(interval) = entry.map_err(|_| HistogramError::Syntax)? else {
+                continue;
+            };
+            let tag = interval.tag().map(|tag| tag.as_str());
+            let operation = TimedOperation::ALL.into_iter().find(|it| Some(it.as_str()) == tag);
+            let operation = operation.ok_or(HistogramError::UnknownTag)?;
+            self.merge_encoded(operation, interval.encoded_histogram())?;
+            end = end.max(interval.start_timestamp().saturating_add(interval.duration()));
+        }
+        Ok(end)
+    }
+
+    /// Compares each operation with its objectives, in the order of [`TimedOperation::ALL`].
+    pub fn summarize(&self) -> [LatencySummary; TimedOperation::ALL.len()] {
+        TimedOperation::ALL.map(|operation| {
+            let histogram = &self.0[operation as usize];
+            LatencySummary {
+                operation,
+                title: operation.title(),
+                target: operation.target().as_secs_f64() * 1e6,
+                maximum: operation.maximum().as_secs_f64() * 1e6,
+                sla_percent: operation.sla_percent(),
+                measured: (!histogram.is_empty()).then(|| measure(operation, histogram)),
+            }
+        })
+    }
+
+    fn nonempty(&self) -> impl Iterator<Item = (TimedOperation, &Histogram<u64>)> {
+        TimedOperation::ALL.into_iter().zip(&self.0).filter(|(_, it)| !it.is_empty())
+    }
+}
+
+fn measure(operation: TimedOperation, histogram: &Histogram<u64>) -> MeasuredLatency {
+    let at = |percentile| histogram.value_at_percentile(percentile) as f64 / 1e3;
+    let (count, median) = (histogram.len(), at(50.0));
+    let within = histogram.count_between(0, operation.maximum().as_nanos() as u64);
+    let percent_within_maximum = 100.0 * within as f64 / count as f64;
+    let percentiles = (0..=NINES * POINTS_PER_NINE)
+        .map(|step| 100.0 * (1.0 - 0.1_f64.powf(f64::from(step) / f64::from(POINTS_PER_NINE))));
+    MeasuredLatency {
+        count,
+        median,
+        p99: at(99.0),
+        slowest: at(100.0),
+        percent_within_maximum,
+        meets_target: median < operation.target().as_secs_f64() * 1e6,
+        meets_maximum: within == count,
+        meets_sla: percent_within_maximum >= operation.sla_percent(),
+        curve: percentiles.map(|percentile| (percentile, at(percentile))).collect(),
+    }
+}
