@@ -1,7 +1,6 @@
 //! Quorum certificates with four validators: the CPU time they add to a cost storm, and the latency
 //! of a new one.
 
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
@@ -17,15 +16,8 @@ pub fn run(updates: u32, requests: u32) {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))
         .expect("a temporary directory can be created");
     std::env::set_current_dir(&dir).expect("the directory exists");
-    let (redis, keys) = (Process::redis(), ["1.key", "2.key", "3.key", "4.key"]);
-    for key in keys {
-        let mut keygen = Command::new(env!("CARGO_BIN_EXE_weir"));
-        let output = keygen.args(["keygen", key, "--add", "list"]).output();
-        assert!(output.is_ok_and(|output| output.status.success()));
-    }
-    let store = redis.redis_url();
-    let nodes =
-        keys.map(|key| Process::weir(&["--store", &store, "--validators", "list", "--key", key]));
+    let redis = Process::redis();
+    let nodes = Process::validators(&redis, |_| String::new());
     print_cpu_times(&nodes, updates);
     print_latencies(&nodes[0], requests);
 }

@@ -1,7 +1,7 @@
 //! A minimal blocking HTTP/1.1 client, which leaves most of the CPU to the server.
 #![allow(dead_code, reason = "each benchmark target uses only some of these items")]
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -22,6 +22,25 @@ pub fn small_system() -> LinearSystem {
     gallery::poisson_2d(10, 1).expect("the size is in range")
 }
 
+/// Returns the body of a request that opens a live session. `extra` adds or overrides options.
+pub fn live_request(system: &LinearSystem, extra: &Value) -> Vec<u8> {
+    let mut options = json!({"live": true, "include_solution": false, "max_x_partial_entries": 4});
+    for (name, value) in extra.as_object().expect("options are an object") {
+        options[name] = value.clone();
+    }
+    json_request(system, "hybrid", &options)
+}
+
+/// Returns the bytes of a request. `target` is the method and the path.
+pub fn encode_request(target: &str, headers: &str, body: &[u8]) -> Vec<u8> {
+    let length = body.len();
+    let head = format!(
+        "{target} HTTP/1.1\r\nhost: localhost\r\n{headers}content-type: application/json\r\n\
+         content-length: {length}\r\n\r\n"
+    );
+    [head.as_bytes(), body].concat()
+}
+
 /// A persistent connection.
 pub struct Client {
     reader: BufReader<TcpStream>,
@@ -38,12 +57,7 @@ impl Client {
 
     /// Sends a request without reading the response. `target` is the method and the path.
     pub fn send(&mut self, target: &str, body: impl AsRef<[u8]>) {
-        let (headers, length) = (&self.headers, body.as_ref().len());
-        let head = format!(
-            "{target} HTTP/1.1\r\nhost: localhost\r\n{headers}content-type: application/json\r\n\
-             content-length: {length}\r\n\r\n"
-        );
-        self.write(&[head.as_bytes(), body.as_ref()].concat());
+        self.write(&encode_request(target, &self.headers, body.as_ref()));
     }
 
     /// Sends a request, and returns the status and the body of the response.
@@ -71,12 +85,7 @@ impl Client {
     /// Opens a live session, waits until it is solved, and returns it. `extra` adds or overrides
     /// options.
     pub fn open_session(&mut self, system: &LinearSystem, extra: Value) -> Session {
-        let mut options =
-            json!({"live": true, "include_solution": false, "max_x_partial_entries": 4});
-        for (name, value) in extra.as_object().expect("options are an object") {
-            options[name] = value.clone();
-        }
-        let body = self.request("POST /api/v1/sessions", json_request(system, "hybrid", &options));
+        let body = self.request("POST /api/v1/sessions", live_request(system, &extra));
         let opened: Value = serde_json::from_str(&body).expect("the response is JSON");
         let session = Session {
             id: opened["session_id"].as_str().expect("the response has a session ID").to_owned(),
@@ -113,10 +122,20 @@ impl Client {
     /// or immediately if there is no rate. Returns the due time of each line.
     pub fn upload(
         &mut self,
+        pace: (Instant, Option<u64>),
+        count: usize,
+        line: impl FnMut(usize) -> String,
+    ) -> Vec<Instant> {
+        self.try_upload(pace, count, line).expect("the connection is open")
+    }
+
+    /// Uploads like [`upload`](Self::upload), but returns an error if the connection closes.
+    pub fn try_upload(
+        &mut self,
         (start, rate): (Instant, Option<u64>),
         count: usize,
         mut line: impl FnMut(usize) -> String,
-    ) -> Vec<Instant> {
+    ) -> io::Result<Vec<Instant>> {
         const MAX_CHUNK_LINES: usize = 256;
         const MIN_PAUSE: Duration = Duration::from_micros(500);
         let mut due = Vec::with_capacity(count);
@@ -130,14 +149,15 @@ impl Client {
                 due.push(due_at(index));
             }
             if !chunk.is_empty() {
-                self.write(format!("{:x}\r\n{chunk}\r\n", chunk.len()).as_bytes());
+                let chunk = format!("{:x}\r\n{chunk}\r\n", chunk.len());
+                self.reader.get_mut().write_all(chunk.as_bytes())?;
             }
             if due_at(due.len()) > now {
                 std::thread::sleep((due_at(due.len()) - now).max(MIN_PAUSE));
             }
         }
-        self.write(b"0\r\n\r\n");
-        due
+        self.reader.get_mut().write_all(b"0\r\n\r\n")?;
+        Ok(due)
     }
 
     pub fn into_socket(self) -> TcpStream {

@@ -4,7 +4,7 @@
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -23,6 +23,22 @@ impl Process {
         let line = first_line_with(&mut child, "://");
         let address = line.rsplit('/').next().and_then(|address| address.parse().ok());
         Self { child, address: address.expect("the startup line ends with the address") }
+    }
+
+    /// Starts a cluster of four validators, with their keys and ledgers in the current directory.
+    /// `extra` returns further arguments for node 1 to 4, separated by spaces.
+    pub fn validators(redis: &Self, extra: impl Fn(u32) -> String) -> [Self; 4] {
+        let (nodes, store) = ([1, 2, 3, 4], redis.redis_url());
+        for node in nodes {
+            let mut keygen = Command::new(env!("CARGO_BIN_EXE_weir"));
+            let output = keygen.args(["keygen", &format!("{node}.key"), "--add", "list"]).output();
+            assert!(output.is_ok_and(|output| output.status.success()));
+        }
+        nodes.map(|node| {
+            let line =
+                format!("--store {store} --validators list --key {node}.key {}", extra(node));
+            Self::weir(&Vec::from_iter(line.split_whitespace()))
+        })
     }
 
     /// Starts Redis without persistence on a free port.
@@ -44,6 +60,13 @@ impl Process {
     /// Sends SIGTERM.
     pub fn terminate(&self) {
         kill_process(Pid::from_child(&self.child), Signal::TERM).expect("the process is running");
+    }
+
+    /// Waits for the process to exit, and kills it if it still runs at `deadline`.
+    pub fn wait_until(mut self, deadline: Instant) {
+        while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(20));
+        }
     }
 
     /// Returns the total CPU time of the server's live threads.

@@ -9,6 +9,8 @@ mod http;
 mod process;
 
 mod fanout;
+mod load;
+mod open_loop;
 mod parse;
 mod requests;
 mod storm;
@@ -45,6 +47,8 @@ enum Benchmark {
     },
     /// Latency and memory with many sessions and subscribers
     Fanout(fanout::Arguments),
+    /// Throughput and latency of four validators under 1,000 sessions. Requires redis-server
+    Load(load::Arguments),
     /// Latency of /verify, and CPU time of a session's automatic checks
     Verification {
         #[arg(default_values = ["dominant-10k", "power-grid"])]
@@ -83,6 +87,7 @@ fn main() {
             systems.into_iter().for_each(|system| storm::run(system, rate, seconds));
         }
         Benchmark::Fanout(arguments) => fanout::run(&arguments),
+        Benchmark::Load(arguments) => load::run(&arguments),
         Benchmark::Verification { systems, seconds } => {
             systems.into_iter().for_each(|system| verification::run(system, seconds));
         }

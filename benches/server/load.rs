@@ -1,0 +1,341 @@
+//! The load profile: heavy, light and idle users arrive at one of four validators during a ramp-up.
+//! The steady state then offers the target throughput open-loop, and `weir report` compares the
+//! latencies with their targets.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
+use std::net::{Shutdown, SocketAddr};
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use weir::protocol::cluster::TimedOperation;
+use weir::runtime::measurement::LatencySample;
+use weir::telemetry::LatencyHistograms;
+use weir_solver::gallery;
+
+use crate::http::{Client, Session, SolvedTimes, due_time, live_request, number_after};
+use crate::open_loop::{
+    Failure, Outcome, Response, TIMEOUT, fetch, offer, read_line, sleep_until, start_runtime,
+    subscribe, with_timeout,
+};
+use crate::process::Process;
+
+const HEAVY: usize = 10_000;
+const LIGHT: usize = 1_000;
+
+/// Targets, per second.
+const MATRIX_UPDATES: f64 = 50_000.0;
+const PROBES: f64 = 1_000.0;
+
+const PROBES_PER_REQUEST: usize = 10;
+const SUBSCRIPTIONS_PER_SECOND: usize = 10;
+const DOWNLOAD_TIME: Duration = Duration::from_secs(3);
+const STREAM: &str = "/stream?include_solution=false";
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Time in seconds during which the users arrive
+    #[arg(long, default_value_t = 60)]
+    ramp_up: u64,
+    /// Duration of the steady state in seconds
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
+    seconds: u64,
+    /// Fraction of the target rates of matrix updates and probes to offer
+    #[arg(long, default_value_t = 1.0)]
+    scale: f64,
+    /// Fraction of the 1,000 sessions to open
+    #[arg(long, default_value_t = 1.0)]
+    users: f64,
+    /// Entries of A per update
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=1_000))]
+    entries: u64,
+}
+
+struct User {
+    session: Session,
+    order: usize,
+}
+
+struct Cluster {
+    runtime: Handle,
+    nodes: [Process; 4],
+}
+
+pub fn run(arguments: &Arguments) {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("load");
+    let _ = std::fs::remove_dir_all(&dir);
+    std::fs::create_dir_all(&dir).expect("the directory can be created");
+    std::env::set_current_dir(&dir).expect("the directory exists");
+    let (redis, origin) = (Process::redis(), Instant::now());
+    let limits = "--max-sessions 4000 --max-streams 4000 --drain-timeout 5s --log-level error";
+    let nodes = Process::validators(&redis, |node| format!("{limits} --record node-{node}.ndjson"));
+    let cluster = Cluster { runtime: start_runtime(), nodes };
+
+    let (users, streams) = cluster.ramp_up(arguments);
+    assert!(!users.is_empty(), "no user could open a session");
+    let (start, end) = cluster.steady_state(arguments, &users, streams);
+
+    cluster.nodes.iter().for_each(Process::terminate);
+    let deadline = Instant::now() + 3 * TIMEOUT;
+    cluster.nodes.into_iter().for_each(|node| node.wait_until(deadline));
+    let [from, to] = [start, end].map(|time| (time - origin).as_millis());
+    println!("\nLatencies measured by the servers");
+    report(&format!(
+        "node-1.ndjson node-2.ndjson node-3.ndjson node-4.ndjson --from {from}ms --to {to}ms \
+         -o server.html --histograms server.hlog"
+    ));
+    println!("\nLatencies measured by the client, from the due time");
+    report("client.hlog -o client.html");
+    println!("\nfiles: {}", dir.display());
+}
+
+impl Cluster {
+    fn address(&self) -> SocketAddr {
+        self.nodes[0].address
+    }
+
+    /// Opens the sessions, and returns the users that are not idle, with their streams.
+    fn ramp_up(&self, arguments: &Arguments) -> (Vec<User>, Vec<Response>) {
+        let request = |order, is_certified| {
+            let system = gallery::diagonally_dominant(order, 5 * order, 1).expect("sizes in range");
+            (order, Arc::new(live_request(&system, &json!({"swarm_enabled": is_certified}))))
+        };
+        let (heavy, light) = (request(HEAVY, false), request(LIGHT, false));
+        let (certified, address) = (request(LIGHT, true), self.address());
+        let start = Instant::now();
+        let end = start + Duration::from_secs(arguments.ramp_up);
+        // Of 100 arrivals, 10 are heavy, 50 are light (one of them certified) and 40 are idle.
+        let arrivals = offer(&self.runtime, (start, end), (1e3 * arguments.users) as usize, |k| {
+            let (order, body) = match k % 100 {
+                1 => certified.clone(),
+                _ if k.is_multiple_of(10) => heavy.clone(),
+                _ => light.clone(),
+            };
+            async move {
+                let session = open_session(address, &body).await?;
+                if k % 10 >= 6 {
+                    return Ok(None);
+                }
+                let stream = subscribe(address, session.target("GET", STREAM)).await?;
+                Ok(Some((User { session, order }, stream)))
+            }
+        });
+        sleep_until(end);
+        print_outcomes("arrivals", &arrivals);
+        arrivals.into_iter().filter_map(|it| it.result.ok().flatten()).unzip()
+    }
+
+    /// Offers the load, prints the throughput and writes `client.hlog`. Returns when the steady
+    /// state started and ended.
+    fn steady_state(
+        &self,
+        &Arguments { seconds, scale, users: fraction, entries, .. }: &Arguments,
+        users: &[User],
+        streams: Vec<Response>,
+    ) -> (Instant, Instant) {
+        let rate = |target: f64, each| ((scale * target / each as f64).round() as usize).max(1);
+        let (entries, address) = (entries as usize, self.address());
+        let (update_rate, verify_rate) =
+            (rate(MATRIX_UPDATES, entries), rate(PROBES, PROBES_PER_REQUEST));
+        let session = |index: usize| &users[index % users.len()].session;
+        let verify = |index| {
+            let body = json!({"session_id": session(index).id, "probe_count": PROBES_PER_REQUEST});
+            let body = body.to_string().into_bytes();
+            async move { fetch(address, "POST /api/v1/verify", "", &body).await.map(drop) }
+        };
+        let connect = |index| {
+            let target = session(index).target("GET", STREAM);
+            async move { subscribe(address, target).await.map(drop) }
+        };
+
+        let (before, start) = (self.scrape(), Instant::now());
+        let (end, count) = (start + Duration::from_secs(seconds), |rate| rate * seconds as usize);
+        let (runtime, period) = (&self.runtime, (start, end));
+        let (after, [updates, verifications, subscriptions]) = std::thread::scope(|scope| {
+            let threads = [
+                scope.spawn(|| self.update(users, streams, period, update_rate as u64, entries)),
+                scope.spawn(|| offer(runtime, period, count(verify_rate), verify)),
+                scope.spawn(|| offer(runtime, period, count(SUBSCRIPTIONS_PER_SECOND), connect)),
+            ];
+            sleep_until(end);
+            (self.scrape(), threads.map(|it| it.join().expect("no sender panics")))
+        });
+
+        let mut histograms = LatencyHistograms::default();
+        for (name, operation, outcomes) in [
+            ("subscriptions", TimedOperation::StreamOpen, &subscriptions),
+            ("updates", TimedOperation::UpdateSettle, &updates),
+            ("verifications", TimedOperation::Verification, &verifications),
+        ] {
+            print_outcomes(name, outcomes);
+            for elapsed in outcomes.iter().map(Outcome::latency) {
+                histograms.record(LatencySample { operation, elapsed, count: 1 });
+            }
+        }
+        std::fs::write("client.hlog", histograms.to_log(end - start)).expect("a writable file");
+
+        // Work that completes after the steady state does not count toward its throughput.
+        let achieved = |outcomes: &[Outcome], each| {
+            let completed = outcomes.iter().filter(|it| it.result.is_ok() && it.ended <= end);
+            Some((completed.count() * each) as f64 / seconds as f64)
+        };
+        let scrapes = before.ok().zip(after.ok());
+        let sessions = scrapes.map(|(before, after)| before.sessions.min(after.sessions));
+        let iterations = scrapes.map(|(before, after)| {
+            (after.iterations - before.iterations) / (after.time - before.time).as_secs_f64()
+        });
+        let (matrix_updates, probes) = (update_rate * entries, verify_rate * PROBES_PER_REQUEST);
+        let (updated, probed) =
+            (achieved(&updates, entries), achieved(&verifications, PROBES_PER_REQUEST));
+        println!("\n| throughput | target | offered | achieved | met |\n|---|---|---|---|---|");
+        print_row("concurrent sessions", 1e3, Some((1e3 * fraction) as usize), sessions);
+        print_row("iterations per second", 1e4, None, iterations);
+        print_row("matrix updates per second", MATRIX_UPDATES, Some(matrix_updates), updated);
+        print_row("verification probes per second", PROBES, Some(probes), probed);
+        print_row("bandwidth in Mbit/s", 1e3, None, Some(self.bandwidth(users)));
+        period
+    }
+
+    /// Sends `rate` updates per second round-robin to the users, through one request. An update is
+    /// complete when the user's subscriber reads a solution that includes it.
+    fn update(
+        &self,
+        users: &[User],
+        streams: Vec<Response>,
+        (start, end): (Instant, Instant),
+        rate: u64,
+        entries: usize,
+    ) -> Vec<Outcome> {
+        let (count, deadline) = ((rate * (end - start).as_secs()) as usize, end + TIMEOUT);
+        let indices = |user| (user..count).step_by(users.len());
+        let readers = Vec::from_iter(streams.into_iter().enumerate().map(|(user, stream)| {
+            self.runtime.spawn(read_stream(stream, indices(user).len(), deadline))
+        }));
+        let mut client = Client::connect(self.address());
+        let target = "POST /api/v1/swarm/costs?acknowledge=rejected";
+        let socket = client.start_upload(target).into_socket();
+        let line = |k| update_line(&users[k % users.len()], k / users.len(), entries);
+        let (solved, rejected) = std::thread::scope(|scope| {
+            scope.spawn(|| client.try_upload((start, Some(rate)), count, line));
+            let rejected = scope.spawn(|| {
+                let lines = BufReader::new(&socket).lines().map_while(Result::ok);
+                BTreeSet::from_iter(lines.filter_map(|line| number_after(&line, r#""line":"#)))
+            });
+            let solved = self.runtime.block_on(join_all(readers));
+            // Unblocks both threads if the server has stopped reading.
+            let _ = socket.shutdown(Shutdown::Both);
+            (solved, rejected.join().expect("the reader does not panic"))
+        });
+
+        let mut outcomes = Vec::with_capacity(count);
+        for (user, solved) in solved.into_iter().enumerate() {
+            let mut times = solved.expect("no reader panics").0.into_iter();
+            outcomes.extend(indices(user).map(|index| {
+                let due = due_time(start, rate, index);
+                let (ended, result) = if rejected.contains(&(index as u64 + 1)) {
+                    (due, Err(Failure::Rejected))
+                } else {
+                    times.next().map_or((deadline, Err(Failure::Unfinished)), |it| (it, Ok(())))
+                };
+                Outcome { due, ended, result }
+            }));
+        }
+        outcomes
+    }
+
+    /// Returns the rate in Mbit/s at which up to four heavy users download their solutions.
+    fn bandwidth(&self, users: &[User]) -> f64 {
+        let (address, end) = (self.address(), Instant::now() + DOWNLOAD_TIME);
+        let downloads = users.iter().filter(|user| user.order == HEAVY).take(4).map(|user| {
+            let (target, mut bytes) = (user.session.target("GET", "/solution"), 0);
+            self.runtime.spawn(async move {
+                let download =
+                    || fetch(address, &target, "accept: application/octet-stream\r\n", b"");
+                while Instant::now() < end {
+                    let body = tokio::time::timeout_at(end.into(), download()).await;
+                    bytes += body.ok().and_then(Result::ok).map_or(0, |body| body.len());
+                }
+                bytes
+            })
+        });
+        let bytes: usize = self.runtime.block_on(join_all(downloads)).into_iter().flatten().sum();
+        8e-6 * bytes as f64 / DOWNLOAD_TIME.as_secs_f64()
+    }
+
+    /// Returns the metrics of the node that serves the users.
+    fn scrape(&self) -> Result<Metrics, Failure> {
+        let body = with_timeout(fetch(self.address(), "GET /metrics", "", b""));
+        let text = String::from_utf8(self.runtime.block_on(body)?).expect("metrics are text");
+        let sum = |prefix: &str| -> f64 {
+            let lines = text.lines().filter(|line| line.starts_with(prefix));
+            lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+        };
+        let sessions = |state| sum(&format!(r#"weir_sessions{{state="{state}""#));
+        let (time, iterations) = (Instant::now(), sum("weir_iterations_total"));
+        Ok(Metrics { time, sessions: sessions("active") + sessions("idle"), iterations })
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Metrics {
+    time: Instant,
+    sessions: f64,
+    iterations: f64,
+}
+
+async fn open_session(address: SocketAddr, request: &[u8]) -> Result<Session, Failure> {
+    let body = fetch(address, "POST /api/v1/sessions?wait_ms=5000", "", request).await?;
+    let opened: Value = serde_json::from_slice(&body).map_err(|_| Failure::Unfinished)?;
+    let id = opened["session_id"].as_str().expect("the response has a session ID");
+    Ok(Session { id: id.to_owned() })
+}
+
+/// Returns update `round` of a user. It increases diagonal entries, which preserves dominance.
+fn update_line(User { session, order }: &User, round: usize, entries: usize) -> String {
+    let rows = Vec::from_iter((0..entries).map(|entry| (round * entries + entry) * 37 % order));
+    let values = vec!["1e-4"; entries].join(",");
+    let delta = format!(r#"{{"rows":{rows:?},"cols":{rows:?},"values":[{values}]}}"#);
+    format!(r#"{{"session_id":"{}","delta_matrix":{delta}}}"#, session.id) + "\n"
+}
+
+/// Reads a stream until `version` is solved, the stream ends or `deadline` passes.
+async fn read_stream(mut stream: Response, version: usize, deadline: Instant) -> SolvedTimes {
+    let mut solved = SolvedTimes::default();
+    let read = async {
+        while solved.0.len() < version
+            && let Ok(line) = read_line(&mut stream).await
+        {
+            solved.record(&line);
+        }
+    };
+    let _ = tokio::time::timeout_at(deadline.into(), read).await;
+    solved
+}
+
+fn print_outcomes<T>(name: &str, outcomes: &[Outcome<T>]) {
+    let [completed, rejected, unfinished] =
+        [None, Some(Failure::Rejected), Some(Failure::Unfinished)].map(|kind| {
+            outcomes.iter().filter(|it| it.result.as_ref().err() == kind.as_ref()).count()
+        });
+    println!("{name}: {completed} completed, {rejected} rejected, {unfinished} unfinished");
+}
+
+/// Prints a row of the throughput table. A target is met within 1%, because the requests that are
+/// in flight at the end keep an achieved rate below the offered rate.
+fn print_row(name: &str, target: f64, offered: Option<usize>, achieved: Option<f64>) {
+    let met = if achieved.is_some_and(|it| it >= 0.99 * target) { "yes" } else { "no" };
+    let offered = offered.map_or("-".to_owned(), |it| it.to_string());
+    let achieved = achieved.map_or("no response".to_owned(), |it| format!("{it:.0}"));
+    println!("| {name} | {target} | {offered} | {achieved} | {met} |");
+}
+
+fn report(arguments: &str) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+    let status = command.arg("report").args(arguments.split(' ')).status();
+    assert!(status.is_ok_and(|status| status.success()), "weir report {arguments} failed");
+}

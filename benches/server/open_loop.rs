@@ -1,0 +1,121 @@
+//! An open-loop load generator. Each request has a due time and its own connection, so a stalled
+//! server neither reduces the offered load nor hides samples (coordinated omission).
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::runtime::{Builder, Handle};
+
+use crate::http::{encode_request, number_after};
+
+/// Time after which a request is abandoned.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A connection from which the body of a response can be read.
+pub type Response = BufReader<TcpStream>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failure {
+    /// The server responded with an error, such as 429 or 503.
+    Rejected,
+    /// The request timed out, or its connection failed.
+    Unfinished,
+}
+
+impl From<io::Error> for Failure {
+    fn from(_: io::Error) -> Self {
+        Self::Unfinished
+    }
+}
+
+pub struct Outcome<T = ()> {
+    pub due: Instant,
+    /// When the request completed, failed or was abandoned.
+    pub ended: Instant,
+    pub result: Result<T, Failure>,
+}
+
+impl<T> Outcome<T> {
+    /// Returns the time since the request was due. A failure counts as at least [`TIMEOUT`], so
+    /// that rejecting requests cannot improve a percentile.
+    pub fn latency(&self) -> Duration {
+        let elapsed = self.ended - self.due;
+        if self.result.is_ok() { elapsed } else { elapsed.max(TIMEOUT) }
+    }
+}
+
+/// Starts the thread on which all requests run.
+pub fn start_runtime() -> Handle {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.expect("a runtime can be created");
+    let handle = runtime.handle().clone();
+    std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
+    handle
+}
+
+/// Starts `count` requests at even intervals from `start` to `end`, and waits for their outcomes.
+pub fn offer<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 'static>(
+    runtime: &Handle,
+    (start, end): (Instant, Instant),
+    count: usize,
+    request: impl Fn(usize) -> F,
+) -> Vec<Outcome<T>> {
+    let tasks = Vec::from_iter((0..count).map(|index| {
+        let due = start + (end - start).mul_f64(index as f64 / count as f64);
+        let request = request(index);
+        // Tokio's timer would add up to a millisecond to every latency.
+        sleep_until(due);
+        runtime.spawn(async move {
+            let result = with_timeout(request).await;
+            Outcome { due, ended: Instant::now(), result }
+        })
+    }));
+    runtime.block_on(join_all(tasks)).into_iter().map(|it| it.expect("no request panics")).collect()
+}
+
+pub fn sleep_until(time: Instant) {
+    std::thread::sleep(time - Instant::now());
+}
+
+pub async fn with_timeout<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    tokio::time::timeout(TIMEOUT, work).await.unwrap_or(Err(Failure::Unfinished))
+}
+
+/// Sends a request, and returns the body of its response.
+pub async fn fetch(
+    address: SocketAddr,
+    target: &str,
+    headers: &str,
+    body: &[u8],
+) -> Result<Vec<u8>, Failure> {
+    let request = encode_request(target, &format!("connection: close\r\n{headers}"), body);
+    let mut body = vec![];
+    send(address, &request).await?.read_to_end(&mut body).await?;
+    Ok(body)
+}
+
+/// Opens a stream, and waits for its first frame.
+pub async fn subscribe(address: SocketAddr, target: String) -> Result<Response, Failure> {
+    let mut response = send(address, &encode_request(&target, "", b"")).await?;
+    while !read_line(&mut response).await?.starts_with('{') {}
+    Ok(response)
+}
+
+pub async fn read_line(response: &mut Response) -> Result<String, Failure> {
+    let mut line = String::new();
+    if response.read_line(&mut line).await? == 0 { Err(Failure::Unfinished) } else { Ok(line) }
+}
+
+/// Sends a request on a new connection, and reads the head of the response.
+async fn send(address: SocketAddr, request: &[u8]) -> Result<Response, Failure> {
+    let mut response = BufReader::new(TcpStream::connect(address).await?);
+    response.get_ref().set_nodelay(true)?;
+    response.write_all(request).await?;
+    let status = number_after(&read_line(&mut response).await?, "HTTP/1.1 ");
+    while read_line(&mut response).await? != "\r\n" {}
+    if status.is_some_and(|status| status < 300) { Ok(response) } else { Err(Failure::Rejected) }
+}
