@@ -2,9 +2,10 @@
 
 const objectives = report.latencies.filter(it => it.measured).map(it => it.measured)
   .flatMap(it => [it.meets_target, it.meets_maximum, it.meets_sla]);
+const samples = report.latencies.reduce((sum, it) => sum + (it.measured?.count ?? 0), 0);
 const missed = objectives.filter(isMet => !isMet).length;
 const latencyVerdict = !objectives.length ? 'No latencies were recorded'
-  : missed ? `${missed} of ${objectives.length} latency objectives missed` : `All ${objectives.length} tested latency objectives met`;
+  : missed ? `${missed} of ${objectives.length} latency objectives missed` : `All ${objectives.length} tested latency objectives met, in ${plural(samples, 'sample')}`;
 
 function renderOverview() {
   const violated = simulation?.invariants.filter(it => it.violations) ?? [];
@@ -12,7 +13,7 @@ function renderOverview() {
     : violated.length ? [`Invariant violated: ${failure?.invariant ?? violated[0].code}`, true]
       : [`All ${plural(simulation.invariants.length, 'invariant')} held`, false];
   document.title = `weir: ${report.title}`;
-  $('kind').textContent = simulation ? 'simulation report' : 'recording report';
+  $('kind').textContent = simulation ? 'simulation report' : lanes.length ? 'recording report' : 'latency report';
   $('title').textContent = report.title;
   Object.assign($('verdict'), { textContent: verdict, className: hasFailed ? 'error' : 'ok' });
   $('warnings').append(...report.warnings.map(text => element('li', {}, `Incomplete. ${text}.`)));
@@ -28,7 +29,7 @@ function renderViolation() {
   const periods = lanes.flatMap(({ name, spans }) => spans.filter(span => span.from <= at).map(span => ({ name, ...span })))
     .filter(span => source.split('/').includes(span.session)).sort((a, b) => a.from - b.from).slice(-3);
   const owners = periods.map(({ name, epoch, from, to, end }) =>
-    `${name} in epoch ${epoch} from ${formatTime(from)}${end && to <= at ? ` to ${formatTime(to)} (${end})` : ''}`);
+    `${name} in epoch ${epoch} from ${formatTime(from)}${end && end !== 'deleted' && to <= at ? ` to ${formatTime(to)} (${end})` : ''}`);
   $('violation').hidden = false;
   $('violation').append(
     element('strong', {}, detail),

@@ -1,9 +1,9 @@
 // The messages of a simulation: a sequence diagram on a wide screen, and a list on a narrow one.
 
-const PAGE_LENGTH = 25, MAX_RELEVANT = 12, LEAD_UP = 12;
+const PAGE_LENGTH = 25, MAX_RELEVANT = 12, LEAD_UP = 6;
 
 /** The time from which messages are shown, or null for those that led to the violation. */
-let position = failure ? null : { at: 0 };
+let position = failure ? null : { at: Math.max(0, (simulation?.messages.find(({ to }) => !to)?.at ?? 0) - 1) };
 
 function visibleMessages() {
   if ($('actors').checked) return simulation.messages;
@@ -11,11 +11,10 @@ function visibleMessages() {
   return simulation.messages.map(it => ({ ...it, from: node(it.from), to: node(it.to) })).filter(it => it.from !== it.to);
 }
 
-/** Returns whether a message names an update or a version that the violation names. */
-function isRelevant({ text }) {
-  const subjects = failure?.detail.match(/\b(update|version) \d+/g) ?? [];
-  const own = subjects.filter(subject => subject.startsWith('update'));
-  return (own.length ? own : subjects).some(subject => new RegExp(`\\b${subject}\\b`).test(text));
+/** Returns whether a message names the most specific subject of the violation: a solution, an update or a version. */
+function isRelevant({ text, values }) {
+  const named = [/\bx [0-9a-f]{6}\b/g, /\bupdate \d+/g, /\bversion \d+/g].map(pattern => failure?.detail.match(pattern)).find(Boolean);
+  return !text.startsWith('Status') && (named ?? []).some(subject => new RegExp(`\\b${subject}\\b`).test(`${text} ${values}`));
 }
 
 /** Returns the indices of the last messages before the violation, and of the relevant ones and the notes, in context. */
@@ -24,7 +23,7 @@ function leadUp(messages) {
   const ends = list => list.length > MAX_RELEVANT ? [...list.slice(0, MAX_RELEVANT / 2), ...list.slice(-MAX_RELEVANT / 2)] : list;
   const anchors = [...ends(before.filter(i => isRelevant(messages[i]))),
     ...ends(before.filter(i => !messages[i].to || messages[i].text.startsWith('Acquired')))];
-  return before.filter(index => index >= before.length - LEAD_UP || anchors.some(anchor => Math.abs(anchor - index) <= 2));
+  return before.filter(index => index >= before.length - LEAD_UP || anchors.some(anchor => index >= anchor - 1 && index <= anchor + 4));
 }
 
 function messageRow(message, parties) {
@@ -54,8 +53,8 @@ function renderMessages() {
   $('messages').replaceChildren(...[...rows, violation].filter(Boolean));
   $('messages-title').textContent = position ? 'Messages' : 'Messages that led to the violation';
   $('messages-hint').textContent = [
-    position ? `${plural(shown.length, 'message')} from number ${(first + 1).toLocaleString('en')} of ${messages.length.toLocaleString('en')}.`
-      : 'The faults, the takeovers and the last messages. Those that name the same update or version as the violation are highlighted.',
+    position ? `Messages ${(first + 1).toLocaleString('en')} to ${(first + shown.length).toLocaleString('en')} of ${messages.length.toLocaleString('en')}.`
+      : 'The faults, the takeovers and the last messages. Those that name the same solution, update or version as the violation are highlighted.',
     simulation.omitted_messages && `The report omits ${plural(simulation.omitted_messages, 'message')}; weir replay prints them.`,
   ].filter(Boolean).join(' ');
   const current = first ?? Math.max(0, (shown.at(-1) ?? 0) - LEAD_UP + 1);

@@ -120,10 +120,16 @@ fn read(arguments: &ReportArguments) -> Result<(Contents, String), String> {
         let (nodes, sessions) = (files.len() - logs, contents.timeline.sessions());
         let [nodes, sessions] = [plural(nodes, "node"), plural(sessions, "session")];
         let duration = format_duration(duration);
-        format!("{nodes} ran {sessions} in {duration}. Recording began at {first}.")
+        format!(
+            "The recordings of {nodes} show {sessions} in {duration}. Recording began at {first}."
+        )
     });
-    let logs =
-        (logs > 0).then(|| format!("The latencies include {}.", plural(logs, "histogram log")));
+    let logs = (logs > 0).then(|| {
+        let logs = plural(logs, "histogram log");
+        format!(
+            "The latencies include {logs}, whose times are simulated if a simulation wrote them."
+        )
+    });
     Ok((contents, Vec::from_iter(recorded.into_iter().chain(logs)).join(" ")))
 }
 

@@ -241,8 +241,10 @@ impl Auditor {
                 confirmed.iter().filter(|it| state.is_certified(it))
             {
                 let system = systems.get(&statement.system_digests());
-                let blame =
-                    |detail: String| format!("{detail}, with the votes of {}", list(signers));
+                let blame = |detail: String| {
+                    let (signers, x) = (list(signers), statement.solution_digest.to_string());
+                    format!("{detail}: the honest validators {signers} confirmed x {}", &x[..6])
+                };
                 let detail = system
                     .is_none()
                     .then(|| blame("a system that no client submitted was certified".to_owned()));

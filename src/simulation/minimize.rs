@@ -147,12 +147,27 @@ impl Minimizer {
     fn shrink_time_limit(&mut self) -> Result<(), RunError> {
         for limit in TIME_LIMITS.map(ScenarioDuration) {
             if limit < self.scenario.time_limit
+                && self.leaves_time(limit)?
                 && self.attempt(|scenario| scenario.time_limit = limit)?
             {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// Returns whether `limit` is long enough for the clients of a correct run, so that it is not
+    /// itself the cause of a violation.
+    fn leaves_time(&self, time_limit: ScenarioDuration) -> Result<bool, RunError> {
+        if !matches!(self.invariant, Invariant::ClientsAreServed | Invariant::ExpectationsAreMet) {
+            return Ok(true);
+        }
+        let faults = self.scenario.faults.iter().filter(|_| self.bug.is_some()).copied().collect();
+        let correct = Scenario { time_limit, faults, ..self.scenario.clone() };
+        let last_fault = self.scenario.faults.iter().map(|it| it.at.0 + it.duration.0).max();
+        let outcome = runner::run(&correct, self.seed)?;
+        let needed = 2 * (outcome.elapsed + last_fault.unwrap_or_default());
+        Ok(outcome.findings.violations.is_empty() && needed < time_limit.0)
     }
 
     /// Removes the faults that a failing scenario does not need to reproduce its violation: tries

@@ -74,6 +74,11 @@ impl MachinePool {
         self.machines.len() > 1
     }
 
+    /// Returns whether any machine has a running process.
+    pub fn is_up(&self) -> bool {
+        self.machines.iter().any(|machine| machine.running().is_some())
+    }
+
     /// Returns the machine that runs `process`.
     pub fn machine(&self, process: &Process) -> &Machine {
         &self.machines[process.machine_index]

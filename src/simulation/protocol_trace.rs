@@ -127,7 +127,8 @@ fn columns(lines: &[Line]) -> impl Fn(&mut String, &Line, &str) {
     let width = names.map(|name| name.chars().count()).max().unwrap_or(0);
     move |out, Line { from, to, .. }, text| {
         let (arrow, to) = to.as_deref().map_or(("!", ""), |to| ("→", to));
-        writeln!(out, "{from:<width$} {arrow} {to:<width$}  {text}").expect("a string grows");
+        let line = format!("{from:<width$} {arrow} {to:<width$}  {text}");
+        out.extend([line.replace(char::is_control, " ").as_str(), "\n"]);
     }
 }
 

@@ -279,9 +279,20 @@ impl Simulation {
         let prepare =
             move || template.prepare().expect("`build_templates` has prepared this session");
         if !plan.script.is_empty() {
-            let latency = link.latency_min.0;
-            let script = Script { plan, clock, trace, machines, latency, findings, auditor };
-            return Box::pin(script.run(prepare()));
+            let (latency, time_limit) = (link.latency_min.0, self.scenario.time_limit.0);
+            let prepare = Box::new(prepare);
+            let script = Script {
+                prepare,
+                time_limit,
+                plan,
+                clock,
+                trace,
+                machines,
+                latency,
+                findings,
+                auditor,
+            };
+            return Box::pin(script.run());
         }
         let entropy = Entropy::seeded(self.seed, NodeId::default());
         let client = Client {

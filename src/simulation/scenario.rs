@@ -369,7 +369,14 @@ impl Scenario {
                 });
             }
         }
-        self.sessions.iter().try_for_each(SessionPlan::validate_script)?;
+        self.sessions.iter().try_for_each(|session| session.validate_script(self.time_limit))?;
+        let lease = self.node.store.map(|store| ("store.lease", store.lease));
+        let heartbeat = ("heartbeat_interval", self.node.heartbeat_interval);
+        for (field, found) in lease.into_iter().chain([heartbeat]) {
+            if found.0.as_millis() == 0 {
+                return Err(ScenarioError::Interval { field, found: found.to_string() });
+            }
+        }
         let mut names = BTreeSet::new();
         for session in self.sessions.iter().flat_map(SessionPlan::per_user) {
             if !names.insert(session.name.clone()) {

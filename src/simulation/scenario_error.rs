@@ -28,6 +28,8 @@ pub enum ScenarioError {
     Agents { session: String, requirement: &'static str },
     #[error("session `{session}`: {requirement}")]
     Script { session: String, requirement: &'static str },
+    #[error("`node.{field}` must be at least 1 ms, found {found}")]
+    Interval { field: &'static str, found: String },
     #[error("session `{session}`: `users` must be at least 1")]
     NoUsers { session: String },
     #[error("faults: `{kind}` requires a store; set `node.store`")]

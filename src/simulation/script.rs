@@ -1,12 +1,13 @@
 //! The clients that carry out a session's script. They check the numbering of frames and the
-//! quorum of certificates, and never retry.
+//! quorum of certificates. They retry only the opening of the session.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::FutureExt;
+use futures_util::future::{OptionFuture, join, join_all};
 use serde_json::{Map, Value};
 use tokio::sync::Notify;
 use weir_solver::{Change, Update};
@@ -39,7 +40,12 @@ use crate::swarm::labels;
 /// Time after the last response for which a run continues, so that its trace shows what follows.
 const SETTLING_TIME: Duration = Duration::from_millis(100);
 
+/// Delay before the opening of a session is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
 pub struct Script {
+    pub prepare: Box<dyn Fn() -> PreparedSession>,
+    pub time_limit: Duration,
     pub plan: SessionPlan,
     pub clock: Clock,
     pub trace: Trace,
@@ -54,9 +60,11 @@ pub struct Script {
 #[derive(Default)]
 struct ScriptedClient {
     label: String,
-    sequences: RefCell<SequenceChecker>,
+    /// The sequence number at which to resume.
+    next_frame: Cell<Option<FrameSequence>>,
     updates: Cell<u64>,
-    socket: RefCell<Option<MessageSender>>,
+    /// The WebSocket, and the process that it is connected to.
+    socket: RefCell<Option<(MessageSender, Process)>>,
     disconnect: Notify,
 }
 
@@ -70,8 +78,8 @@ struct Request {
 }
 
 impl Script {
-    /// Carries out all steps. Returns `false` if the session could not be opened.
-    pub async fn run(self, prepared: PreparedSession) -> bool {
+    /// Carries out all steps. Returns `false` if the stream of a `solve` was interrupted.
+    pub async fn run(self) -> bool {
         let (script, clients) = (Rc::new(self), RefCell::new(BTreeMap::new()));
         let start = async |step: &ScriptStep| {
             let now = script.clock.now().since(Moment::default());
@@ -81,28 +89,34 @@ impl Script {
             let machines = script.machines.for_client(&label).starting_at(node);
             let new = || Rc::new(ScriptedClient { label: label.clone(), ..Default::default() });
             let client = Rc::clone(clients.borrow_mut().entry(label.clone()).or_insert_with(new));
+            if !machines.is_up() {
+                machines.trace_note(|| Label::new("waits for a running node"));
+            }
             let process = machines.process().await;
             Request { script: Rc::clone(&script), step: step.clone(), client, machines, process }
         };
         let (first, rest) = script.plan.script.split_first().expect("a script has a step");
-        let opening = start(first).await;
-        let Some((session, frames)) = opening.open(prepared).await else { return false };
-        let steps = join_all(rest.iter().map(async |step| start(step).await.run(session).await));
-        let stream = async {
-            if let Some(frames) = frames {
-                opening.read(frames).await;
+        let (opening, session, frames) = loop {
+            let opening = start(first).await;
+            match opening.open().await {
+                Some((session, frames)) => break (opening, session, frames),
+                None => script.clock.sleep(RETRY_DELAY).await,
             }
         };
-        join(stream, steps).await;
-        script.clock.sleep(SETTLING_TIME).await;
-        true
+        let steps = join_all(rest.iter().map(async |step| start(step).await.run(session).await));
+        let stream = OptionFuture::from(frames.map(|frames| opening.read(frames)));
+        let is_complete = join(stream, steps).await.0.unwrap_or(true);
+        let remaining =
+            script.time_limit.saturating_sub(script.clock.now().since(Moment::default()));
+        script.clock.sleep(SETTLING_TIME.min(remaining / 2)).await;
+        is_complete
     }
 }
 
 impl Request {
-    async fn open(&self, prepared: PreparedSession) -> Option<(SessionId, Option<FrameReceiver>)> {
+    async fn open(&self) -> Option<(SessionId, Option<FrameReceiver>)> {
         let Self { script, step, machines, process, .. } = self;
-        let PreparedSession { solver, stream, warnings } = prepared;
+        let PreparedSession { solver, stream, warnings } = (script.prepare)();
         let subscriber = (step.action == Action::Solve).then(ClientSocket::default);
         let request = process.node.open(NewSession { solver, stream, warnings, subscriber });
         let label = || Label::variant(&step.action);
@@ -125,14 +139,14 @@ impl Request {
                 client.disconnect.notify_waiters();
             }
             Action::Update => {
-                let (number, updates) = client.next_update();
+                let (number, updates) = client.next_update(&script.plan.name);
                 let label = || label().detail(format!("update {number}"));
                 machines.request(process, id, label, node.apply_updates(session, updates)).await;
             }
             Action::Publish => {
                 let feed = script.plan.feed.as_deref().and_then(FeedName::new);
                 let feed = feed.expect("the scenario was validated");
-                let request = node.publish(feed.clone(), client.next_update().1);
+                let request = node.publish(feed.clone(), client.next_update(&script.plan.name).1);
                 machines.request(process, None, || label().detail(feed.as_str()), request).await;
             }
             Action::Read => {
@@ -166,8 +180,7 @@ impl Request {
 
     async fn subscribe(self, session: SessionId) {
         let Self { machines, process, client, .. } = &self;
-        let next = client.sequences.borrow().next_sequence();
-        let (from, socket) = ((next > 1).then_some(FrameSequence(next)), ClientSocket::default());
+        let (from, socket) = (client.next_frame.get(), ClientSocket::default());
         let request = process.node.subscribe(session, Follow::All, from, &socket);
         let label = || labels::subscribe(from);
         if let Some(Ok(frames)) = machines.request(process, Some(session), label, request).await {
@@ -175,25 +188,28 @@ impl Request {
         }
     }
 
-    /// Reads a stream until it ends or the client disconnects.
-    async fn read(&self, mut frames: FrameReceiver) {
+    /// Reads a stream until it ends or the client disconnects. Returns `false` if it breaks first.
+    async fn read(&self, mut frames: FrameReceiver) -> bool {
+        let mut sequences = SequenceChecker::default();
         let Self { script, step, machines, process, client } = self;
         let reading = async {
             while let Some(Some(batch)) = machines.call(process, frames.next()).await {
                 script.clock.sleep(script.latency).await;
                 for frame in batch.frames() {
                     machines.trace_frame(process, frame);
-                    let failure = client.sequences.borrow_mut().check_frame(frame);
+                    client.next_frame.set(Some(frame.sequence.next()));
+                    let failure = sequences.check_frame(frame);
                     script.findings.record(&[Invariant::FramesAreNumbered], &client.label, failure);
                 }
                 if batch.is_last() {
-                    return;
+                    return true;
                 }
                 script.clock.sleep(step.pause.0).await;
             }
             machines.trace_note(|| Label::new("stream broken"));
+            false
         };
-        race(client.disconnect.notified(), reading).await;
+        race(client.disconnect.notified().map(|()| true), reading).await
     }
 
     async fn send(self, session: SessionId) {
@@ -208,11 +224,12 @@ impl Request {
             };
             machines.measure_stream_open(process, started);
             machines.trace_received(process, None, || Label::new("Upgraded"));
-            (*client.socket.borrow_mut(), receiver) = (Some(sender), Some(messages));
+            (*client.socket.borrow_mut(), receiver) =
+                (Some((sender, process.clone())), Some(messages));
         }
         let message = step.message.clone().expect("the scenario was validated");
-        machines.trace_sent(process, Some(session), || socket_label(&message));
-        if let Some(socket) = &*client.socket.borrow() {
+        if let Some((socket, process)) = &*client.socket.borrow() {
+            machines.trace_sent(process, Some(session), || socket_label(&message));
             socket.send(Value::Object(message).to_string());
         }
         if let Some(receiver) = receiver {
@@ -236,12 +253,12 @@ impl Request {
 
 impl ScriptedClient {
     /// Returns the client's next update, and its number.
-    fn next_update(&self) -> (u64, Vec<SourcedUpdate>) {
+    fn next_update(&self, session: &str) -> (u64, Vec<SourcedUpdate>) {
         self.updates.update(|count| count + 1);
         let (mut update, number) = (Update::default(), self.updates.get());
         update.edit_rhs(0, Change::Add(0.5), None);
         let key = UpdateKey::Sequence(number);
-        let source = UpdateSource { node: self.label.clone(), key, sent_at: None };
+        let source = UpdateSource { node: format!("{}/{session}", self.label), key, sent_at: None };
         (number, vec![SourcedUpdate::new(update, Some(source))])
     }
 }

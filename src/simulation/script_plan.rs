@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::serde_defaults::is_default;
 
-/// One request of a script. It is sent once, even if earlier ones have no response yet.
+/// One request of a script. It is sent once, at `at` or as soon as the session is open and a node is
+/// running, even if earlier ones have no response yet.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScriptStep {
@@ -49,6 +50,6 @@ pub enum Action {
     /// Requests a certificate of the current version.
     Certify,
     Delete,
-    /// Sends `message` over the client's WebSocket, which is opened on first use.
+    /// Sends `message` over the client's WebSocket. The first such step opens it, at its `node`.
     Send,
 }

@@ -3,10 +3,12 @@
 //! Values are nanoseconds, with three significant digits. The format is that of the reference
 //! implementation's `HistogramLogWriter` (<https://github.com/HdrHistogram/HdrHistogram>).
 
+use std::io::Read;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use flate2::read::ZlibDecoder;
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::interval_log::{
     IntervalLogIterator, IntervalLogWriterBuilder, LogEntry, Tag,
@@ -31,7 +33,7 @@ pub struct LatencyHistograms([Histogram<u64>; TimedOperation::ALL.len()]);
 pub enum HistogramError {
     #[error("a histogram is incomplete or corrupt")]
     Corrupt,
-    #[error("expected the HdrHistogram log format")]
+    #[error("a line is truncated, or is not in the HdrHistogram log format")]
     Syntax,
     #[error(
         "expected each histogram to be tagged `stream_open`, `iteration`, `update_settle`, \
@@ -116,8 +118,12 @@ impl LatencyHistograms {
         text: &str,
     ) -> Result<(), HistogramError> {
         let bytes = STANDARD.decode(text).map_err(|_| HistogramError::Corrupt)?;
+        let bytes = inflate(&bytes).ok_or(HistogramError::Corrupt)?;
         let decoded = Deserializer::new().deserialize::<u64, _>(&mut bytes.as_slice());
         let decoded = decoded.map_err(|_| HistogramError::Corrupt)?;
+        if self.0[operation as usize].len() + decoded.len() > 1 << 62 {
+            return Err(HistogramError::Corrupt);
+        }
         self.0[operation as usize].add(decoded).map_err(|_| HistogramError::Corrupt)
     }
 
@@ -152,6 +158,7 @@ impl LatencyHistograms {
             let operation = operation.ok_or(HistogramError::UnknownTag)?;
             self.merge_encoded(operation, interval.encoded_histogram())?;
             end = end.max(interval.start_timestamp().saturating_add(interval.duration()));
+            end = end.min(Duration::from_secs(u32::MAX.into()));
         }
         Ok(end)
     }
@@ -174,6 +181,21 @@ impl LatencyHistograms {
     fn nonempty(&self) -> impl Iterator<Item = (TimedOperation, &Histogram<u64>)> {
         TimedOperation::ALL.into_iter().zip(&self.0).filter(|(_, it)| !it.is_empty())
     }
+}
+
+/// Decompresses a histogram, and checks the lengths and counts that the library would trust.
+fn inflate(compressed: &[u8]) -> Option<Vec<u8>> {
+    const HEADER_BYTES: usize = 40;
+    const MAX_BYTES: u64 = 1 << 20;
+    /// A count or a run of zeros is a variable-length integer, which is then below 2⁴².
+    const MAX_COUNT_BYTES: usize = 6;
+    let mut bytes = vec![];
+    ZlibDecoder::new(compressed.get(8..)?).take(MAX_BYTES).read_to_end(&mut bytes).ok()?;
+    let (header, counts) = bytes.split_at_checked(HEADER_BYTES)?;
+    let length = u32::from_be_bytes(header[4..8].try_into().ok()?);
+    let is_short = counts.split(|byte| byte & 0x80 == 0).all(|run| run.len() < MAX_COUNT_BYTES);
+    (header[..4] == [0x1c, 0x84, 0x93, 0x13] && length as usize == counts.len() && is_short)
+        .then_some(bytes)
 }
 
 fn measure(operation: TimedOperation, histogram: &Histogram<u64>) -> MeasuredLatency {

@@ -46,7 +46,10 @@ impl<'p> Input<'p> {
         if start.is_empty() {
             return Err(invalid("the file is empty"));
         }
-        if ["#[", "\"StartTimestamp", "Tag="].iter().any(|it| start.starts_with(it.as_bytes())) {
+        if ["#[Latencies", "#[Histogram", "#[StartTime", "#[BaseTime", "\"StartTime", "Tag="]
+            .iter()
+            .any(|it| start.starts_with(it.as_bytes()))
+        {
             return Ok(input);
         }
         match input.next_line().map_err(unreadable)? {
@@ -121,7 +124,10 @@ impl Contents {
                 }
                 RecordedEvent::RecordingStopped => {
                     last = last.max(at);
-                    break None;
+                    let has_more = !matches!(input.next_line(), Ok(None));
+                    break has_more.then(|| {
+                        format!("what follows the end marker in line {number} is ignored")
+                    });
                 }
                 event => self.timeline.add(lane, at, &Activity::Event(event)),
             }

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::{ClientPlan, SessionPlan};
 use crate::ids::{FeedName, SessionName};
+use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::scenario_error::ScenarioError;
 use crate::simulation::script_plan::{Action, ScriptStep};
 
@@ -11,13 +12,16 @@ const MAX_STEPS: usize = 1_000;
 const MAX_MESSAGE_BYTES: usize = 4_096;
 
 impl SessionPlan {
-    pub(in crate::simulation) fn validate_script(&self) -> Result<(), ScenarioError> {
-        self.unmet_script_requirement().map_or(Ok(()), |requirement| {
+    pub(in crate::simulation) fn validate_script(
+        &self,
+        time_limit: ScenarioDuration,
+    ) -> Result<(), ScenarioError> {
+        self.unmet_script_requirement(time_limit).map_or(Ok(()), |requirement| {
             Err(ScenarioError::Script { session: self.name.clone(), requirement })
         })
     }
 
-    fn unmet_script_requirement(&self) -> Option<&'static str> {
+    fn unmet_script_requirement(&self, time_limit: ScenarioDuration) -> Option<&'static str> {
         let Some((first, rest)) = self.script.split_first() else {
             let needs_script = self.persistent || self.feed.is_some();
             return needs_script.then_some("`persistent` and `feed` require a `script`");
@@ -40,6 +44,9 @@ impl SessionPlan {
             }
             () if !self.script.is_sorted_by_key(|step| step.at) => {
                 "the steps of `script` must be ordered by `at`"
+            }
+            () if self.script.iter().any(|step| step.at >= time_limit) => {
+                "every step of `script` must come before the `time_limit`"
             }
             () => return self.script.iter().find_map(|step| step.unmet_requirement(self)),
         })

@@ -62,7 +62,7 @@ fn server_recording_renders_as_a_report() {
     let log = dir.path().join("today.hlog");
     let (code, text) = report(&[path, "--histograms", log.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{text}");
-    assert!(text.contains("1 node ran 2 sessions") && !text.contains("warning"), "{text}");
+    assert!(text.contains("1 node show 2 sessions") && !text.contains("warning"), "{text}");
     let data = report_data(&page);
     assert_eq!(data["timeline"]["lanes"][0]["name"], "today");
     assert_eq!(data["timeline"]["lanes"][0]["spans"].as_array().unwrap().len(), 2);
@@ -114,10 +114,11 @@ fn foreign_file_is_rejected_and_damaged_recording_is_flagged() {
         (vec![], 2, "the file is empty"),
         (b"{\"a\":1}\n".to_vec(), 2, "not the header of a recording"),
         (b"\x89PNG\xff\0".to_vec(), 2, "not the header of a recording"),
-        (b"#[log]\nnonsense\n".to_vec(), 2, "HdrHistogram log format"),
+        (b"#[StartTime: 1]\nnonsense\n".to_vec(), 2, "HdrHistogram log format"),
         (after_header(b"nonsense\n"), 0, "line 2 is not a recorded event"),
         (after_header(b"{\"at_ns\":"), 0, "line 2 is truncated"),
         (after_header(corrupt), 0, "line 2 has a corrupt histogram"),
+        (after_header(b"{\"at_ns\":1,\"type\":\"recording_stopped\"}\nmore"), 0, "is ignored"),
         (after_header(b""), 0, "no end marker"),
     ] {
         std::fs::write(&file, text).unwrap();

@@ -117,3 +117,12 @@ fn damaged_log_is_rejected_or_loses_whole_histograms() {
     let result = LatencyHistograms::default().merge_log(foreign.as_bytes());
     assert_eq!(result, Err(HistogramError::UnknownTag));
 }
+
+#[test]
+fn hostile_lengths_and_counts_are_rejected() {
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cases/histograms");
+    for file in std::fs::read_dir(cases).unwrap().map(|file| file.unwrap().path()) {
+        let result = LatencyHistograms::default().merge_log(&std::fs::read(&file).unwrap());
+        assert_eq!(result, Err(HistogramError::Corrupt), "{}", file.display());
+    }
+}

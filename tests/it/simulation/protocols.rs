@@ -152,3 +152,33 @@ fn diagrams_in_the_manual_are_up_to_date() {
     });
     check_generated_page("protocols.md", &sections.concat());
 }
+
+/// Returns a scenario of one node whose session has the script `steps`.
+fn scripted(steps: &str, faults: &str) -> Scenario {
+    let session =
+        format!("name: grid, system: {{ kind: poisson_2d, side: 40 }}, script: [{steps}]");
+    let text =
+        format!("name: s\ntime_limit: 10 s\nsessions: [{{ {session} }}]\nfaults: [{faults}]");
+    Scenario::from_yaml(&text).unwrap()
+}
+
+#[test]
+fn valid_scripts_violate_nothing() {
+    let subscribe = "{ at: 20 ms, action: subscribe }";
+    for (steps, faults) in [
+        (format!("{subscribe}, {subscribe}, {{ at: 30 ms, action: update }}"), ""),
+        ("{ at: 9950 ms, action: update }".to_owned(), ""),
+        (subscribe.to_owned(), "{ at: 0 s, kind: partition, duration: 1 s }"),
+    ] {
+        let scenario = scripted(&format!("{{ at: 1 ms, action: open }}, {steps}"), faults);
+        assert_eq!(runner::run(&scenario, 1).unwrap().findings.violations, [], "{steps}");
+    }
+}
+
+#[test]
+fn minimizer_does_not_blame_its_own_time_limit_for_an_interrupted_solve() {
+    let steps = "{ at: 2 s, action: solve }";
+    let scenario = scripted(steps, "{ at: 2000.1 ms, kind: crash, duration: 1 ms }");
+    let minimal = weir::simulation::minimize::minimize(&scenario, 1, None).unwrap().unwrap();
+    assert_eq!(minimal.scenario.faults.len(), 1, "{}", minimal.summary());
+}
